@@ -2,6 +2,7 @@
 
 use crate::cluster_id::{METADATA, mismatch};
 use crate::v1::Failure;
+use dtkv_contract::metadata::{ERRORS, ERRORS_STATUS, FORWARD, FORWARD_OFF};
 use futures::future::{BoxFuture, Either};
 use http::{HeaderValue, Request, Response};
 use prost::Message;
@@ -61,6 +62,9 @@ impl Service<Request<Body>> for Connection {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        // This client finds leaders itself. It says so, because a proxy may replace its user agent.
+        request.headers_mut().insert(FORWARD, HeaderValue::from_static(FORWARD_OFF));
+        request.headers_mut().insert(ERRORS, HeaderValue::from_static(ERRORS_STATUS));
         if let Some(id) = self.cluster.0.get() {
             request.headers_mut().insert(METADATA, id.clone());
             return Either::Left(self.channel.call(request));

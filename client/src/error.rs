@@ -2,7 +2,7 @@
 
 use crate::v1::failure::Reason;
 use crate::v1::{Code, Failure, NodeAddress};
-use prost::Message;
+use dtkv_contract::details;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,10 +162,7 @@ impl From<&tonic::Status> for Error {
     /// Uses the `Failure` in the details if there is one. Otherwise the status comes from the connection or a proxy,
     /// and is definite only for codes with which a proxy refuses a request without forwarding it.
     fn from(status: &tonic::Status) -> Error {
-        match Failure::decode(status.details()) {
-            Ok(failure) if !status.details().is_empty() => Error::from(failure),
-            _ => from_bare_status(status),
-        }
+        details::failure_of(status).map_or_else(|| from_bare_status(status), Error::from)
     }
 }
 
@@ -179,8 +176,13 @@ fn from_bare_status(status: &tonic::Status) -> Error {
             Error::did_not_happen(Reason::Precondition, message)
         }
         Grpc::NotFound => Error::did_not_happen(Reason::GroupNotFound, message),
-        Grpc::ResourceExhausted => Error::did_not_happen(Reason::Overloaded, message),
+        // Proxies also return it for a response that is too large, after the request has happened.
+        Grpc::ResourceExhausted => Error::outcome_unknown(Reason::Overloaded, message),
         Grpc::DeadlineExceeded => Error::outcome_unknown(Reason::Timeout, message),
+        // How tonic reports that the deadline has passed on this side.
+        Grpc::Cancelled if status.message() == tonic::TimeoutExpired(()).to_string() => {
+            Error::outcome_unknown(Reason::Timeout, message)
+        }
         _ => Error::outcome_unknown(Reason::Unspecified, message),
     }
 }
@@ -255,6 +257,7 @@ pub fn explain(code: Code) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use prost::Message;
 
     #[test]
     fn every_code_is_explained_in_its_error_message() {
@@ -292,6 +295,21 @@ mod tests {
         assert_eq!(broken.kind(), ErrorKind::OutcomeUnknown);
         let refused = Error::from(&tonic::Status::unimplemented("no such method"));
         assert_eq!(refused.kind(), ErrorKind::DidNotHappen);
+    }
+
+    #[test]
+    fn exhaustion_is_definite_only_with_details() {
+        let bare = Error::from(&tonic::Status::resource_exhausted("response too large"));
+        assert_eq!(bare.kind(), ErrorKind::OutcomeUnknown);
+        let failure = Failure { reason: Reason::Overloaded.into(), ..Failure::default() };
+        let typed = details::standard_status(tonic::Code::ResourceExhausted, "busy".to_owned(), &failure);
+        assert_eq!(Error::from(&typed).kind(), ErrorKind::DidNotHappen);
+    }
+
+    #[test]
+    fn a_deadline_that_passes_in_the_client_is_a_timeout() {
+        let error = Error::from(&tonic::Status::from_error(Box::new(tonic::TimeoutExpired(()))));
+        assert_eq!((error.kind(), error.reason()), (ErrorKind::OutcomeUnknown, Reason::Timeout));
     }
 
     #[test]

@@ -245,7 +245,7 @@ mod unary;
 mod watch;
 
 #[doc(hidden)]
-pub use dtkv_contract::cluster_id;
+pub use dtkv_contract::{cluster_id, metadata};
 #[doc(inline)]
 pub use dtkv_contract::{limits, packed, v1};
 

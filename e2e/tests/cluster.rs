@@ -8,9 +8,12 @@ mod cluster {
     mod command_line;
     mod destroy_group;
     mod election;
+    mod errors;
     mod external;
     mod false_alarm;
     mod foreign_cluster;
+    mod forwarding;
+    mod forwarding_faults;
     mod graceful_stop;
     mod hanging_leader;
     mod hanging_node;
@@ -23,6 +26,8 @@ mod cluster {
     mod open_files;
     mod overload;
     mod partition;
+    mod plain_client;
+    mod released_client;
     mod released_output;
     mod released_programs;
     mod restart_all;

@@ -17,6 +17,8 @@ pub struct Failure {
     pub leader: Option<NodeId>,
     /// When to retry, in ms.
     pub retry_after_ms: Option<u32>,
+    /// The field of an invalid request that breaks the rule; empty for the request as a whole.
+    pub field: String,
 }
 
 impl Failure {
@@ -28,6 +30,7 @@ impl Failure {
             outcome_unknown: false,
             leader: None,
             retry_after_ms: None,
+            field: String::new(),
         }
     }
 
@@ -35,6 +38,11 @@ impl Failure {
     pub fn unknown(mut self) -> Failure {
         self.outcome_unknown = true;
         self
+    }
+
+    /// Names the field that breaks the rule.
+    pub fn in_field(self, field: impl Into<String>) -> Failure {
+        Failure { field: field.into(), ..self }
     }
 
     /// This replica does not lead the group.

@@ -68,6 +68,7 @@ use crate::group::raft::TypeConfig;
 use crate::group::read::{ReadFrame, Reads};
 use crate::group::refresh::Refresh;
 use crate::group::replica::{Replica, State};
+use crate::group::reply::Answer;
 use crate::group::state_machine::StateMachine;
 use crate::group::upkeep::Upkeep;
 use crate::ids::{GroupId, NodeId};
@@ -222,7 +223,8 @@ impl Group {
             keys_only: request.keys_only,
             recursive: request.recursive,
         };
-        self.read_page(request.consistency(), deadline, |state| state.machine.tree.list(&query)).await
+        let page = |lag_ms| self.page(|state| state.machine.tree.list(&query), lag_ms);
+        self.read_with(request.consistency(), deadline, page).await
     }
 
     /// Lists the nodes that a client owns. The service has checked the request.
@@ -241,26 +243,41 @@ impl Group {
             continuation: &request.continuation,
             keys_only: request.keys_only,
         };
-        self.read_page(request.consistency(), deadline, |state| state.machine.tree.list_owned(&query)).await
+        let page = |lag_ms| self.page(|state| state.machine.tree.list_owned(&query), lag_ms);
+        self.read_with(request.consistency(), deadline, page).await
     }
 
-    async fn read_page(
+    /// Reads as many of the keys as fit into a page. Returns their number and their packed results.
+    ///
+    /// # Errors
+    /// When this replica cannot answer.
+    pub async fn get_page(
+        &self,
+        request: &v1::BatchGetRequest,
+        deadline: Instant,
+    ) -> Result<(usize, Answer), Failure> {
+        let page = |lag_ms| read::answer_page(&self.0.replica, &request.keys, lag_ms);
+        self.read_with(request.consistency(), deadline, page).await
+    }
+
+    /// Calls `read` when the tree is fresh enough, with the lag of a stale read.
+    async fn read_with<T>(
         &self,
         consistency: v1::Consistency,
         deadline: Instant,
-        list: impl Fn(&State) -> Result<ListPage, v1::Code>,
-    ) -> Result<v1::ListResponse, Failure> {
+        read: impl Fn(Option<u64>) -> T,
+    ) -> Result<T, Failure> {
         self.touch();
         if consistency == v1::Consistency::Stale && !self.is_fresh() {
             self.refresh().await;
         }
         if consistency == v1::Consistency::Lease
-            && let Some(page) = self.0.reads.by_lease(|| self.page(&list, None))
+            && let Some(page) = self.0.reads.by_lease(|| read(None))
         {
             return Ok(page);
         }
         let lag_ms = self.0.reads.permit(consistency, deadline).await?;
-        Ok(self.page(&list, lag_ms))
+        Ok(read(lag_ms))
     }
 
     fn page(
@@ -288,6 +305,11 @@ impl Group {
     pub fn digest(&self) -> (u64, Digest, u64) {
         let state = self.0.replica.state();
         (state.applied_index(), state.machine.digest(), state.machine.tree.node_count())
+    }
+
+    /// The index of the last entry that this replica has applied.
+    pub fn applied_index(&self) -> u64 {
+        self.0.replica.applied_index()
     }
 
     /// Whether this replica leads.

@@ -1,16 +1,21 @@
 //! The interface for clients, administrators and people. It is thin: it decodes, checks limits, delegates and
 //! converts.
 //!
-//! `pipe`, `kv` and `txn` receive requests, and `watch` sends changes. `admission` checks requests against
-//! the `rules`, and `scope` reads which client sent them. `status` converts failures into gRPC statuses.
-//! `admin` and `health` are for operators, `http` and `page` for people and metrics collectors. `server` owns
-//! the client ports; there, `cluster` refuses clients of other clusters, and `audience` chooses the node
+//! `pipe` and `kv` receive requests, and `calls` lists the unary ones. `watch` and `plain_watch` send changes.
+//! `forward` takes a call to the node that can answer it. `admission` checks requests against the `rules`, and `scope`
+//! reads which client sent them. `status` converts failures into gRPC statuses. `admin`, `health` and `reflection` are
+//! for operators, `http` and `page` for people and metrics collectors. `server` owns the client ports; there, `gate`
+//! reads what the `caller` wants, `cluster` refuses clients of other clusters, and `audience` chooses the node
 //! addresses that the port's clients can reach.
 
 pub mod admin;
 pub mod admission;
 mod audience;
+mod caller;
+mod calls;
 mod cluster;
+mod forward;
+mod gate;
 pub mod group_gauges;
 pub mod health;
 pub mod http;
@@ -18,6 +23,8 @@ pub mod kv;
 pub mod metrics;
 pub mod page;
 pub mod pipe;
+mod plain_watch;
+mod reflection;
 mod request;
 pub mod rules;
 pub mod scope;
@@ -37,12 +44,14 @@ use crate::group::reply::{Answer, Reply};
 use crate::ids::GroupId;
 use crate::store::Store;
 use crate::telemetry::MemoryShare;
+use crate::transport::Transport;
 use crate::watch::WatchMetrics;
 use admission::{Access, Budget, Checked, Hold, Partly};
 use audience::Audience;
 use bytes::Bytes;
 use dtkv_contract::packed::Kind;
 use dtkv_contract::v1::{self, Code, Consistency};
+use forward::Directory;
 use metrics::ServiceMetrics;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -79,6 +88,8 @@ pub struct ServiceOptions {
 struct Inner {
     store: Store,
     engine: Engine,
+    transport: Transport,
+    directory: Directory,
     options: ServiceOptions,
     budget: Arc<Budget>,
     metrics: ServiceMetrics,
@@ -109,13 +120,23 @@ struct Submission {
 const REQUEST_OVERHEAD_BYTES: usize = 256;
 
 impl Service {
-    /// A service on this store.
-    pub fn new(store: Store, engine: Engine, options: ServiceOptions, metrics: ServiceMetrics) -> Service {
+    /// A service on this store, which also answers the calls that peers forward.
+    pub fn new(
+        store: Store,
+        engine: Engine,
+        transport: Transport,
+        options: ServiceOptions,
+        metrics: ServiceMetrics,
+    ) -> Service {
         let budget = Budget::new(options.inflight_bytes_max);
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
         let memory = MemoryShare::take();
-        let inner = Inner { store, engine, options, budget, metrics, memory, stopping, stop };
-        Service(Arc::new(inner), Audience::Inner)
+        let directory = Directory::default();
+        let inner =
+            Inner { store, engine, transport, directory, options, budget, metrics, memory, stopping, stop };
+        let service = Service(Arc::new(inner), Audience::Inner);
+        service.answer_peers();
+        service
     }
 
     /// Makes the node report not ready, and sends watches to other nodes. Requests are still answered.
@@ -145,7 +166,7 @@ impl Service {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(Answer { results, ..Answer::default() }), None);
             }
-            Ok((checked, group, hold)) => forward(submission, checked, &group, hold, reply),
+            Ok((checked, group, hold)) => pass_to_group(submission, checked, &group, hold, reply),
             Err(failure) => reply(Err(failure), None),
         }
     }
@@ -204,7 +225,7 @@ fn is_of_another_group(submission: &Submission, group: &Group) -> bool {
 /// Longest timeout of a request.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
-fn forward<F>(submission: Submission, checked: Checked, group: &Group, hold: Hold, reply: F)
+fn pass_to_group<F>(submission: Submission, checked: Checked, group: &Group, hold: Hold, reply: F)
 where
     F: FnOnce(Result<Answer, Failure>, Option<Hold>) + Send + 'static,
 {

@@ -4,6 +4,7 @@
 
 pub mod book;
 mod call;
+mod forward;
 mod hello;
 mod liveness;
 mod metrics;
@@ -17,6 +18,7 @@ mod tests;
 
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
+pub use forward::ForwardHandler;
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;
@@ -29,6 +31,7 @@ use crate::failure::Failure;
 use crate::ids::{GroupId, NodeId};
 use crate::peer_v1 as pb;
 use bytes::Bytes;
+use forward::ForwardLane;
 use futures::future::BoxFuture;
 use hello::Refusal;
 use liveness::Contact;
@@ -86,6 +89,7 @@ pub(crate) struct Shared {
     book: AddressBook,
     metrics: TransportMetrics,
     inbound: RwLock<Option<Arc<dyn Inbound>>>,
+    forward_handler: RwLock<Option<ForwardHandler>>,
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     stop: CancellationToken,
     tasks: Mutex<JoinSet<()>>,
@@ -108,6 +112,7 @@ struct Peer {
     node: NodeId,
     append: Arc<Link>,
     control: Arc<Link>,
+    forward: ForwardLane,
     contact: Contact,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
     answers_roll_calls: AtomicBool,
@@ -119,6 +124,7 @@ impl Peer {
     fn cut(&self) {
         self.append.cut();
         self.control.cut();
+        self.forward.cut();
     }
 }
 
@@ -140,6 +146,7 @@ impl Transport {
             book,
             metrics,
             inbound: RwLock::new(None),
+            forward_handler: RwLock::new(None),
             peers: RwLock::default(),
             stop: CancellationToken::new(),
             tasks: Mutex::new(JoinSet::new()),
@@ -309,6 +316,7 @@ impl Transport {
         let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
         while tasks.join_next().await.is_some() {}
         *self.0.inbound.write() = None;
+        *self.0.forward_handler.write() = None;
         self.0.peers.write().clear();
     }
 }
@@ -348,6 +356,7 @@ impl Shared {
         Ok(match lane {
             pb::Lane::Append => peer.append.clone(),
             pb::Lane::Control => peer.control.clone(),
+            pb::Lane::Forward => self.forward_link(&peer)?,
         })
     }
 
@@ -364,6 +373,7 @@ impl Shared {
             node,
             append: Link::new(node, pb::Lane::Append, self),
             control: Link::new(node, pb::Lane::Control, self),
+            forward: ForwardLane::default(),
             contact: Contact::new(),
             answers_roll_calls: AtomicBool::new(true),
             data_format: AtomicU32::new(0),
@@ -397,6 +407,7 @@ impl Shared {
             peer.data_format.store(theirs.data_format, Ordering::Relaxed);
             peer.append.retry();
             peer.control.retry();
+            peer.forward.meet(theirs);
         }
         if let (Some(node), Some(inbound)) = (learned, self.inbound()) {
             inbound.address_changed(node);

@@ -150,7 +150,7 @@ impl Node {
 
         let metrics = ServiceMetrics::register(&registry);
         let options = service_options(&config, watch_metrics);
-        let service = Service::new(store.clone(), engine.clone(), options, metrics);
+        let service = Service::new(store.clone(), engine.clone(), transport.clone(), options, metrics);
         let groups = group_gauges::GroupGauges::register(&registry, config.metrics.per_group);
         let http = Http::new(service.clone(), registry, groups, notices);
         let listeners = listeners.listen()?;

@@ -16,6 +16,8 @@ mod once;
 mod owned;
 #[path = "service/pipe.rs"]
 mod pipe;
+#[path = "service/plain_watch.rs"]
+mod plain_watch;
 #[path = "service/ports.rs"]
 mod ports;
 #[path = "service/unary.rs"]

@@ -87,9 +87,9 @@ async fn connect(
     groups: &[u32],
     work: &Arc<Work>,
 ) -> Result<Vec<Connection>, Fault> {
-    let leaders = match args.api {
-        Api::Unary => issue::leaders(context, groups).await?,
-        Api::Async | Api::Await => issue::Leaders::default(),
+    let targets = match args.api {
+        Api::Unary | Api::Forwarded => issue::targets(context, groups, args.api == Api::Forwarded).await?,
+        Api::Async | Api::Await => issue::Targets::default(),
     };
     let mut connections = Vec::new();
     for _ in 0..args.connections {
@@ -100,7 +100,7 @@ async fn connect(
             Api::Await => {
                 Connection::Awaited(Awaited::new(client_groups(context, args, groups).await?, work))
             }
-            Api::Unary => Connection::Unary(Unary::connect(&leaders, context, work)?),
+            Api::Unary | Api::Forwarded => Connection::Unary(Unary::connect(&targets, context, work)?),
         });
     }
     Ok(connections)

@@ -4,7 +4,9 @@
 
 pub mod check;
 pub mod cluster_id;
+pub mod details;
 pub mod limits;
+pub mod metadata;
 pub mod operation;
 pub mod packed;
 

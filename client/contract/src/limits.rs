@@ -22,6 +22,12 @@ pub const FRAME_BYTES_TARGET: usize = 64 << 10;
 pub const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + (1 << 20);
 /// Maximum size of the answer to one frame or batch of gets, in bytes. The answer to a single get always fits.
 pub const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of the answer to `BatchGetPage`, in bytes. Most gRPC clients accept 4 MiB by default.
+pub const GET_PAGE_BYTES_MAX: usize = 3 << 20;
+/// Maximum number of keys in a call of `WatchState` or `WatchEvents`.
+pub const WATCH_KEYS_MAX: usize = 1024;
+/// Maximum size of these keys together, in bytes.
+pub const WATCH_KEYS_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of sessions in a group: clients whose numbered writes it remembers.
 pub const SESSIONS_MAX: usize = 65_536;
 /// Maximum number of answers in one session.

@@ -521,7 +521,7 @@ impl Kv for Service {
             None => BatchGetItem { code: Code::NotFound.into(), node: None },
         };
         let items = request.keys.iter().map(item).collect();
-        Ok(Response::new(BatchGetResponse { index: 1, items, lag_ms: None }))
+        Ok(Response::new(BatchGetResponse { index: 1, items, ..Default::default() }))
     }
 
     async fn list_owned(&self, request: Request<ListOwnedRequest>) -> Result<Response<ListResponse>, Status> {

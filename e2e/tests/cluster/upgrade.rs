@@ -1,6 +1,9 @@
 //! Compatibility with earlier releases: their data directories, and clusters with nodes of both releases.
 
+use super::plain_client;
 use anyhow::{Context, Result, ensure};
+use dtkv_client::v1::GetRequest;
+use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, Compare, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, place, wait_until};
@@ -67,13 +70,28 @@ async fn is_whole(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Environment variable with the path of a directory that contains the `dtkv-node` of an earlier release.
+/// Environment variable with the path of a directory that contains the programs of an earlier release.
 const EARLIER: &str = "DTKV_EARLIER_RELEASE";
+
+pub(super) fn earlier(program: &str) -> Option<PathBuf> {
+    std::env::var_os(EARLIER).map(|directory| PathBuf::from(directory).join(program))
+}
+
+/// A node of this release answers a client in another language, or names a leader of the earlier release.
+async fn forwards_or_refers(cluster: &Cluster, node: u64, group_id: u32) -> Result<()> {
+    let read = plain_client::kv(cluster, node).get(GetRequest { group_id, ..Default::default() }).await;
+    if read.is_err() {
+        let failure = plain_client::failure(read)?;
+        let is_earlier =
+            failure.leader.as_ref().is_some_and(|leader| cluster.node(leader.node_id).program.is_some());
+        ensure!(failure.reason() == Reason::NotLeader && is_earlier, "{failure:?}");
+    }
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() -> Result<()> {
-    let Some(earlier) = std::env::var_os(EARLIER).map(|directory| PathBuf::from(directory).join("dtkv-node"))
-    else {
+    let Some(earlier) = earlier("dtkv-node") else {
         // Unlike `println!`, this is not captured by the test harness.
         writeln!(std::io::stderr(), "skipped: upgrade: {EARLIER} is not set")?;
         return Ok(());
@@ -94,6 +112,11 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
                 Ok(if behind { Err(status) } else { Ok(()) })
             })
             .await?;
+            for node in cluster.running().filter(|node| cluster.node(*node).program.is_none()) {
+                for group in cluster.groups() {
+                    forwards_or_refers(&cluster, node, group).await?;
+                }
+            }
         }
     }
     workload.progress(300).await?;

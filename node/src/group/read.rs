@@ -13,7 +13,7 @@ use crate::group::state_machine::StateMachine;
 use crate::ids::GroupId;
 use crate::planted::{self, Fault};
 use bytes::Bytes;
-use dtkv_contract::limits::ANSWER_BYTES_MAX;
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
 use dtkv_contract::packed;
 use dtkv_contract::v1::Consistency;
 use dtkv_contract::v1::failure::Reason;
@@ -274,4 +274,24 @@ fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<Answer, Failure> {
         }
     }
     Ok(Answer { index: state.applied_index(), results: results.into(), lag_ms: None })
+}
+
+/// Answers as many keys as fit into a page, which is at least one, and returns their number.
+pub(super) fn answer_page(replica: &Replica, keys: &[Bytes], lag_ms: Option<u64>) -> (usize, Answer) {
+    /// What the message of a node may take beyond its key and its packed form.
+    const ENVELOPE_BYTES: usize = 32;
+    let clock_ms = replica.clock_ms();
+    let state = replica.state();
+    let (mut results, mut count, mut other_bytes) = (Vec::new(), 0, 0);
+    for key in keys {
+        let before = results.len();
+        state.machine.tree.pack_get(key, clock_ms, &mut results);
+        other_bytes += key.len() + ENVELOPE_BYTES;
+        if count > 0 && results.len() + other_bytes > GET_PAGE_BYTES_MAX {
+            results.truncate(before);
+            break;
+        }
+        count += 1;
+    }
+    (count, Answer { index: state.applied_index(), results: results.into(), lag_ms })
 }

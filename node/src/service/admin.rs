@@ -2,11 +2,13 @@
 
 use crate::failure::Failure;
 use crate::ids::GroupId;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
+use crate::service::caller::Caller;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use crate::store::Store;
 use dtkv_contract::limits;
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
+use futures::TryFutureExt;
 use std::future::Future;
 use tonic::{Request, Response, Status};
 
@@ -96,11 +98,9 @@ impl Admin for Service {
         mut request: Request<v1::AddLearnerRequest>,
     ) -> Answer<v1::MembershipResponse> {
         self.keep_inner_addresses(request.get_mut().node.as_mut_slice());
-        self.ask_store(
-            "AddLearner",
-            request,
-            |store, request| async move { store.add_learner(request).await },
-        )
+        self.ask_leader("AddLearner", request.get_ref().group_id, request, |store, request| async move {
+            store.add_learner(request).await
+        })
         .await
     }
 
@@ -108,9 +108,12 @@ impl Admin for Service {
         &self,
         request: Request<v1::ChangeMembershipRequest>,
     ) -> Answer<v1::MembershipResponse> {
-        self.ask_store("ChangeMembership", request, |store, request| async move {
-            store.change_membership(request).await
-        })
+        self.ask_leader(
+            "ChangeMembership",
+            request.get_ref().group_id,
+            request,
+            |store, request| async move { store.change_membership(request).await },
+        )
         .await
     }
 
@@ -118,7 +121,7 @@ impl Admin for Service {
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Answer<v1::TransferLeaderResponse> {
-        self.ask_store("TransferLeader", request, |store, request| async move {
+        self.ask_leader("TransferLeader", request.get_ref().group_id, request, |store, request| async move {
             store.transfer_leader(request).await
         })
         .await
@@ -196,11 +199,33 @@ impl Service {
         A: Send + 'static,
         F: Future<Output = Result<A, Failure>> + Send + 'static,
     {
-        let mut call = self.0.metrics.call(method);
+        let (mut call, caller) = (self.0.metrics.call(method), Caller::of(&request));
         let result = tokio::spawn(work(self.0.store.clone(), request.into_inner())).await;
         let result = result.unwrap_or_else(|error| Err(Failure::internal(error.to_string()).unknown()));
         call.ended(&result);
-        result.map(Response::new).map_err(|failure| status::to_status(self.failure(failure)))
+        result.map(Response::new).map_err(|failure| self.status(caller, failure))
+    }
+
+    /// Like `ask_store`, for a step that only the leader of a group takes. Other nodes name the leader and do not
+    /// forward the call, because each node fences operators by its own epoch.
+    async fn ask_leader<Q, A, F>(
+        &self,
+        method: &'static str,
+        group_id: u32,
+        request: Request<Q>,
+        work: impl FnOnce(Store, Q) -> F,
+    ) -> Answer<A>
+    where
+        A: Send + 'static,
+        F: Future<Output = Result<A, Failure>> + Send + 'static,
+    {
+        let (service, caller) = (self.clone(), Caller::of(&request));
+        self.ask_store(method, request, |store, request| {
+            work(store, request).or_else(move |failure| async move {
+                Err(service.refer(caller, GroupId(group_id), failure).await)
+            })
+        })
+        .await
     }
 
     /// Problems that keep the node as a whole from accepting writes or from being ready. A nearly full disk

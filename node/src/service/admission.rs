@@ -193,6 +193,12 @@ impl Budget {
         self.used.load(Ordering::Relaxed)
     }
 
+    /// Reserves bytes for an answer that already exists, even beyond the limit.
+    pub fn force(self: &Arc<Budget>, bytes: usize) -> Hold {
+        self.used.fetch_add(bytes, Ordering::Relaxed);
+        Hold { budget: self.clone(), bytes }
+    }
+
     /// Reserves bytes for a request.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! Refuses clients of other clusters. A node may have taken over an address that such clients still use.
 //! Clients name their cluster, so the node refuses them before anything happens.
 
+use crate::service::caller::Caller;
 use crate::service::{Service, status};
 use axum::http::Response;
 use dtkv_contract::cluster_id::{METADATA, mismatch, to_metadata};
@@ -26,7 +27,7 @@ impl Service {
         if is_accepted(&own, wanted, is_admin) {
             return Ok(request);
         }
-        Err(status::to_status(mismatch(&own, wanted)))
+        Err(status::to_status(mismatch(&own, wanted), Caller::of(&request).details))
     }
 
     /// Adds this node's cluster to a response, so that clients stay with it.

@@ -24,6 +24,11 @@ pub struct ServiceMetrics {
     frames: [FrameMetrics; 2],
     frames_refused: IntCounterVec,
     streams: IntGauge,
+    forwarded: IntCounterVec,
+    /// Time from forwarding a unary call to its answer.
+    pub forward_seconds: HistogramVec,
+    /// How often this node has asked its peers where a group is.
+    pub lookups: IntCounter,
     /// Connections of clients.
     pub accept: AcceptMetrics,
     /// Bytes of requests and responses in flight; set at each scrape.
@@ -41,7 +46,7 @@ struct FrameMetrics {
 pub struct Gauged(IntGauge);
 
 impl Gauged {
-    fn new(gauge: &IntGauge) -> Gauged {
+    pub(super) fn new(gauge: &IntGauge) -> Gauged {
         gauge.inc();
         Gauged(gauge.clone())
     }
@@ -64,8 +69,12 @@ pub struct Call<'a> {
 impl Call<'_> {
     /// Notes the outcome.
     pub fn ended<T>(&mut self, result: &Result<T, Failure>) {
-        self.outcome = result.as_ref().map_or_else(|failure| status::label(failure.reason), |_| "ok");
+        self.outcome = outcome(result);
     }
+}
+
+fn outcome<T>(result: &Result<T, Failure>) -> &'static str {
+    result.as_ref().map_or_else(|failure| status::label(failure.reason), |_| "ok")
 }
 
 impl Drop for Call<'_> {
@@ -109,6 +118,20 @@ impl ServiceMetrics {
                 &["reason"],
             ),
             streams: gauge("dtkv_service_streams", "Open frame streams."),
+            forwarded: counters(
+                "dtkv_service_forwarded_total",
+                "Attempts to forward a call to another node, by method and outcome. A watch counts once for each response.",
+                &["method", "outcome"],
+            ),
+            forward_seconds: histograms(
+                "dtkv_service_forward_seconds",
+                "Time from forwarding a unary call to its answer.",
+                "method",
+            ),
+            lookups: counter(
+                "dtkv_service_group_lookups_total",
+                "Times that this node asked the others where a group is.",
+            ),
             accept: AcceptMetrics {
                 open: gauge("dtkv_service_connections", "Open client connections."),
                 refused: counter(
@@ -129,11 +152,14 @@ impl ServiceMetrics {
     }
 
     fn register_own(&self, registry: &Registry) {
-        let all: [Box<dyn Collector>; 7] = [
+        let all: [Box<dyn Collector>; 10] = [
             Box::new(self.requests.clone()),
             Box::new(self.request_seconds.clone()),
             Box::new(self.frames_refused.clone()),
             Box::new(self.streams.clone()),
+            Box::new(self.forwarded.clone()),
+            Box::new(self.forward_seconds.clone()),
+            Box::new(self.lookups.clone()),
             Box::new(self.accept.open.clone()),
             Box::new(self.accept.refused.clone()),
             Box::new(self.inflight_bytes.clone()),
@@ -146,6 +172,11 @@ impl ServiceMetrics {
     /// Starts to measure a unary call.
     pub fn call(&self, method: &'static str) -> Call<'_> {
         Call { metrics: self, method, started: clock::now(), outcome: "cancelled" }
+    }
+
+    /// Counts an attempt to forward a call.
+    pub fn forwarded<T>(&self, method: &'static str, result: &Result<T, Failure>) {
+        self.forwarded.with_label_values(&[method, outcome(result)]).inc();
     }
 
     /// Counts an answered frame.

@@ -8,6 +8,7 @@ use crate::failure::Failure;
 use crate::group::reply::Answer;
 use crate::ids::GroupId;
 use crate::service::admission::{self, Access, Hold};
+use crate::service::caller::Caller;
 use crate::service::metrics::Gauged;
 use crate::service::{Service, Submission};
 use dtkv_contract::v1::{Consistency, Frame, FrameReply};
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
@@ -30,6 +31,8 @@ struct Outgoing {
 /// The replies of one stream.
 pub struct Replies {
     queue: UnboundedReceiver<Outgoing>,
+    /// The error for a frame that could not be read. It follows the replies to all earlier frames.
+    unreadable: oneshot::Receiver<Status>,
     _open: Gauged,
 }
 
@@ -37,26 +40,39 @@ impl Stream for Replies {
     type Item = Result<FrameReply, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.queue.poll_recv(context).map(|next| next.map(|outgoing| Ok(outgoing.reply)))
+        self.queue.poll_recv(context).map(|next| match next {
+            Some(outgoing) => Some(Ok(outgoing.reply)),
+            None => self.unreadable.try_recv().ok().map(Err),
+        })
     }
 }
 
 impl Service {
     /// Starts reading a stream. It ends when the client has sent its last frame, when the client is gone, and
     /// when the node stops. Frames in flight are answered first.
-    pub(super) fn open_pipe(&self, frames: Streaming<Frame>) -> Replies {
+    pub(super) fn open_pipe(&self, caller: Caller, frames: Streaming<Frame>) -> Replies {
         let (send, queue) = unbounded_channel();
-        tokio::spawn(self.clone().read_frames(frames, send));
-        Replies { queue, _open: self.0.metrics.stream() }
+        let (service, (report, unreadable)) = (self.clone(), oneshot::channel());
+        tokio::spawn(async move {
+            if let Err(status) = service.read_frames(frames, &send).await {
+                // The client may be gone.
+                let _ = report.send(service.status(caller, service.unreadable(&status)));
+            }
+        });
+        Replies { queue, unreadable, _open: self.0.metrics.stream() }
     }
 
-    async fn read_frames(self, mut frames: Streaming<Frame>, replies: UnboundedSender<Outgoing>) {
+    async fn read_frames(
+        &self,
+        mut frames: Streaming<Frame>,
+        replies: &UnboundedSender<Outgoing>,
+    ) -> Result<(), Status> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
         loop {
             // Not reading slows down a client that has too many frames in flight.
             let next = async {
                 let place = places.clone().acquire_owned().await.ok()?;
-                let frame = frames.message().await.ok()??;
+                let frame = frames.message().await.transpose()?;
                 Some((place, frame))
             };
             let next = tokio::select! {
@@ -65,8 +81,8 @@ impl Service {
                 () = replies.closed() => None,
                 () = self.0.stop.cancelled() => None,
             };
-            let Some((place, frame)) = next else { return };
-            self.take_frame(frame, place, replies.clone());
+            let Some((place, frame)) = next else { return Ok(()) };
+            self.take_frame(frame?, place, replies.clone());
         }
     }
 
@@ -121,4 +137,5 @@ pub(super) fn unknown_consistency(number: i32) -> Failure {
     Failure::invalid(format!(
         "unknown consistency {number}; this node supports 0 (linearizable) to 2 (stale)"
     ))
+    .in_field("consistency")
 }

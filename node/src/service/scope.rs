@@ -53,7 +53,9 @@ pub fn own(op: &mut Op<'_>, scope: Option<&Scope>) -> Result<(), String> {
 /// If there are not exactly 16 bytes; the message names `field`.
 pub fn client_id(field: &str, bytes: &[u8]) -> Result<[u8; 16], Failure> {
     let length = bytes.len();
-    bytes.try_into().map_err(|_| Failure::invalid(format!("{field} has {length} bytes, it must have 16")))
+    bytes
+        .try_into()
+        .map_err(|_| Failure::invalid(format!("{field} has {length} bytes, it must have 16")).in_field(field))
 }
 
 /// Returns the caller and, if the request has a sequence, the scope of its one operation.
@@ -69,7 +71,8 @@ pub fn of_session(session: &v1::Session) -> Result<([u8; 16], Option<Scope>), Fa
     if acknowledged_below > sequence {
         return Err(Failure::invalid(format!(
             "session.acknowledged_below is {acknowledged_below}, above session.sequence, which is {sequence}"
-        )));
+        ))
+        .in_field("session.acknowledged_below"));
     }
     Ok((client_id, Some(Scope { client_id, sequence, acknowledged_below, operations: 1, is_retry })))
 }

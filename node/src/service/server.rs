@@ -3,8 +3,9 @@
 use crate::accept::{self, AcceptLimits, Connection};
 use crate::failure::Failure;
 use crate::service::Service;
-use crate::service::status::to_status;
-use dtkv_contract::v1;
+use crate::service::caller::Caller;
+use crate::service::gate::Gate;
+use crate::service::reflection;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::kv_server::KvServer;
 use futures::{Stream, StreamExt};
@@ -13,12 +14,14 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codec::CompressionEncoding::Gzip;
+use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
-use tower::util::MapResponseLayer;
+use tower::layer::layer_fn;
 
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
@@ -55,16 +58,18 @@ impl Service {
         let incoming = accept::incoming(listener, limits, self.0.metrics.accept.clone());
         let (in_time, late) = apart(incoming);
         // Responses may be larger than requests, for example for a batch of gets.
-        let kv = KvServer::new(self.clone()).max_decoding_message_size(options.request_bytes_max);
+        let kv = KvServer::new(self.clone())
+            .accept_compressed(Gzip)
+            .max_decoding_message_size(options.request_bytes_max);
         let service = self.clone();
         let kv = InterceptedService::new(kv, move |request| service.check_cluster(request, false));
         let service = self.clone();
-        let naming = MapResponseLayer::new(move |response| service.name_cluster(response));
-        let mut server = self.configure(Server::builder().layer(naming.clone()));
+        let gate = layer_fn(move |routes: Routes| Gate { service: service.clone(), routes });
+        let mut server = self.configure(Server::builder().layer(gate.clone()));
         let everything = self.with_administration(server.add_service(kv));
         let no_kv = KvServer::with_interceptor(self.clone(), self.refuse_late());
         let mut late_server = self
-            .configure(Server::builder().layer(naming))
+            .configure(Server::builder().layer(gate))
             .max_connection_age(LATE_AGE_MAX)
             .max_connection_age_grace(LATE_GRACE);
         let administration = self.with_administration(late_server.add_service(no_kv));
@@ -81,8 +86,8 @@ impl Service {
             "this node has {} client connections, which is its limit",
             self.0.options.connections_max
         );
-        let status = to_status(self.failure(Failure::overloaded(message, LATE_RETRY_AFTER_MS)));
-        move |_| Err(status.clone())
+        let (service, failure) = (self.clone(), Failure::overloaded(message, LATE_RETRY_AFTER_MS));
+        move |request| Err(service.status(Caller::of(&request), failure.clone()))
     }
 
     fn configure<L>(&self, server: Server<L>) -> Server<L> {
@@ -102,15 +107,16 @@ impl Service {
 
     /// Adds the services that every connection may use.
     fn with_administration<L: Clone>(&self, router: Router<L>) -> Router<L> {
-        let admin =
-            AdminServer::new(self.clone()).max_decoding_message_size(self.0.options.request_bytes_max);
+        let admin = AdminServer::new(self.clone())
+            .accept_compressed(Gzip)
+            .max_decoding_message_size(self.0.options.request_bytes_max);
         let service = self.clone();
         let admin = InterceptedService::new(admin, move |request| service.check_cluster(request, true));
         router
             .add_service(admin)
-            .add_service(HealthServer::new(self.clone()))
-            .add_optional_service(reflection_v1())
-            .add_optional_service(reflection_v1alpha())
+            .add_service(HealthServer::new(self.clone()).accept_compressed(Gzip))
+            .add_optional_service(reflection::v1())
+            .add_optional_service(reflection::v1alpha())
     }
 }
 
@@ -131,26 +137,4 @@ fn apart(
         })
     });
     (in_time, ReceiverStream::new(latecomers))
-}
-
-fn reflection() -> tonic_reflection::server::Builder<'static> {
-    tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(v1::DESCRIPTOR)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-}
-
-fn reflection_v1() -> Option<
-    tonic_reflection::server::v1::ServerReflectionServer<impl tonic_reflection::server::v1::ServerReflection>,
-> {
-    let built = reflection().build_v1();
-    built.inspect_err(|error| tracing::error!(%error, "cannot offer gRPC reflection")).ok()
-}
-
-/// For older tools.
-fn reflection_v1alpha() -> Option<
-    tonic_reflection::server::v1alpha::ServerReflectionServer<
-        impl tonic_reflection::server::v1alpha::ServerReflection,
-    >,
-> {
-    reflection().build_v1alpha().ok()
 }

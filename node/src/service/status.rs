@@ -2,8 +2,8 @@
 
 use crate::failure::Failure;
 use crate::ids::NodeId;
-use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::{details, v1};
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -54,14 +54,46 @@ pub fn to_v1(failure: Failure, address: impl FnOnce(NodeId) -> Option<v1::NodeAd
         outcome_unknown: failure.outcome_unknown,
         leader,
         retry_after_ms: failure.retry_after_ms.unwrap_or(0),
+        field: failure.field,
     }
 }
 
-/// The status of a unary call, with the failure in its details.
-pub fn to_status(failure: v1::Failure) -> Status {
+/// The failure that a peer has returned.
+pub fn from_v1(failure: v1::Failure) -> Failure {
+    Failure {
+        reason: failure.reason(),
+        message: failure.message,
+        outcome_unknown: failure.outcome_unknown,
+        leader: failure.leader.map(|leader| NodeId(leader.node_id)),
+        retry_after_ms: Some(failure.retry_after_ms).filter(|ms| *ms > 0),
+        field: failure.field,
+    }
+}
+
+/// The format of the details in a status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Details {
+    /// A `google.rpc.Status`.
+    #[default]
+    Standard,
+    /// The failure alone, which is all that Rust clients before 0.8.0 can read.
+    FailureAlone,
+}
+
+/// Messages may quote the request. A status repeats them up to four times, and most clients accept 8 KiB of metadata.
+const MESSAGE_BYTES_MAX: usize = 800;
+
+/// The status of a call, with the failure in its details.
+pub fn to_status(mut failure: v1::Failure, format: Details) -> Status {
+    if failure.message.len() > MESSAGE_BYTES_MAX {
+        failure.message.replace_range(failure.message.floor_char_boundary(MESSAGE_BYTES_MAX).., "...");
+    }
     let outcome = if failure.outcome_unknown { "outcome unknown" } else { "did not happen" };
-    let message = format!("{} ({outcome})", failure.message);
-    Status::with_details(code(failure.reason()), message, failure.encode_to_vec().into())
+    let (code, message) = (code(failure.reason()), format!("{} ({outcome})", failure.message));
+    match format {
+        Details::Standard => details::standard_status(code, message, &failure),
+        Details::FailureAlone => Status::with_details(code, message, failure.encode_to_vec().into()),
+    }
 }
 
 #[cfg(test)]
@@ -96,13 +128,20 @@ mod tests {
     }
 
     #[test]
+    fn a_long_message_still_fits_into_the_metadata_of_clients() {
+        let status = to_status(to_v1(Failure::invalid("€".repeat(9_000)), |_| None), Details::Standard);
+        let bytes: usize = status.into_http::<()>().headers().values().map(|value| value.len()).sum();
+        assert!(bytes < 7 << 10, "{bytes}");
+    }
+
+    #[test]
     fn the_details_carry_the_whole_failure() {
         let failure = Failure::not_leader(GroupId(7), Some(NodeId(3)));
         let address = |id: NodeId| {
             let (client_address, peer_address) = ("c:1".to_owned(), "p:2".to_owned());
             Some(v1::NodeAddress { node_id: id.0, client_address, peer_address })
         };
-        let status = to_status(to_v1(failure, address));
+        let status = to_status(to_v1(failure, address), Details::FailureAlone);
         assert_eq!(status.code(), Code::FailedPrecondition);
         let details = v1::Failure::decode(status.details()).expect("details");
         let leader = details.leader.clone().expect("a leader");
@@ -117,6 +156,6 @@ mod tests {
         let failure = Failure::not_leader(GroupId(7), Some(NodeId(3))).unknown();
         let details = to_v1(failure, |_| None);
         assert_eq!(details.leader.as_ref().map(|leader| leader.node_id), Some(3));
-        assert!(to_status(details).message().contains("outcome unknown"));
+        assert!(to_status(details, Details::Standard).message().contains("outcome unknown"));
     }
 }

@@ -11,14 +11,14 @@ use dtkv_contract::check;
 use dtkv_contract::packed::txn::{self, Relation, Target, Txn, TxnResult};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{self, Code};
-use std::time::Duration;
+use std::time::Instant;
 use v1::txn_op;
 
 impl Service {
     pub(super) async fn transact(
         &self,
-        timeout: Option<Duration>,
-        request: v1::TxnRequest,
+        deadline: Instant,
+        request: &v1::TxnRequest,
     ) -> Result<v1::TxnResponse, Failure> {
         self.0.store.group(GroupId(request.group_id))?;
         let numbers: Vec<[u8; 8]> = request.compares.iter().map(number).collect();
@@ -42,7 +42,7 @@ impl Service {
         let mut value = Vec::new();
         Txn { compares, then_ops: &packed_then, else_ops: &packed_else }.pack(&mut value);
         write.op.value = &value;
-        let (answer, _hold) = self.write(request.group_id, timeout, &write).await?;
+        let (answer, _hold) = self.write(request.group_id, deadline, &write).await?;
         let Ok(PackedResult::Txn(result)) = packed::results(&answer.results).next(Kind::Txn) else {
             return Err(not_a_result().unknown());
         };
@@ -104,7 +104,11 @@ fn read_compare<'a>(
         Some(v1::compare::Target::UpdateIndex(_)) => (Target::UpdateIndex, &number[..]),
         Some(v1::compare::Target::CreateIndex(_)) => (Target::CreateIndex, &number[..]),
         Some(v1::compare::Target::LockToken(_)) => (Target::LockToken, &number[..]),
-        None => return Err(Failure::invalid(format!("compares[{at}] has no target"))),
+        None => {
+            return Err(
+                Failure::invalid(format!("compares[{at}] has no target")).in_field(format!("compares[{at}]"))
+            );
+        }
     };
     let relation = match v1::compare::Relation::try_from(compare.relation) {
         Ok(v1::compare::Relation::Equal) => Relation::Equal,
@@ -115,7 +119,8 @@ fn read_compare<'a>(
             return Err(Failure::invalid(format!(
                 "compares[{at}].relation is {}; this node supports 0 to 3",
                 compare.relation
-            )));
+            ))
+            .in_field(format!("compares[{at}].relation")));
         }
     };
     Ok(txn::Compare { target, relation, key: &compare.key, operand })
@@ -123,7 +128,9 @@ fn read_compare<'a>(
 
 fn read_ops<'a>(branch: &str, group_id: u32, ops: &'a [v1::TxnOp]) -> Result<Vec<Op<'a>>, Failure> {
     let read = |(at, op): (usize, &'a v1::TxnOp)| {
-        let refused = |what: &str| Failure::invalid(format!("{branch}_ops[{at}] {what}"));
+        let refused = |what: &str| {
+            Failure::invalid(format!("{branch}_ops[{at}] {what}")).in_field(format!("{branch}_ops[{at}]"))
+        };
         let op = op.op.as_ref().ok_or_else(|| refused("has no operation that this node knows"))?;
         let (op, group, is_plain) = read_op(op);
         if !is_plain || (group != 0 && group != group_id) {

@@ -6,19 +6,14 @@ use crate::group::reply::Answer;
 use crate::ids::GroupId;
 use crate::service::admission::{Access, Hold};
 use crate::service::pipe::unknown_consistency;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, Submission, scope, status};
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, Submission, scope};
 use bytes::Bytes;
 use dtkv_contract::check;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
-use std::time::Duration;
-use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status};
-
-/// How long before the caller's deadline the answer is sent, so that it arrives in time.
-const ANSWER_MARGIN: Duration = Duration::from_millis(20);
+use std::time::Instant;
 
 /// A write of one operation, and the scope that makes it happen only once.
 pub(super) struct Write<'a> {
@@ -45,27 +40,13 @@ impl Write<'_> {
 pub(super) type Held = (Answer, Option<Hold>);
 
 impl Service {
-    /// Measures a call, and converts its failure into a status.
-    pub(super) async fn unary<Q, A>(
-        &self,
-        method: &'static str,
-        request: Request<Q>,
-        work: impl AsyncFnOnce(Option<Duration>, Q) -> Result<A, Failure>,
-    ) -> Result<Response<A>, Status> {
-        let mut call = self.0.metrics.call(method);
-        let timeout = caller_timeout(request.metadata());
-        let result = work(timeout, request.into_inner()).await;
-        call.ended(&result);
-        result.map(Response::new).map_err(|failure| status::to_status(self.failure(failure)))
-    }
-
     pub(super) async fn write_one(
         &self,
         group_id: u32,
-        timeout: Option<Duration>,
+        deadline: Instant,
         write: Write<'_>,
     ) -> Result<v1::WriteResponse, Failure> {
-        let answer = self.write_op(group_id, timeout, &write).await?;
+        let answer = self.write_op(group_id, deadline, &write).await?;
         match packed::results(&answer.results).next(write.op.kind) {
             Ok(PackedResult::Code(code)) => Ok(v1::WriteResponse { code: code.into(), index: answer.index }),
             _ => Err(not_a_result().unknown()),
@@ -75,10 +56,10 @@ impl Service {
     pub(super) async fn write_lock(
         &self,
         group_id: u32,
-        timeout: Option<Duration>,
+        deadline: Instant,
         write: Write<'_>,
     ) -> Result<v1::LockResponse, Failure> {
-        let answer = self.write_op(group_id, timeout, &write).await?;
+        let answer = self.write_op(group_id, deadline, &write).await?;
         match packed::results(&answer.results).next(write.op.kind) {
             Ok(PackedResult::Token(code, fencing_token)) => {
                 Ok(v1::LockResponse { code: code.into(), index: answer.index, fencing_token })
@@ -90,10 +71,10 @@ impl Service {
     pub(super) async fn write_owned(
         &self,
         group_id: u32,
-        timeout: Option<Duration>,
+        deadline: Instant,
         write: Write<'_>,
     ) -> Result<v1::OwnedResponse, Failure> {
-        let answer = self.write_op(group_id, timeout, &write).await?;
+        let answer = self.write_op(group_id, deadline, &write).await?;
         match packed::results(&answer.results).next(write.op.kind) {
             Ok(PackedResult::Count(code, count)) => {
                 Ok(v1::OwnedResponse { code: code.into(), index: answer.index, count })
@@ -103,28 +84,23 @@ impl Service {
     }
 
     /// Writes one operation. If it breaks a rule, it is refused here and costs no log entry.
-    async fn write_op(
-        &self,
-        group_id: u32,
-        timeout: Option<Duration>,
-        write: &Write<'_>,
-    ) -> Result<Answer, Failure> {
+    async fn write_op(&self, group_id: u32, deadline: Instant, write: &Write<'_>) -> Result<Answer, Failure> {
         self.0.store.group(GroupId(group_id))?;
-        check::check_owner(&write.op).map_err(Failure::invalid)?;
+        check::check_owner(&write.op).map_err(|what| Failure::invalid(what).in_field("session"))?;
         // Checked before packing, because the layout cannot hold every key.
         if let Err(code) = check::check_rules(&write.op) {
             let mut results = Vec::new();
             packed::pack_refusal(write.op.kind, code, &mut results);
             return Ok(Answer { results: results.into(), ..Answer::default() });
         }
-        Ok(self.write(group_id, timeout, write).await?.0)
+        Ok(self.write(group_id, deadline, write).await?.0)
     }
 
     /// Writes a batch. Items that break a rule are refused here, and the others go into one log entry.
     pub(super) async fn write_batch(
         &self,
         group_id: u32,
-        timeout: Option<Duration>,
+        deadline: Instant,
         items: &[Op<'_>],
         batch: Write<'_>,
     ) -> Result<v1::BatchWriteResponse, Failure> {
@@ -142,7 +118,7 @@ impl Service {
             true => Answer::default(),
             false => {
                 let batch = Write { op: Op { value: &ops, ..batch.op }, ..batch };
-                self.write(group_id, timeout, &batch).await?.0
+                self.write(group_id, deadline, &batch).await?.0
             }
         };
         batch_response(&answer, &refused)
@@ -151,7 +127,7 @@ impl Service {
     pub(super) async fn write(
         &self,
         group_id: u32,
-        timeout: Option<Duration>,
+        deadline: Instant,
         write: &Write<'_>,
     ) -> Result<Held, Failure> {
         self.ask(Submission {
@@ -160,7 +136,7 @@ impl Service {
             count: 1,
             access: Access::Write,
             consistency: Consistency::Linearizable,
-            deadline: self.deadline(timeout),
+            deadline,
             generation: write.generation,
         })
         .await
@@ -169,7 +145,7 @@ impl Service {
     pub(super) async fn read(
         &self,
         group_id: u32,
-        timeout: Option<Duration>,
+        deadline: Instant,
         keys: &[Bytes],
         consistency: i32,
     ) -> Result<Held, Failure> {
@@ -185,16 +161,40 @@ impl Service {
             count: keys.len() as u32,
             access: Access::Read,
             consistency,
-            deadline: self.deadline(timeout),
+            deadline,
             generation: 0,
         })
         .await
     }
 
+    pub(super) async fn read_batch(
+        &self,
+        deadline: Instant,
+        request: &v1::BatchGetRequest,
+    ) -> Result<v1::BatchGetResponse, Failure> {
+        check_keys(&request.keys)?;
+        let (answer, _hold) =
+            self.read(request.group_id, deadline, &request.keys, request.consistency).await?;
+        batch_get_response(&answer, &request.keys, request.keys.len())
+    }
+
+    pub(super) async fn read_batch_page(
+        &self,
+        deadline: Instant,
+        request: &v1::BatchGetRequest,
+    ) -> Result<v1::BatchGetResponse, Failure> {
+        let bytes = check_keys(&request.keys)?;
+        let group = self.0.store.group(GroupId(request.group_id))?;
+        Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
+        let _hold = self.0.budget.take(bytes + REQUEST_OVERHEAD_BYTES)?;
+        let (count, answer) = group.get_page(request, deadline).await?;
+        batch_get_response(&answer, &request.keys, count)
+    }
+
     pub(super) async fn list_page(
         &self,
-        timeout: Option<Duration>,
-        request: v1::ListRequest,
+        deadline: Instant,
+        request: &v1::ListRequest,
     ) -> Result<v1::ListResponse, Failure> {
         let group = self.0.store.group(GroupId(request.group_id))?;
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
@@ -202,19 +202,19 @@ impl Service {
             return Ok(v1::ListResponse { code: code.into(), ..Default::default() });
         }
         let _hold = self.hold_page()?;
-        group.list(&request, self.deadline(timeout)).await
+        group.list(request, deadline).await
     }
 
     pub(super) async fn owned_page(
         &self,
-        timeout: Option<Duration>,
-        request: v1::ListOwnedRequest,
+        deadline: Instant,
+        request: &v1::ListOwnedRequest,
     ) -> Result<v1::ListResponse, Failure> {
         let group = self.0.store.group(GroupId(request.group_id))?;
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
         let owner = scope::client_id("client_id", &request.client_id)?;
         let _hold = self.hold_page()?;
-        group.list_owned(owner, &request, self.deadline(timeout)).await
+        group.list_owned(owner, request, deadline).await
     }
 
     /// Reserves memory for a page of maximum size, because its size is not known yet.
@@ -263,6 +263,25 @@ fn batch_response(answer: &Answer, refused: &[Option<Code>]) -> Result<v1::Batch
     })
 }
 
+/// Checks the limits for a batch of gets, and returns the size of its keys.
+fn check_keys(keys: &[Bytes]) -> Result<usize, Failure> {
+    let bytes = keys.iter().map(Bytes::len).sum();
+    check::check_batch_size(keys.len(), bytes).map_err(|what| Failure::invalid(what).in_field("keys"))?;
+    Ok(bytes)
+}
+
+/// The response for an answer to the first `count` keys.
+fn batch_get_response(
+    answer: &Answer,
+    keys: &[Bytes],
+    count: usize,
+) -> Result<v1::BatchGetResponse, Failure> {
+    let items = items(answer, &keys[..count])?.into_iter();
+    let items = items.map(|(code, node)| v1::BatchGetItem { code: code.into(), node }).collect();
+    let remaining = (keys.len() - count) as u32;
+    Ok(v1::BatchGetResponse { index: answer.index, items, lag_ms: answer.lag_ms, remaining })
+}
+
 /// Converts packed results of gets into messages. Values stay slices of the answer.
 pub(super) fn items(answer: &Answer, keys: &[Bytes]) -> Result<Vec<(Code, Option<v1::Node>)>, Failure> {
     let mut results = packed::results(&answer.results);
@@ -295,48 +314,9 @@ pub(super) fn not_a_result() -> Failure {
     Failure::internal("the store's answer does not match the request")
 }
 
-/// The caller's deadline (`grpc-timeout`), less the time that the answer needs to arrive.
-fn caller_timeout(metadata: &MetadataMap) -> Option<Duration> {
-    let text = metadata.get("grpc-timeout")?.to_str().ok()?;
-    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let number: u64 = digits.parse().ok()?;
-    let timeout = match unit {
-        "H" => Duration::from_secs(number.checked_mul(3_600)?),
-        "M" => Duration::from_secs(number.checked_mul(60)?),
-        "S" => Duration::from_secs(number),
-        "m" => Duration::from_millis(number),
-        "u" => Duration::from_micros(number),
-        "n" => Duration::from_nanos(number),
-        _ => return None,
-    };
-    Some(timeout - ANSWER_MARGIN.min(timeout / 10))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_callers_deadline_is_read_in_every_unit() {
-        let cases = [
-            ("2H", Some(Duration::from_secs(7_200))),
-            ("3M", Some(Duration::from_secs(180))),
-            ("4S", Some(Duration::from_secs(4))),
-            ("5000m", Some(Duration::from_secs(5))),
-            ("6000000u", Some(Duration::from_secs(6))),
-            ("7000000000n", Some(Duration::from_secs(7))),
-            ("", None),
-            ("S", None),
-            ("5x", None),
-            ("-1S", None),
-        ];
-        for (text, expected) in cases {
-            let mut metadata = MetadataMap::new();
-            metadata.insert("grpc-timeout", text.parse().expect("a header"));
-            assert_eq!(caller_timeout(&metadata), expected.map(|e| e - ANSWER_MARGIN), "{text}");
-        }
-        assert_eq!(caller_timeout(&MetadataMap::new()), None);
-    }
 
     #[test]
     fn refused_items_of_a_batch_take_their_place_among_the_codes() {

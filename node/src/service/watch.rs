@@ -2,7 +2,9 @@
 //! when the connection asks for them.
 
 use crate::failure::Failure;
+use crate::group::Group;
 use crate::ids::GroupId;
+use crate::service::caller::Caller;
 use crate::service::{Service, admission};
 use crate::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_contract::limits::check_key_or_root;
@@ -12,6 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
@@ -42,6 +45,8 @@ pub struct Deliveries {
     progress: Interval,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     is_over: bool,
+    /// The error for a request that could not be read.
+    unreadable: oneshot::Receiver<Status>,
     /// Ends the task that reads the requests.
     _reader: DropGuard,
 }
@@ -60,7 +65,9 @@ impl Stream for Deliveries {
         while self.progress.poll_tick(context).is_ready() {
             self.outbox.progress_due();
         }
-        self.outbox.poll(context).map(|response| response.map(Ok))
+        self.outbox
+            .poll(context)
+            .map(|response| response.map(Ok).or_else(|| self.unreadable.try_recv().ok().map(Err)))
     }
 }
 
@@ -82,18 +89,21 @@ impl Drop for Deliveries {
 
 impl Service {
     /// Starts reading a stream. It ends when the client has finished or is gone, and when the node stops.
-    pub(super) fn open_watches(&self, requests: Streaming<v1::WatchRequest>) -> Deliveries {
+    pub(super) fn open_watches(&self, caller: Caller, requests: Streaming<v1::WatchRequest>) -> Deliveries {
         let limits = &self.0.options.watch;
-        let outbox = Outbox::new(OutboxOptions {
-            window_bytes: limits.window_bytes,
-            queue_bytes_max: limits.window_bytes * QUEUED_WINDOWS,
-            watches_max: limits.watches_per_stream_max,
-            progress_interval: limits.progress_interval,
-        });
+        let outbox = self.new_outbox();
         let mut progress = tokio::time::interval(limits.progress_interval);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let gone = CancellationToken::new();
-        tokio::spawn(self.clone().read_watch_requests(requests, outbox.clone(), gone.clone()));
+        let (report, unreadable) = oneshot::channel();
+        let (service, read_into) = (self.clone(), outbox.clone());
+        tokio::spawn(gone.clone().run_until_cancelled_owned(async move {
+            if let Err(status) = service.read_watch_requests(requests, &read_into).await {
+                // The client may be gone.
+                let _ = report.send(service.status(caller, service.unreadable(&status)));
+            }
+            read_into.finish();
+        }));
         self.0.options.watch_metrics.streams.inc();
         Deliveries {
             service: self.clone(),
@@ -101,48 +111,51 @@ impl Service {
             progress,
             stopping: Box::pin(self.0.stopping.clone().cancelled_owned()),
             is_over: false,
+            unreadable,
             _reader: gone.drop_guard(),
         }
     }
 
+    pub(super) fn new_outbox(&self) -> Arc<Outbox> {
+        let limits = &self.0.options.watch;
+        Outbox::new(OutboxOptions {
+            window_bytes: limits.window_bytes,
+            queue_bytes_max: limits.window_bytes * QUEUED_WINDOWS,
+            watches_max: limits.watches_per_stream_max,
+            progress_interval: limits.progress_interval,
+        })
+    }
+
     async fn read_watch_requests(
-        self,
+        &self,
         mut requests: Streaming<v1::WatchRequest>,
-        outbox: Arc<Outbox>,
-        gone: CancellationToken,
-    ) {
+        outbox: &Arc<Outbox>,
+    ) -> Result<(), Status> {
         loop {
-            let next = async {
-                outbox.room_for_news().await;
-                requests.message().await
-            };
-            let next = tokio::select! {
-                biased;
-                () = gone.cancelled() => return,
-                next = next => next,
-            };
-            let Ok(Some(request)) = next else { return outbox.finish() };
+            outbox.room_for_news().await;
+            let Some(request) = requests.message().await? else { return Ok(()) };
             if request.acknowledged_bytes > 0 {
                 outbox.acknowledge(request.acknowledged_bytes);
             }
             request.cancel.iter().for_each(|id| outbox.cancel(*id));
             for create in request.create {
                 let id = create.watch_id;
-                if let Err(failure) = self.create_watch(create, &outbox) {
+                let group = self.0.store.group(GroupId(create.group_id));
+                if let Err(failure) = group.and_then(|group| self.create_watch(&group, &create, outbox)) {
                     outbox.refuse(id, self.failure(failure));
                 }
             }
         }
     }
 
-    fn create_watch(&self, create: v1::WatchCreate, outbox: &Arc<Outbox>) -> Result<(), Failure> {
-        let group = self.0.store.group(GroupId(create.group_id))?;
-        let request = checked(&create)?;
-        if !group.is_ready() {
-            let message =
-                format!("the replica of {} on this node has no leader or is catching up", group.id());
-            return Err(Failure::new(Reason::GroupNotReady, message));
-        }
+    pub(super) fn create_watch(
+        &self,
+        group: &Group,
+        create: &v1::WatchCreate,
+        outbox: &Arc<Outbox>,
+    ) -> Result<(), Failure> {
+        let request = checked(create)?;
+        check_ready(group)?;
         let (open, limit) = (self.0.options.watch_metrics.watches.get(), self.0.options.watch.watches_max);
         if usize::try_from(open).is_ok_and(|open| open >= limit) {
             let message = format!("this node has {open} watches, the limit is {limit}");
@@ -150,6 +163,15 @@ impl Service {
         }
         group.watch(request, outbox)
     }
+}
+
+/// A replica without a leader may miss changes.
+pub(super) fn check_ready(group: &Group) -> Result<(), Failure> {
+    if group.is_ready() {
+        return Ok(());
+    }
+    let message = format!("the replica of {} on this node has no leader or is catching up", group.id());
+    Err(Failure::new(Reason::GroupNotReady, message))
 }
 
 fn checked(create: &v1::WatchCreate) -> Result<WatchRequest, Failure> {
@@ -161,17 +183,22 @@ fn checked(create: &v1::WatchCreate) -> Result<WatchRequest, Failure> {
             create.mode
         ))
     })?;
-    let kind = |kind: &i32| match v1::EventKind::try_from(*kind) {
-        Ok(kind) if kind != v1::EventKind::EventUnspecified => Ok(kind),
-        _ => Err(Failure::invalid(format!("unknown kind of event {kind}; this node supports 1 to 4"))),
-    };
     Ok(WatchRequest {
         id: create.watch_id,
         key: Arc::from(&create.key[..]),
         mode,
         index: create.index,
         keys_only: create.keys_only,
-        kinds: create.kinds.iter().map(kind).collect::<Result<_, _>>()?,
+        kinds: check_kinds(&create.kinds)?,
         generation: create.generation,
     })
+}
+
+pub(super) fn check_kinds(kinds: &[i32]) -> Result<Vec<v1::EventKind>, Failure> {
+    let kind = |kind: &i32| match v1::EventKind::try_from(*kind) {
+        Ok(kind) if kind != v1::EventKind::EventUnspecified => Ok(kind),
+        _ => Err(Failure::invalid(format!("unknown kind of event {kind}; this node supports 1 to 4"))
+            .in_field("kinds")),
+    };
+    kinds.iter().map(kind).collect()
 }

@@ -53,6 +53,7 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
         release: RELEASE.to_owned(),
         answers_roll_calls: true,
         data_format: FORMAT_VERSION,
+        answers_forwarded: true,
     }
 }
 

@@ -52,6 +52,10 @@ impl Contact {
         self.ever.load(Ordering::Relaxed).then(|| self.silence())
     }
 
+    pub fn is_lost(&self) -> bool {
+        self.lost.load(Ordering::Relaxed)
+    }
+
     /// Marks the peer as lost. Returns true if it was not lost before.
     fn lose(&self) -> bool {
         !self.lost.swap(true, Ordering::AcqRel)
@@ -104,6 +108,8 @@ impl Shared {
         let Some(peer) = self.peer(node) else { return };
         if peer.contact.lose() {
             tracing::warn!(peer = %node, "lost a peer that was last heard {:?} ago", peer.contact.silence());
+            // Clients must not wait for it while its groups have new leaders.
+            peer.forward.cut();
             if let Some(inbound) = self.inbound() {
                 inbound.peer_lost(node);
             }

@@ -11,6 +11,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registr
 pub struct TransportMetrics {
     append: LaneMetrics,
     control: LaneMetrics,
+    forward: LaneMetrics,
     connects: IntCounterVec,
     connected: IntGaugeVec,
     pub(super) snapshot_sent_bytes: IntCounter,
@@ -80,6 +81,7 @@ impl TransportMetrics {
         TransportMetrics {
             append: lane("append"),
             control: lane("control"),
+            forward: lane("forward"),
             connects: counters(
                 "dtkv_transport_connects_total",
                 "Streams opened to a peer.",
@@ -112,6 +114,7 @@ impl TransportMetrics {
         match lane {
             Lane::Append => &self.append,
             Lane::Control => &self.control,
+            Lane::Forward => &self.forward,
         }
     }
 
@@ -161,6 +164,7 @@ fn lane_name(lane: Lane) -> &'static str {
     match lane {
         Lane::Append => "append",
         Lane::Control => "control",
+        Lane::Forward => "forward",
     }
 }
 

@@ -202,6 +202,9 @@ impl Link {
         if basis.identity.cluster_id.is_empty() {
             return Err(unreachable(self.peer, "this node has not joined a cluster yet"));
         }
+        if self.lane == pb::Lane::Forward && shared.predates_forwarding(self.peer) {
+            return Err(unreachable(self.peer, "it was downgraded to a release without forwarding"));
+        }
         let patience = shared.options.connect_timeout;
         match tokio::time::timeout(patience, self.open(shared, &basis.identity, address)).await {
             Ok(Ok(stream)) => Ok(stream),

@@ -1,7 +1,7 @@
 //! The answering side of the transport, which serves the peer port.
 
 use super::hello::{Refusal, hello, judge};
-use super::queue::{BatchStream, Outbound, Replies};
+use super::queue::{BatchStream, Outbound, PushError, Replies};
 use super::{Shared, snapshot_stream};
 use crate::ids::NodeId;
 use crate::peer_v1 as pb;
@@ -9,8 +9,12 @@ use crate::peer_v1::message::Body;
 use crate::peer_v1::peer_server::{Peer, PeerServer as Generated};
 use prost::Message;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
+
+/// How often an answer that waits for room tries again.
+const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The tonic service of the peer port.
 pub type PeerServer = Generated<PeerService>;
@@ -52,6 +56,14 @@ impl ReplySender {
         }
         if self.0.outbound.push(message).is_err() {
             self.0.cut.cancel();
+        }
+    }
+
+    /// Like [`ReplySender::send`], but waits while the queue is full: a few large answers can fill it although the
+    /// peer reads them.
+    pub async fn send_when_room(&self, message: pb::Message) {
+        while self.0.outbound.push(message.clone()) == Err(PushError::Full) {
+            tokio::time::sleep(ROOM_INTERVAL).await;
         }
     }
 }
@@ -172,7 +184,12 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, messages: Vec<pb::Mess
         #[cfg(test)]
         None,
     );
-    let inbound = shared.inbound();
+    if connection.lane == pb::Lane::Forward
+        && let Some(handle) = shared.forward_handler.read().clone()
+    {
+        return messages.into_iter().for_each(|message| handle(message, reply.clone()));
+    }
+    let inbound = shared.inbound().filter(|_| connection.lane != pb::Lane::Forward);
     for message in messages {
         match (&message.body, &inbound) {
             (Some(Body::Ping(nonce)), _) => reply.send(with_body(&message, Body::Pong(*nonce))),

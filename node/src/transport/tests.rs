@@ -1,6 +1,7 @@
 //! Transports over real sockets on loopback.
 
 mod earlier_release;
+mod forward;
 
 use super::peer_stream::dial;
 use super::*;

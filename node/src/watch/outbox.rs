@@ -86,8 +86,12 @@ struct State {
     catching_up: FxHashMap<GroupId, CatchUp>,
     created: VecDeque<v1::WatchCreated>,
     ended: VecDeque<v1::WatchEnded>,
+    /// Requests for an id that is in use.
+    refused: VecDeque<v1::WatchEnded>,
     /// Watches that have ended here, but are still registered at their hub.
     orphans: Vec<(u32, Watch)>,
+    /// See [`Outbox::keep_order`].
+    keeps_order: bool,
     is_opened: bool,
     is_finished: bool,
     /// The client has closed the stream.
@@ -132,6 +136,12 @@ impl Outbox {
     pub fn new(options: OutboxOptions) -> Arc<Outbox> {
         let (state, news_sent) = (Mutex::default(), Notify::new());
         Arc::new(Outbox { options, state, news_sent, waker: AtomicWaker::new() })
+    }
+
+    /// Keeps the events of different watches in the order of the log. The watches must belong to one group, share no
+    /// event, begin at the same index, and all be added before the first poll.
+    pub fn keep_order(&self) {
+        self.state.lock().keeps_order = true;
     }
 
     /// Adds a watch. True if the hub must be started.
@@ -254,10 +264,15 @@ impl Outbox {
         true
     }
 
-    /// Reports that a watch was refused.
+    /// Reports that a watch was refused. If a running watch has its id, the client must not take that one for ended.
     pub fn refuse(&self, id: u32, failure: v1::Failure) {
         let ended = v1::WatchEnded { watch_ids: vec![id], failure: Some(failure), ..Default::default() };
-        self.state.lock().ended.push_back(ended);
+        let mut state = self.state.lock();
+        match state.watches.contains_key(&id) {
+            true => state.refused.push_back(ended),
+            false => state.ended.push_back(ended),
+        }
+        drop(state);
         self.waker.wake();
     }
 
@@ -430,7 +445,7 @@ fn ahead(id: u32, group: GroupId, asked: u64, reached: u64) -> v1::WatchEnded {
 
 impl State {
     fn news(&self) -> usize {
-        self.created.len() + self.ended.len()
+        self.created.len() + self.ended.len() + self.refused.len()
     }
 
     /// Removes a watch.
@@ -469,6 +484,9 @@ impl State {
                 *next = if planted::has(Fault::EventLost) { here.behind_event() } else { here };
                 watch.hub.metrics().fallbacks.inc();
                 self.catch_up(id);
+                if self.keeps_order {
+                    self.catch_up_all(here);
+                }
                 false
             }
             Mode::Events { .. } => {

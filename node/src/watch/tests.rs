@@ -448,3 +448,23 @@ fn progress_claims_only_what_was_sent() {
     stream.drain();
     assert_eq!(stream.progress.last().unwrap().index, 11);
 }
+
+#[test]
+fn watches_that_keep_their_order_fall_back_together() {
+    let mut fixture = Fixture::new();
+    let mut stream = Stream::with(1, 0);
+    stream.outbox.keep_order();
+    fixture.watch_events(&stream, 1, "a", None);
+    fixture.watch_events(&stream, 2, "b", None);
+    stream.drain();
+    // The second event finds the queue full, and the third finds it empty again.
+    fixture.apply(&[put("a")]);
+    fixture.apply(&[put("a")]);
+    fixture.dispatch();
+    assert!(stream.poll());
+    fixture.apply(&[put("b")]);
+    fixture.dispatch();
+    stream.drain();
+    let order: Vec<_> = stream.delivered.iter().map(|(id, (.., index))| (*id, *index)).collect();
+    assert_eq!(order, [(1, 1), (1, 2), (2, 3)]);
+}

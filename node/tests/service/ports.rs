@@ -185,3 +185,25 @@ async fn every_call_of_the_contract_is_served() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reflection_continues_after_an_unknown_symbol() {
+    let node = Running::start_empty(|_| {}).await;
+    let requests =
+        ["no.Such", "dtkv.v1.Failure", "google.rpc.ErrorInfo"].map(|symbol| ServerReflectionRequest {
+            host: String::new(),
+            message_request: Some(MessageRequest::FileContainingSymbol(symbol.to_owned())),
+        });
+    let mut reflection = ServerReflectionClient::new(node.channel().await);
+    let stream = reflection.server_reflection_info(tokio_stream::iter(requests)).await;
+    let mut stream = stream.expect("a stream").into_inner();
+    let mut next = async || stream.message().await.expect("no error").expect("a message").message_response;
+    let not_found = tonic::Code::NotFound as i32;
+    assert!(
+        matches!(next().await, Some(MessageResponse::ErrorResponse(error)) if error.error_code == not_found)
+    );
+    for _ in 0..2 {
+        assert!(matches!(next().await, Some(MessageResponse::FileDescriptorResponse(_))));
+    }
+    node.stop().await;
+}

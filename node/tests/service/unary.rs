@@ -163,7 +163,8 @@ async fn a_message_beyond_the_limit_is_refused() {
     let node = Running::start().await;
     let huge = v1::PutRequest { value: Bytes::from(vec![b'v'; 6 << 20]), ..put("k", "v") };
     let status = node.kv().await.put(huge).await.expect_err("too large");
-    assert_eq!(status.code(), tonic::Code::OutOfRange);
+    assert_eq!(status.code(), tonic::Code::InvalidArgument);
+    assert!(failure(&status).message.contains("5242880 bytes"), "{status:?}");
     node.stop().await;
 }
 
@@ -209,5 +210,25 @@ async fn an_answer_that_is_too_large_is_refused_and_asked_for_in_parts_by_the_cl
     }
     let limits = node.admin().await.limits(v1::LimitsRequest {}).await.expect("an answer").into_inner();
     assert_eq!(limits.answer_bytes_max, 16 << 20);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_of_gets_fit_default_clients_and_a_whole_batch_is_never_cut() {
+    let node = Running::start().await;
+    let mut kv = node.kv().await;
+    kv.put(v1::PutRequest { value: vec![b'v'; 1 << 20].into(), ..put("k", "v") }).await.expect("written");
+    let keys = ["k", "none", "k", "a..b", "k", "k", "", "k", "k"].map(bytes).to_vec();
+    let mut request = v1::BatchGetRequest { group_id: GROUP, keys, ..Default::default() };
+    let whole = kv.batch_get(request.clone()).await.expect("an answer").into_inner();
+    assert_eq!((whole.items.len(), whole.remaining), (9, 0));
+    let (mut kv, mut items) = (kv.max_decoding_message_size(3 << 20), Vec::new());
+    for remaining in [5, 2, 0] {
+        let page = kv.batch_get_page(request.clone()).await.expect("a page").into_inner();
+        assert_eq!(page.remaining, remaining);
+        request.keys.drain(..page.items.len());
+        items.extend(page.items);
+    }
+    assert!(items == whole.items);
     node.stop().await;
 }

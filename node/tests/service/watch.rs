@@ -206,7 +206,6 @@ async fn bad_watches_are_refused_one_by_one() {
             Reason::InvalidArgument,
             "kind of event 17",
         ),
-        (WatchCreate { watch_id: 1, ..good.clone() }, Reason::InvalidArgument, "in use"),
         (WatchCreate { watch_id: 7, ..good.clone() }, Reason::Overloaded, "open another stream"),
     ];
     let second = WatchCreate { watch_id: 6, ..good.clone() };
@@ -312,5 +311,24 @@ async fn a_group_that_does_not_exist_ends_a_watch() {
     assert_eq!(error.reason(), Reason::GroupNotFound, "{error}");
     let refused = in_time(client.group(GROUP).watch("a..b").next()).await.expect_err("no such key");
     assert_eq!(refused.code(), Some(Code::InvalidKey));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_used_twice_is_refused_and_its_watch_continues() {
+    let node = Running::start().await;
+    let mut stream = Stream::open(&node).await;
+    for key in ["k", "other", "in..valid"] {
+        stream.create(1, key, WatchMode::WatchEvents, None);
+    }
+    let mut refused = Vec::new();
+    while refused.len() < 2 {
+        let response = stream.next().await.expect("the stream continues");
+        assert_eq!(response.ended, []);
+        refused.extend(response.refused);
+    }
+    assert!(refused[0].failure.as_ref().is_some_and(|failure| failure.message.contains("id 1 is in use")));
+    client_group(&node).await.put("k", "v").await.expect("written");
+    in_time(stream.find(|response| !response.deliveries.is_empty())).await;
     node.stop().await;
 }

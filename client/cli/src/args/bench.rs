@@ -15,9 +15,10 @@ bench watch writes to --watched-keys keys below `bench-watch`, at --rate writes 
 (default 10,000). --watchers watches, spread over -c clients, receive the changes. Latency counts
 from the acknowledgement of the write. Memory is measured at the end, under load.
 
---api:  async  one thread for each connection sends, callbacks receive the answers; the fastest
-        await  one task for each operation in flight awaits the client's futures
-        unary  as await, but with unary gRPC calls to the leader, as in other languages
+--api:  async      one thread for each connection sends, callbacks receive the answers; the fastest
+        await      one task for each operation in flight awaits the client's futures
+        unary      as await, but with unary gRPC calls to the leader, as in other languages
+        forwarded  as unary, but to another node, which forwards them to the leader
 
 Examples:
   dtkv bench put -d 10s
@@ -70,7 +71,7 @@ pub struct BenchArgs {
     /// Maximum number of operations in a frame
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256), value_name = "N")]
     pub frame_ops: Option<u32>,
-    /// How operations are issued: async, await or unary; see below
+    /// How operations are issued: async, await, unary or forwarded; see below
     #[arg(long, value_enum, default_value = "async", hide_possible_values = true)]
     pub api: Api,
     /// Number of measurements; with more than one, the minimum, median and maximum are shown
@@ -131,6 +132,7 @@ pub enum Api {
     Async,
     Unary,
     Await,
+    Forwarded,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

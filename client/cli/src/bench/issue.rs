@@ -1,4 +1,4 @@
-//! The three ways to send operations (`--api`).
+//! The ways to send operations (`--api`).
 
 use super::work::{Drawn, Work};
 use crate::context::Context;
@@ -8,7 +8,7 @@ use dtkv_client::packed::{Kind, Op};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::{Code, GetRequest, PutRequest};
-use dtkv_client::{Error, ErrorKind, Group, OpResult, cluster_id};
+use dtkv_client::{Error, ErrorKind, Group, OpResult, cluster_id, metadata};
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -75,13 +75,14 @@ impl Awaited {
     }
 }
 
-/// Uses unary calls to the nodes that led the groups at the start.
+/// Uses unary calls to the nodes that led the groups at the start, or to others that forward them.
 #[derive(Clone)]
 pub struct Unary {
-    /// Id and leader of each group.
-    leaders: Arc<[(u32, KvClient<Channel>)]>,
+    /// Id and node of each group.
+    targets: Arc<[(u32, KvClient<Channel>)]>,
     /// Nodes of other clusters refuse requests with this id, in case one takes over an address.
     cluster: MetadataValue<Ascii>,
+    is_forwarded: bool,
     keys: Arc<[Bytes]>,
     value: Bytes,
     consistency: i32,
@@ -89,10 +90,10 @@ pub struct Unary {
 }
 
 impl Unary {
-    pub fn connect(leaders: &Leaders, context: &Context, work: &Work) -> Result<Unary, Fault> {
+    pub fn connect(targets: &Targets, context: &Context, work: &Work) -> Result<Unary, Fault> {
         let mut channels: HashMap<&str, KvClient<Channel>> = HashMap::new();
         let mut groups = Vec::new();
-        for (id, address) in &leaders.addresses {
+        for (id, address) in &targets.addresses {
             if !channels.contains_key(address.as_str()) {
                 let endpoint = Endpoint::from_shared(format!("http://{address}"));
                 let endpoint =
@@ -102,8 +103,9 @@ impl Unary {
             groups.push((*id, channels[address.as_str()].clone()));
         }
         Ok(Unary {
-            leaders: groups.into(),
-            cluster: leaders.cluster_id.parse().unwrap_or(MetadataValue::from_static("")),
+            targets: groups.into(),
+            cluster: targets.cluster_id.parse().unwrap_or(MetadataValue::from_static("")),
+            is_forwarded: targets.is_forwarded,
             keys: work.keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(),
             value: Bytes::copy_from_slice(&work.value),
             consistency: dtkv_client::v1::Consistency::from(context.settings.freshness).into(),
@@ -112,7 +114,7 @@ impl Unary {
     }
 
     async fn issue(&self, drawn: Drawn) -> Outcome {
-        let (group_id, kv) = &self.leaders[drawn.group];
+        let (group_id, kv) = &self.targets[drawn.group];
         let (mut kv, group_id, key) = (kv.clone(), *group_id, self.keys[drawn.key].clone());
         let code = match drawn.is_read {
             true => {
@@ -131,6 +133,11 @@ impl Unary {
         let mut request = tonic::Request::new(message);
         request.set_timeout(self.timeout);
         request.metadata_mut().insert(cluster_id::METADATA, self.cluster.clone());
+        if self.is_forwarded {
+            request
+                .metadata_mut()
+                .insert(metadata::FORWARD, MetadataValue::from_static(metadata::FORWARD_ON));
+        }
         request
     }
 }
@@ -152,29 +159,38 @@ impl Issue for Unary {
     }
 }
 
-/// The leaders of the groups.
+/// The nodes that get the unary calls.
 #[derive(Default)]
-pub struct Leaders {
+pub struct Targets {
     cluster_id: String,
-    /// Id and leader's address of each group.
+    is_forwarded: bool,
+    /// Id and node's address of each group.
     addresses: Vec<(u32, String)>,
 }
 
-pub async fn leaders(context: &Context, groups: &[u32]) -> Result<Leaders, Fault> {
+pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> Result<Targets, Fault> {
     let admin = context.admin();
     let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
     let identity = nodes.iter().find_map(|node| node.identity.as_ref().ok());
     let cluster_id = identity.map(|identity| identity.cluster_id.clone()).unwrap_or_default();
-    let address = |id: u32| {
-        let leader = report.groups.iter().find(|group| group.group_id == id)?.leader?;
-        let node = nodes.iter().find(|node| node.address.node_id == leader)?;
-        Some((id, node.address.client_address.clone()))
+    let address = |&id: &u32| {
+        let no_leader = || Fault::failed(format!("group {id} has no leader; dtkv groups shows its state"));
+        let group = report.groups.iter().find(|group| group.group_id == id);
+        let leader = group.and_then(|group| group.leader).ok_or_else(no_leader)?;
+        let node = match is_forwarded {
+            false => nodes.iter().find(|node| node.address.node_id == leader).ok_or_else(no_leader)?,
+            true => {
+                let other = nodes.iter().find(|node| node.address.node_id != leader && node.identity.is_ok());
+                other.ok_or_else(|| Fault::failed("--api forwarded needs two running nodes"))?
+            }
+        };
+        Ok((id, node.address.client_address.clone()))
     };
-    let found = groups.iter().map(|&id| {
-        address(id)
-            .ok_or_else(|| Fault::failed(format!("group {id} has no leader; dtkv groups shows its state")))
-    });
-    Ok(Leaders { cluster_id, addresses: found.collect::<Result<_, _>>()? })
+    Ok(Targets {
+        cluster_id,
+        is_forwarded,
+        addresses: groups.iter().map(address).collect::<Result<_, Fault>>()?,
+    })
 }
 
 fn outcome(result: Result<&OpResult, &Error>) -> Outcome {

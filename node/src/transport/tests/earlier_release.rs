@@ -81,5 +81,8 @@ async fn is_understood_when_it_answers() {
     let serving = tokio::spawn(server.serve_with_incoming(incoming));
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     a.reach(NodeId(2)).await;
+    // It would answer this as well, if it got it.
+    let failure = a.transport.forward(NodeId(2), vote(7), clock::now() + PATIENCE).await.unwrap_err();
+    assert!(!failure.outcome_unknown && a.transport.predates_forwarding(NodeId(2)), "{failure}");
     serving.abort();
 }

@@ -68,10 +68,12 @@ impl State {
             response.deliveries = packed.bytes.into();
         }
         response.ended = take_some(&mut self.ended);
+        response.refused = take_some(&mut self.refused);
         if is_due {
             response.progress = self.progress();
         }
         let says_something = is_due
+            || !response.refused.is_empty()
             || !(response.created.is_empty() && response.deliveries.is_empty() && response.ended.is_empty());
         (says_something.then_some(response), again)
     }

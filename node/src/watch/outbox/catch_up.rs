@@ -68,6 +68,18 @@ impl State {
         self.catching_up.insert(group, catch_up);
     }
 
+    /// Lets all live watches read the history from this event on, so that none overtakes one that has fallen back.
+    pub(super) fn catch_up_all(&mut self, from: Position) {
+        let mut ids = Vec::new();
+        for (id, watch) in &mut self.watches {
+            if let Mode::Events { next, is_live: is_live @ true, .. } = &mut watch.mode {
+                (*next, *is_live) = (from.max(*next), false);
+                ids.push(*id);
+            }
+        }
+        ids.into_iter().for_each(|id| self.catch_up(id));
+    }
+
     /// Removes a watch that no longer needs the history.
     pub(super) fn leave_catch_up(&mut self, id: u32, hub: &Hub, key: &[u8]) {
         let Some(catch_up) = self.catching_up.get_mut(&hub.group()) else { return };

@@ -153,7 +153,7 @@ impl Kv for Service {
                 node,
             };
             let items = batch.keys.iter().map(|key| item(tree.node(key))).collect();
-            BatchGetResponse { index: tree.index, items, lag_ms: None }
+            BatchGetResponse { index: tree.index, items, ..Default::default() }
         };
         self.0.with_tree(batch.group_id, read).map(Response::new).map_err(|failure| status(&failure))
     }

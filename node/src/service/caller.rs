@@ -1,0 +1,160 @@
+//! What the metadata of a call says about its caller: its deadline, whether it wants forwarding, and which errors it
+//! can read.
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::service::status::{self, Details};
+use crate::service::{Service, TIMEOUT_MAX};
+use axum::http::HeaderMap;
+use axum::http::header::USER_AGENT;
+use dtkv_contract::metadata::{ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON};
+use std::time::{Duration, Instant};
+use tonic::{Request, Status};
+
+/// How long before a deadline the answer is sent, so that it arrives in time.
+const ANSWER_MARGIN: Duration = Duration::from_millis(20);
+
+/// What a node does with a call that only another node can answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Forwarding {
+    /// It forwards the call.
+    #[default]
+    On,
+    /// It names the leader, even if it has to ask its peers.
+    Refer,
+    /// It reports what it knows. The Rust client asks all nodes itself.
+    Off,
+}
+
+/// The caller of one call.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Caller {
+    pub forwarding: Forwarding,
+    pub details: Details,
+    /// When the work must end, if the caller has set a deadline.
+    pub deadline: Option<Instant>,
+    /// A little later: when the caller gets a timeout, even if the work has not ended.
+    pub cutoff: Option<Instant>,
+}
+
+impl Caller {
+    /// Reads the metadata. The failure is that of an invalid value, which the caller must still be able to read.
+    pub fn read(headers: &HeaderMap) -> (Caller, Option<Failure>) {
+        let is_tonic = |word: &[u8]| word.starts_with(b"tonic/");
+        let agent = headers.get(USER_AGENT).map_or(&[][..], |agent| agent.as_bytes());
+        let is_rust = agent.split(|byte| *byte == b' ').any(is_tonic);
+        let forwards = choice(headers, FORWARD, FORWARD_ON, FORWARD_OFF, !is_rust);
+        let is_standard = choice(headers, ERRORS, ERRORS_STATUS, ERRORS_FAILURE, !is_rust);
+        let forwarding = match forwards {
+            Ok(true) => Forwarding::On,
+            _ if is_rust => Forwarding::Off,
+            _ => Forwarding::Refer,
+        };
+        let details = match is_standard.clone().unwrap_or(!is_rust) {
+            true => Details::Standard,
+            false => Details::FailureAlone,
+        };
+        let (now, timeout) = (clock::now(), timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX)));
+        let deadline = timeout.map(|timeout| now + timeout - margin(timeout));
+        let cutoff = timeout.map(|timeout| now + timeout - margin(timeout) / 2);
+        (Caller { forwarding, details, deadline, cutoff }, forwards.and(is_standard).err())
+    }
+
+    /// The caller that the gate has attached to a request.
+    pub fn of<T>(request: &Request<T>) -> Caller {
+        request.extensions().get().copied().unwrap_or_default()
+    }
+}
+
+impl Service {
+    /// The failure as this caller can read it.
+    pub(super) fn status(&self, caller: Caller, failure: Failure) -> Status {
+        status::to_status(self.failure(failure), caller.details)
+    }
+
+    pub(super) fn deadline_of(&self, caller: Caller) -> Instant {
+        caller.deadline.unwrap_or_else(|| self.deadline(None))
+    }
+}
+
+/// The part of a timeout that is left for the answer to arrive.
+pub(super) fn margin(timeout: Duration) -> Duration {
+    ANSWER_MARGIN.min(timeout / 10)
+}
+
+fn choice(headers: &HeaderMap, name: &str, yes: &str, no: &str, default: bool) -> Result<bool, Failure> {
+    match headers.get(name) {
+        None => Ok(default),
+        Some(value) if value == yes || value == no => Ok(value == yes),
+        Some(value) => {
+            Err(Failure::invalid(format!("the metadata {name} must be {yes} or {no}, not {value:?}"))
+                .in_field(name))
+        }
+    }
+}
+
+fn timeout(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let number: u64 = digits.parse().ok()?;
+    Some(match unit {
+        "H" => Duration::from_secs(number.checked_mul(3_600)?),
+        "M" => Duration::from_secs(number.checked_mul(60)?),
+        "S" => Duration::from_secs(number),
+        "m" => Duration::from_millis(number),
+        "u" => Duration::from_micros(number),
+        "n" => Duration::from_nanos(number),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_callers_deadline_is_read_in_every_unit() {
+        let cases = [
+            ("2H", Some(Duration::from_secs(7_200))),
+            ("3M", Some(Duration::from_secs(180))),
+            ("4S", Some(Duration::from_secs(4))),
+            ("5000m", Some(Duration::from_secs(5))),
+            ("6000000u", Some(Duration::from_secs(6))),
+            ("7000000000n", Some(Duration::from_secs(7))),
+            ("", None),
+            ("S", None),
+            ("5x", None),
+            ("-1S", None),
+        ];
+        for (text, expected) in cases {
+            let mut metadata = HeaderMap::new();
+            metadata.insert("grpc-timeout", text.parse().expect("a header"));
+            assert_eq!(timeout(&metadata), expected, "{text}");
+        }
+        assert_eq!(timeout(&HeaderMap::new()), None);
+    }
+
+    #[test]
+    fn the_user_agent_sets_the_defaults_and_metadata_overrides_them() {
+        for (agent, forward, errors, forwarding, details) in [
+            ("grpc-go/1.70.0", "", "", Forwarding::On, Details::Standard),
+            ("", "", "", Forwarding::On, Details::Standard),
+            ("tectonic/2 grpc-go/1.70.0", "", "", Forwarding::On, Details::Standard),
+            ("grpc-python/1.70.0", "off", "failure", Forwarding::Refer, Details::FailureAlone),
+            ("tonic/0.14.9", "", "", Forwarding::Off, Details::FailureAlone),
+            ("shop tonic/0.14.9", "", "", Forwarding::Off, Details::FailureAlone),
+            ("tonic/0.14.9", "off", "status", Forwarding::Off, Details::Standard),
+            ("tonic/0.14.9", "on", "", Forwarding::On, Details::FailureAlone),
+        ] {
+            let all = [("user-agent", agent), (FORWARD, forward), (ERRORS, errors)].into_iter();
+            let set = all.filter(|(_, value)| !value.is_empty());
+            let headers = set.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+            let (caller, invalid) = Caller::read(&headers);
+            assert_eq!(
+                (caller.forwarding, caller.details, invalid),
+                (forwarding, details, None),
+                "{headers:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The unary calls of the Kv service: which replica can answer each, and how. Clients and forwarding nodes reach the
+//! same code.
+
+use crate::failure::Failure;
+use crate::ids::GroupId;
+use crate::service::Service;
+use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::service::unary::{items, owned, put_item};
+use bytes::Bytes;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{self, Consistency};
+use prost::Message;
+use std::time::Instant;
+
+/// What a call needs from a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    /// The leader, and at most once.
+    Write,
+    /// The leader.
+    FreshRead,
+    /// Any replica.
+    AnyReplica,
+}
+
+impl Needs {
+    fn read(consistency: Consistency) -> Needs {
+        if consistency == Consistency::Stale { Needs::AnyReplica } else { Needs::FreshRead }
+    }
+}
+
+/// A unary call.
+pub(super) trait Call {
+    /// Its name in the contract.
+    const METHOD: &str;
+    type Request: Message + Default;
+    type Response: Message + Default;
+
+    /// The group of a request, and which of its replicas can answer.
+    fn destination(request: &Self::Request) -> (GroupId, Needs);
+
+    fn run(
+        service: &Service,
+        request: &Self::Request,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
+}
+
+impl Service {
+    /// Answers a call from this node's replica.
+    pub(super) async fn answer_here<C: Call>(
+        &self,
+        request: &C::Request,
+        deadline: Instant,
+    ) -> Result<C::Response, Failure> {
+        // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
+        let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline)).await;
+        answer.unwrap_or_else(|_| Err(late(C::destination(request))))
+    }
+}
+
+fn late((group, needs): (GroupId, Needs)) -> Failure {
+    let (what, advice) = match needs {
+        Needs::Write => ("commit the write", "retry it with its sequence, or read before you retry"),
+        Needs::FreshRead | Needs::AnyReplica => ("answer the read", "try again"),
+    };
+    let message = format!("{group} did not {what} before its deadline; {advice}");
+    Failure { outcome_unknown: needs == Needs::Write, ..Failure::new(Reason::Timeout, message) }
+}
+
+/// Decodes a request that a peer has forwarded.
+pub(super) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure> {
+    Q::decode(request)
+        .map_err(|error| Failure::internal(format!("a forwarded request cannot be read: {error}")))
+}
+
+/// Defines a type for each call, and `answer_encoded` for all of them, so that none can be left out of forwarding.
+macro_rules! calls {
+    (
+        |$service:ident, $request:ident, $deadline:ident|
+        $($method:ident($input:ident) -> $output:ident, $needs:expr => $run:block)*
+    ) => {
+        $(
+            pub(super) struct $method;
+
+            impl Call for $method {
+                const METHOD: &str = stringify!($method);
+                type Request = v1::$input;
+                type Response = v1::$output;
+
+                fn destination($request: &v1::$input) -> (GroupId, Needs) {
+                    (GroupId($request.group_id), $needs)
+                }
+
+                async fn run(
+                    $service: &Service,
+                    $request: &v1::$input,
+                    $deadline: Instant,
+                ) -> Result<v1::$output, Failure> $run
+            }
+        )*
+
+        /// Answers an encoded request from this node's replica.
+        pub(super) async fn answer_encoded(
+            service: &Service,
+            method: &str,
+            request: Bytes,
+            deadline: Instant,
+        ) -> Result<Vec<u8>, Failure> {
+            match method {
+                $($method::METHOD => {
+                    Ok(service.answer_here::<$method>(&decode(request)?, deadline).await?.encode_to_vec())
+                })*
+                _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
+            }
+        }
+    };
+}
+
+calls! {
+    |service, request, deadline|
+
+    Put(PutRequest) -> WriteResponse, Needs::Write => {
+        let write = owned(put_op(request), &request.session, &request.guard)?;
+        service.write_one(request.group_id, deadline, write).await
+    }
+
+    Get(GetRequest) -> GetResponse, Needs::read(request.consistency()) => {
+        let keys = std::slice::from_ref(&request.key);
+        let (answer, _hold) = service.read(request.group_id, deadline, keys, request.consistency).await?;
+        let (code, node) = items(&answer, keys)?.pop().unwrap_or_default();
+        Ok(v1::GetResponse { code: code.into(), index: answer.index, node, lag_ms: answer.lag_ms })
+    }
+
+    List(ListRequest) -> ListResponse, Needs::read(request.consistency()) => {
+        service.list_page(deadline, request).await
+    }
+
+    Remove(RemoveRequest) -> WriteResponse, Needs::Write => {
+        let write = owned(remove_op(request), &request.session, &request.guard)?;
+        service.write_one(request.group_id, deadline, write).await
+    }
+
+    Mkdir(MkdirRequest) -> WriteResponse, Needs::Write => {
+        let write = owned(mkdir_op(request), &request.session, &request.guard)?;
+        service.write_one(request.group_id, deadline, write).await
+    }
+
+    BatchPut(BatchPutRequest) -> BatchWriteResponse, Needs::Write => {
+        let item = |item| put_item(item, request.create_parents);
+        let items: Vec<Op<'_>> = request.items.iter().map(item).collect();
+        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard)?;
+        service.write_batch(request.group_id, deadline, &items, batch).await
+    }
+
+    BatchGet(BatchGetRequest) -> BatchGetResponse, Needs::read(request.consistency()) => {
+        service.read_batch(deadline, request).await
+    }
+
+    BatchGetPage(BatchGetRequest) -> BatchGetResponse, Needs::read(request.consistency()) => {
+        service.read_batch_page(deadline, request).await
+    }
+
+    BatchRemove(BatchRemoveRequest) -> BatchWriteResponse, Needs::Write => {
+        let items: Vec<Op<'_>> = request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")).collect();
+        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard)?;
+        service.write_batch(request.group_id, deadline, &items, batch).await
+    }
+
+    CompareAndSet(CompareAndSetRequest) -> WriteResponse, Needs::Write => {
+        let write = owned(compare_and_set_op(request), &request.session, &request.guard)?;
+        service.write_one(request.group_id, deadline, write).await
+    }
+
+    UpdateTtl(UpdateTtlRequest) -> WriteResponse, Needs::Write => {
+        let write = owned(update_ttl_op(request), &request.session, &request.guard)?;
+        service.write_one(request.group_id, deadline, write).await
+    }
+
+    KeepAlive(KeepAliveRequest) -> OwnedResponse, Needs::Write => {
+        let op = owned(Op::new(Kind::KeepAlive, b"", b""), &request.session, &None)?;
+        service.write_owned(request.group_id, deadline, op).await
+    }
+
+    DropOwner(DropOwnerRequest) -> OwnedResponse, Needs::Write => {
+        let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None)?;
+        service.write_owned(request.group_id, deadline, op).await
+    }
+
+    ListOwned(ListOwnedRequest) -> ListResponse, Needs::read(request.consistency()) => {
+        service.owned_page(deadline, request).await
+    }
+
+    TryLock(TryLockRequest) -> LockResponse, Needs::Write => {
+        let wait = request.wait_ms.to_le_bytes();
+        let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
+        service.write_lock(request.group_id, deadline, owned(op, &request.session, &None)?).await
+    }
+
+    Unlock(UnlockRequest) -> WriteResponse, Needs::Write => {
+        let write = owned(Op::new(Kind::Unlock, &request.key, b""), &request.session, &request.guard)?;
+        service.write_one(request.group_id, deadline, write).await
+    }
+
+    UpdateLease(UpdateLeaseRequest) -> LockResponse, Needs::Write => {
+        let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
+        service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard)?).await
+    }
+
+    Txn(TxnRequest) -> TxnResponse, Needs::Write => {
+        service.transact(deadline, request).await
+    }
+}

@@ -1,0 +1,114 @@
+//! Takes a call to the node that can answer it. `route` chooses the node and decides about retries, `directory` finds
+//! groups on other nodes, and `inbound` answers there. Only the node that the client has called forwards, so a call
+//! never travels in circles.
+
+mod directory;
+mod inbound;
+mod route;
+
+pub(super) use directory::Directory;
+pub(super) use route::{Route, Target, may_retry};
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::ids::{GroupId, NodeId};
+use crate::peer_v1 as pb;
+use crate::peer_v1::message::Body;
+use crate::service::caller::{Caller, Forwarding, margin};
+use crate::service::calls::Call;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
+use dtkv_contract::v1;
+use dtkv_contract::v1::failure::Reason;
+use prost::Message;
+use std::time::{Duration, Instant};
+
+/// One attempt to have a peer answer a call.
+pub(super) struct Hop {
+    pub to: NodeId,
+    pub method: &'static str,
+    pub group: GroupId,
+    /// How long the peer may take.
+    pub timeout: Duration,
+    /// When this node stops waiting.
+    pub deadline: Instant,
+}
+
+impl Service {
+    /// Answers a unary call, here or through a peer.
+    pub(super) async fn answer<C: Call>(
+        &self,
+        caller: Caller,
+        request: &C::Request,
+    ) -> Result<C::Response, Failure> {
+        let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
+        let mut route = Route::new(self, caller, group, needs, deadline, request.encoded_len());
+        let mut target = route.first().await?;
+        loop {
+            let result = match target {
+                Target::Here => self.answer_here::<C>(request, deadline).await,
+                Target::Peer(to) => {
+                    let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
+                    let left = deadline.saturating_duration_since(clock::now());
+                    let hop = Hop { to, method: C::METHOD, group, timeout: left - margin(left), deadline };
+                    self.forward(hop, request).await
+                }
+            };
+            match result {
+                Ok(response) => return Ok(response),
+                Err(failure) => target = route.after(target, failure).await?,
+            }
+        }
+    }
+
+    /// Forwards a request once.
+    pub(super) async fn forward<A: Message + Default>(
+        &self,
+        hop: Hop,
+        request: &impl Message,
+    ) -> Result<A, Failure> {
+        let _hold = self.0.budget.take(request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
+        let call = pb::ForwardedCall {
+            method: hop.method.to_owned(),
+            request: request.encode_to_vec().into(),
+            timeout_us: hop.timeout.as_micros() as u64,
+        };
+        let answer = self.ask_peer(hop.to, hop.group, Body::Forwarded(call), hop.deadline).await;
+        self.0.metrics.forwarded(hop.method, &answer);
+        match answer? {
+            Body::ForwardedResponse(response) => A::decode(response).map_err(|_| garbled(hop.to)),
+            _ => Err(garbled(hop.to)),
+        }
+    }
+
+    async fn ask_peer(
+        &self,
+        peer: NodeId,
+        group: GroupId,
+        question: Body,
+        deadline: Instant,
+    ) -> Result<Body, Failure> {
+        let message = pb::Message { group_id: group.0, body: Some(question), ..pb::Message::default() };
+        match self.0.transport.forward(peer, message, deadline).await?.body.ok_or_else(|| garbled(peer))? {
+            Body::ForwardedFailure(failure) => {
+                let failure = status::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
+                // Its message may speak of "this node".
+                Err(Failure { message: format!("forwarded to {peer}: {}", failure.message), ..failure })
+            }
+            answer => Ok(answer),
+        }
+    }
+
+    /// If a call has failed because this node has no replica, says where to go instead.
+    pub(super) async fn refer(&self, caller: Caller, group: GroupId, failure: Failure) -> Failure {
+        if caller.forwarding == Forwarding::Off || failure.reason != Reason::GroupNotFound {
+            return failure;
+        }
+        // This node never learns whether a hint was right, so it must not repeat an old one.
+        let place = self.locate(group, Some(clock::now()), self.deadline_of(caller)).await;
+        place.map_or_else(|failure| failure, |place| Failure::not_leader(group, place.leader))
+    }
+}
+
+fn garbled(peer: NodeId) -> Failure {
+    Failure::internal(format!("the answer of {peer} to a forwarded call cannot be read")).unknown()
+}

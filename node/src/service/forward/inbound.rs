@@ -1,0 +1,55 @@
+//! Answers the calls that peers forward to this node.
+
+use crate::failure::Failure;
+use crate::ids::GroupId;
+use crate::peer_v1 as pb;
+use crate::peer_v1::message::Body;
+use crate::service::audience::Audience;
+use crate::service::plain_watch::Plain;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX, calls, status};
+use crate::transport::ReplySender;
+use dtkv_contract::v1::{WatchEventsRequest, WatchStateRequest};
+use prost::Message;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Service {
+    pub(in crate::service) fn answer_peers(&self) {
+        // The service owns the transport.
+        let service = Arc::downgrade(&self.0);
+        self.0.transport.set_forward_handler(Arc::new(move |message, reply| {
+            if let Some(inner) = service.upgrade() {
+                tokio::spawn(Service(inner, Audience::Inner).answer_peer(message, reply));
+            }
+        }));
+    }
+
+    async fn answer_peer(self, message: pb::Message, reply: ReplySender) {
+        let answer = match message.body {
+            Some(Body::ReplicaQuery(_)) => {
+                self.replica_state(GroupId(message.group_id)).map(Body::ReplicaState)
+            }
+            Some(Body::Forwarded(call)) => self.answer_call(call).await,
+            _ => Ok(Body::Refused("this node does not know the request".to_owned())),
+        };
+        // The peer adds the address of the leader that its client can reach.
+        let body = answer.unwrap_or_else(|failure| {
+            Body::ForwardedFailure(status::to_v1(failure, |_| None).encode_to_vec().into())
+        });
+        // While answers wait for a slow peer, the budget refuses new calls.
+        let _hold = self.0.budget.force(body.encoded_len() + REQUEST_OVERHEAD_BYTES);
+        let sent = reply.send_when_room(pb::Message { body: Some(body), ..message });
+        // Without an answer, the peer reports an unknown outcome.
+        let _ = tokio::time::timeout(self.0.transport.options().call_timeout, sent).await;
+    }
+
+    async fn answer_call(&self, call: pb::ForwardedCall) -> Result<Body, Failure> {
+        let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
+        let response = match call.method.as_str() {
+            WatchStateRequest::METHOD => self.watch_once::<WatchStateRequest>(request, timeout).await,
+            WatchEventsRequest::METHOD => self.watch_once::<WatchEventsRequest>(request, timeout).await,
+            method => calls::answer_encoded(self, method, request, self.deadline(Some(timeout))).await,
+        };
+        Ok(Body::ForwardedResponse(response?.into()))
+    }
+}

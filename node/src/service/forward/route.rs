@@ -1,0 +1,158 @@
+//! Chooses the node for each attempt of a call, and decides whether there may be another attempt.
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::ids::{GroupId, NodeId};
+use crate::service::caller::{Caller, Forwarding};
+use crate::service::calls::Needs;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use dtkv_contract::v1::failure::Reason;
+use std::time::{Duration, Instant};
+
+/// The first retry follows at once. The pauses before later ones double within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// No retry begins with less time than this: it would only turn a definite failure into an unknown outcome.
+const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(20);
+
+/// Where an attempt goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    Here,
+    Peer(NodeId),
+}
+
+/// The attempts of one call.
+pub(in crate::service) struct Route<'a> {
+    service: &'a Service,
+    caller: Caller,
+    group: GroupId,
+    needs: Needs,
+    deadline: Instant,
+    /// Size of the request, which counts against the node's budget while it waits.
+    bytes: usize,
+    pause: Duration,
+}
+
+/// Whether another attempt is both safe and promising. Overload is left to the client, which must slow down.
+pub(in crate::service) fn may_retry(needs: Needs, failure: &Failure) -> bool {
+    let may_have_happened = needs == Needs::Write && failure.outcome_unknown;
+    !may_have_happened
+        && matches!(
+            failure.reason,
+            Reason::NotLeader | Reason::GroupNotFound | Reason::GroupNotReady | Reason::Stopping
+        )
+}
+
+impl<'a> Route<'a> {
+    pub fn new(
+        service: &'a Service,
+        caller: Caller,
+        group: GroupId,
+        needs: Needs,
+        deadline: Instant,
+        bytes: usize,
+    ) -> Route<'a> {
+        Route { service, caller, group, needs, deadline, bytes, pause: Duration::ZERO }
+    }
+
+    /// The target of the first attempt.
+    pub async fn first(&mut self) -> Result<Target, Failure> {
+        if self.caller.forwarding != Forwarding::On {
+            return Ok(Target::Here);
+        }
+        let known = self.service.0.store.group(self.group).ok().and_then(|replica| match self.needs {
+            Needs::AnyReplica => (!replica.is_orphaned()).then(|| replica.node_id()),
+            Needs::Write | Needs::FreshRead => replica.leader(),
+        });
+        match known {
+            Some(node) => Ok(self.service.target(node)),
+            // Boxed, so that calls that need no search do not carry its state.
+            None => Box::pin(self.search(None)).await,
+        }
+    }
+
+    /// The target of the next attempt, or the failure that the caller gets.
+    pub async fn after(&mut self, tried: Target, mut failure: Failure) -> Result<Target, Failure> {
+        if self.caller.forwarding != Forwarding::On {
+            return Err(Box::pin(self.service.refer(self.caller, self.group, failure)).await);
+        }
+        failure.outcome_unknown &= self.needs == Needs::Write;
+        if !may_retry(self.needs, &failure) {
+            if failure.reason == Reason::Timeout {
+                // It may be a former leader that is cut off from its group.
+                self.service.0.directory.forget(self.group);
+            }
+            return Err(for_caller(failure));
+        }
+        if let Target::Peer(peer) = tried
+            && self.service.0.transport.predates_forwarding(peer)
+        {
+            self.service.0.directory.forget(self.group);
+            return Err(Failure::not_leader(self.group, Some(peer)));
+        }
+        Box::pin(self.search(Some(failure))).await
+    }
+
+    /// Looks for a target until there is one. After a failure, what this node knew before it no longer counts.
+    async fn search(&mut self, mut failed: Option<Failure>) -> Result<Target, Failure> {
+        let _hold = self.service.0.budget.take(self.bytes + REQUEST_OVERHEAD_BYTES)?;
+        loop {
+            let since = failed.is_some().then(clock::now);
+            if let Some(failure) = failed {
+                self.wait(failure).await?;
+            }
+            failed = Some(match self.service.locate(self.group, since, self.deadline).await {
+                Ok(place) => match (self.needs, place.leader) {
+                    (Needs::AnyReplica, _) => return Ok(self.service.target(place.replica)),
+                    (_, Some(leader)) => return Ok(self.service.target(leader)),
+                    (_, None) => Failure::not_leader(self.group, None),
+                },
+                Err(failure) if failure.reason == Reason::GroupNotFound => return Err(failure),
+                Err(failure) => failure,
+            });
+        }
+    }
+
+    /// Pauses before a retry. Returns the failure if there is no time for one.
+    async fn wait(&mut self, failure: Failure) -> Result<(), Failure> {
+        if self.service.0.stop.is_cancelled() {
+            return Err(Failure::stopping("this node"));
+        }
+        if clock::now() + self.pause + ATTEMPT_TIME_MIN >= self.deadline {
+            return Err(for_caller(failure));
+        }
+        tokio::time::sleep(self.pause).await;
+        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        Ok(())
+    }
+}
+
+impl Service {
+    pub(in crate::service) fn target(&self, node: NodeId) -> Target {
+        if node == self.0.store.node_id() { Target::Here } else { Target::Peer(node) }
+    }
+}
+
+/// A caller that relies on forwarding cannot go to another node. It can only try again.
+fn for_caller(failure: Failure) -> Failure {
+    match failure.reason {
+        Reason::NotLeader | Reason::GroupNotFound => Failure { reason: Reason::GroupNotReady, ..failure },
+        _ => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_may_have_happened_is_never_retried() {
+        for reason in (0..100).filter_map(|number| Reason::try_from(number).ok()) {
+            assert!(!may_retry(Needs::Write, &Failure::new(reason, "").unknown()), "{reason:?}");
+        }
+        let lost = Failure::new(Reason::GroupNotReady, "the connection was lost");
+        assert!(may_retry(Needs::Write, &lost) && may_retry(Needs::FreshRead, &lost.unknown()));
+        assert!(!may_retry(Needs::Write, &Failure::overloaded("full", 50)));
+    }
+}

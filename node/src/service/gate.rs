@@ -1,0 +1,94 @@
+//! Every call passes the gate. It attaches the [`Caller`], and replaces the errors that tonic would return by itself, so
+//! that all errors come from the table in `status`.
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::service::Service;
+use crate::service::caller::Caller;
+use axum::http::{Request, Response};
+use dtkv_contract::v1::failure::Reason;
+use futures::future::BoxFuture;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Instant;
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+/// The gate in front of the services of a port.
+#[derive(Clone)]
+pub(super) struct Gate<S> {
+    pub service: Service,
+    pub routes: S,
+}
+
+impl<S> tower::Service<Request<Body>> for Gate<S>
+where
+    S: tower::Service<Request<Body>, Response = Response<Body>, Future: Send + 'static>,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Response<Body>, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.routes.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let (caller, invalid) = Caller::read(request.headers());
+        // Health and reflection have the errors that their standards prescribe.
+        let is_ours = request.uri().path().starts_with("/dtkv.");
+        request.extensions_mut().insert(caller);
+        let call = invalid.map_or_else(|| Ok(self.routes.call(request)), Err);
+        let service = self.service.clone();
+        Box::pin(async move {
+            let result = match call {
+                Ok(call) => match until(caller.cutoff, call).await.transpose()? {
+                    Some(response) if is_ours => service.check_response(response),
+                    Some(response) => Ok(response),
+                    None => Err(late()),
+                },
+                Err(failure) => Err(failure),
+            };
+            Ok(service
+                .name_cluster(result.unwrap_or_else(|failure| service.status(caller, failure).into_http())))
+        })
+    }
+}
+
+/// Runs a call until the cutoff. The clock decides, because on a busy node tonic's timer may fire together with ours.
+async fn until<T>(cutoff: Option<Instant>, call: impl Future<Output = T>) -> Option<T> {
+    let Some(cutoff) = cutoff else { return Some(call.await) };
+    let mut call = pin!(tokio::time::timeout_at(cutoff.into(), call));
+    std::future::poll_fn(|context| match call.as_mut().poll(context) {
+        Poll::Pending if clock::now() >= cutoff => Poll::Ready(None),
+        polled => polled.map(Result::ok),
+    })
+    .await
+}
+
+fn late() -> Failure {
+    Failure::new(Reason::Timeout, "the call did not finish before its deadline; allow it more time").unknown()
+}
+
+impl Service {
+    /// Our own errors have details. One without comes from tonic, before the call has begun.
+    fn check_response(&self, response: Response<Body>) -> Result<Response<Body>, Failure> {
+        match response.extensions().get::<Status>() {
+            Some(status) if status.details().is_empty() && status.code() != Code::Unimplemented => {
+                Err(self.unreadable(status))
+            }
+            _ => Ok(response),
+        }
+    }
+
+    /// The failure for a request message that tonic could not read.
+    pub(super) fn unreadable(&self, status: &Status) -> Failure {
+        Failure::invalid(match status.code() {
+            Code::OutOfRange | Code::ResourceExhausted => format!(
+                "the request is larger than the limit of {} bytes (limits.request_bytes_max); send less at a time",
+                self.0.options.request_bytes_max
+            ),
+            _ => format!("the request cannot be read: {}", status.message()),
+        })
+    }
+}

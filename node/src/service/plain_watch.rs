@@ -1,0 +1,202 @@
+//! `WatchState` and `WatchEvents`: watches in ordinary messages, through any node.
+//!
+//! The request of a stream advances with every response, so it always says where to continue. A replica on this node
+//! serves it through a `feed`. Otherwise the node forwards the request for one response at a time: the peer keeps nothing
+//! in between, and any other replica can take over. The next response is made only when the connection asks for it, so
+//! HTTP/2's flow control is all that a slow client needs.
+
+mod events;
+mod feed;
+mod state;
+
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::ids::{GroupId, NodeId};
+use crate::service::caller::{Caller, Forwarding};
+use crate::service::calls::{self, Needs};
+use crate::service::forward::{Hop, Route, Target, may_retry};
+use crate::service::kv::Answers;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use bytes::Bytes;
+use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
+use dtkv_contract::v1::{self, Code};
+use feed::{Changes, Feed};
+use futures::{StreamExt, stream};
+use prost::Message;
+use std::time::{Duration, Instant};
+use tonic::{Request, Response, Status};
+
+/// The request of a plain watch.
+pub(super) trait Plain: Message + Default + 'static {
+    /// The name of its call in the contract.
+    const METHOD: &str;
+    type Response: Message + Default;
+
+    fn group(&self) -> GroupId;
+    /// Checks the keys, and arranges them as the other methods expect.
+    fn prepare(&mut self) -> Result<(), Failure>;
+    /// The packed watches that serve it on this replica, and where their events begin.
+    fn begin(&mut self, group: &Group) -> (Vec<v1::WatchCreate>, v1::WatchCursor);
+    fn response(&self, changes: Changes<'_>) -> Self::Response;
+    /// Moves behind a response, and completes that for the client.
+    fn advance(&mut self, response: &mut Self::Response, progress_interval_ms: u32);
+    fn end(response: &Self::Response) -> Option<v1::WatchEnd>;
+}
+
+/// What serves a stream.
+enum Source {
+    Here(Feed),
+    Peer(NodeId),
+}
+
+/// The stream of one client.
+struct Watcher<W> {
+    service: Service,
+    caller: Caller,
+    request: W,
+    /// None before the first response.
+    source: Option<Source>,
+    is_over: bool,
+}
+
+impl Service {
+    /// Opens a stream. It ends when the client is gone, when the node stops, and when no replica can serve it.
+    pub(super) async fn open_plain_watch<W: Plain>(&self, request: Request<W>) -> Answers<W::Response> {
+        let (caller, mut request) = (Caller::of(&request), request.into_inner());
+        request.prepare().map_err(|failure| self.status(caller, failure))?;
+        let mut watcher = Watcher { service: self.clone(), caller, request, source: None, is_over: false };
+        let first = watcher.next().await?;
+        let rest = stream::unfold(watcher, |mut watcher| async move {
+            if watcher.is_over { None } else { Some((watcher.next().await, watcher)) }
+        });
+        Ok(Response::new(stream::iter([Ok(first)]).chain(rest).boxed()))
+    }
+
+    /// The next response to a request that a peer has forwarded.
+    pub(super) async fn watch_once<W: Plain>(
+        &self,
+        request: Bytes,
+        wait: Duration,
+    ) -> Result<Vec<u8>, Failure> {
+        let _hold = self.0.budget.take(request.len() + REQUEST_OVERHEAD_BYTES)?;
+        let mut request: W = calls::decode(request)?;
+        request.prepare()?;
+        let mut feed = Feed::open(self, &mut request)?;
+        Ok(self.unless_stopping(feed.next(&request, wait)).await?.encode_to_vec())
+    }
+
+    async fn unless_stopping<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        self.0.stopping.run_until_cancelled(work).await.unwrap_or_else(|| Err(Failure::stopping("this node")))
+    }
+}
+
+impl<W: Plain> Watcher<W> {
+    async fn next(&mut self) -> Result<W::Response, Status> {
+        let service = self.service.clone();
+        let result = service.unless_stopping(self.find_next()).await;
+        self.is_over = !result.as_ref().is_ok_and(|response| W::end(response).is_none());
+        result.map_err(|failure| service.status(self.caller, Failure { outcome_unknown: false, ..failure }))
+    }
+
+    async fn find_next(&mut self) -> Result<W::Response, Failure> {
+        let interval = self.service.0.options.watch.progress_interval;
+        let forwards = self.caller.forwarding == Forwarding::On;
+        let mut response = match self.source.take() {
+            Some(source) => match self.read(source, interval, self.deadline() + interval).await {
+                Err(failure) if forwards && may_retry(Needs::AnyReplica, &failure) => {
+                    self.connect(self.deadline()).await?
+                }
+                result => result?,
+            },
+            None => self.connect(self.deadline().min(self.service.deadline_of(self.caller))).await?,
+        };
+        if forwards && W::end(&response).is_some_and(|end| end.code() == Code::Compacted) {
+            response = self.find_history().await.unwrap_or(response);
+        }
+        self.request.advance(&mut response, u32::try_from(interval.as_millis()).unwrap_or(u32::MAX));
+        Ok(response)
+    }
+
+    /// For one step. The caller's deadline is for the whole stream.
+    fn deadline(&self) -> Instant {
+        self.service.deadline(None)
+    }
+
+    /// Finds a replica, and returns its first response.
+    async fn connect(&mut self, deadline: Instant) -> Result<W::Response, Failure> {
+        let (service, group, bytes) =
+            (self.service.clone(), self.request.group(), self.request.encoded_len());
+        let mut route = Route::new(&service, self.caller, group, Needs::AnyReplica, deadline, bytes);
+        let mut target = route.first().await?;
+        loop {
+            match self.open(target, deadline).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => target = route.after(target, failure).await?,
+            }
+        }
+    }
+
+    /// Looks for a replica whose history reaches further back. After a restart, a node has almost none.
+    async fn find_history(&mut self) -> Option<W::Response> {
+        let (service, deadline) = (self.service.clone(), self.deadline());
+        let mut nodes = service.survey(self.request.group());
+        while let Some((node, replica)) = nodes.next().await {
+            if replica.is_ok()
+                && let Ok(response) = self.open(service.target(node), deadline).await
+                && W::end(&response).is_none()
+            {
+                return Some(response);
+            }
+        }
+        None
+    }
+
+    async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
+        let source = match target {
+            Target::Here => Source::Here(Feed::open(&self.service, &mut self.request)?),
+            Target::Peer(peer) => Source::Peer(peer),
+        };
+        self.read(source, Duration::ZERO, deadline).await
+    }
+
+    /// Reads a response, which is a progress mark if nothing changes within `wait`. Keeps a source that has answered.
+    async fn read(
+        &mut self,
+        mut source: Source,
+        wait: Duration,
+        deadline: Instant,
+    ) -> Result<W::Response, Failure> {
+        let response = match &mut source {
+            Source::Here(feed) => feed.next(&self.request, wait).await?,
+            Source::Peer(peer) => {
+                let hop = Hop {
+                    to: *peer,
+                    method: W::METHOD,
+                    group: self.request.group(),
+                    timeout: wait,
+                    deadline,
+                };
+                self.service.forward(hop, &self.request).await?
+            }
+        };
+        self.source = Some(source);
+        Ok(response)
+    }
+}
+
+fn check_keys<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes> + Clone) -> Result<(), Failure> {
+    let (count, bytes) = (keys.len(), keys.clone().map(Bytes::len).sum::<usize>());
+    if !(1..=WATCH_KEYS_MAX).contains(&count) || bytes > WATCH_KEYS_BYTES_MAX {
+        let message = format!(
+            "a watch takes 1 to {WATCH_KEYS_MAX} keys of {WATCH_KEYS_BYTES_MAX} bytes together, this one has {count} of \
+             {bytes} bytes; to watch many keys, name their directory"
+        );
+        return Err(Failure::invalid(message).in_field("keys"));
+    }
+    keys.enumerate().try_for_each(|(at, key)| {
+        check_key_or_root(key).map_err(|code| {
+            Failure::invalid(format!("keys[{at}] of the watch: {}", code.as_str_name()))
+                .in_field(format!("keys[{at}]"))
+        })
+    })
+}

@@ -1,0 +1,113 @@
+//! Serves a plain watch from this node's replica, by reading packed watches as a client would.
+
+use super::Plain;
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::service::metrics::Gauged;
+use crate::service::watch::check_ready;
+use crate::service::{Service, status};
+use crate::watch::Outbox;
+use bytes::Bytes;
+use dtkv_contract::packed::delivery::{Delivery, deliveries};
+use dtkv_contract::v1::{self, Code};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The content of a response.
+pub struct Changes<'a> {
+    /// Each with the position of its key in the request.
+    pub deliveries: Vec<(usize, Delivery<'a>)>,
+    /// The bytes that they borrow from.
+    pub packed: &'a Bytes,
+    /// With these, every event up to this index has been delivered.
+    pub progress: Option<u64>,
+    pub generation: u64,
+    pub end: Option<v1::WatchEnd>,
+}
+
+/// One packed watch for each key of a request.
+pub(super) struct Feed {
+    group: Group,
+    outbox: Arc<Outbox>,
+    /// Packed watches begin with a whole entry. The client already has the first events of this one.
+    known: v1::WatchCursor,
+    _open: Gauged,
+}
+
+impl Feed {
+    pub fn open(service: &Service, request: &mut impl Plain) -> Result<Feed, Failure> {
+        let group = service.0.store.group(request.group())?;
+        // Before the request takes its position from this replica.
+        check_ready(&group)?;
+        let (creates, known) = request.begin(&group);
+        let _open = Gauged::new(&service.0.options.watch_metrics.streams);
+        let feed = Feed { group, outbox: service.new_outbox(), known, _open };
+        feed.outbox.keep_order();
+        for (watch_id, create) in (0..).zip(creates) {
+            service.create_watch(&feed.group, &v1::WatchCreate { watch_id, ..create }, &feed.outbox)?;
+        }
+        Ok(feed)
+    }
+
+    /// The next changes, or a progress mark if there are none within `wait`.
+    pub async fn next<W: Plain>(&mut self, request: &W, wait: Duration) -> Result<W::Response, Failure> {
+        let due = Instant::now() + wait;
+        loop {
+            let is_due = Instant::now() >= due;
+            if is_due {
+                // Progress marks must not hide that the replica is cut off.
+                check_ready(&self.group)?;
+                self.outbox.progress_due();
+            }
+            let packed = std::future::poll_fn(|context| self.outbox.poll(context));
+            let Ok(packed) = tokio::time::timeout_at(due, packed).await else { continue };
+            let packed = packed.ok_or_else(|| Failure::stopping("the watch"))?;
+            self.outbox.acknowledge(u64::MAX);
+            let changes = self.unpack(&packed)?;
+            if is_due || !changes.deliveries.is_empty() || changes.end.is_some() {
+                return Ok(request.response(changes));
+            }
+            // The known part of a large entry can take many rounds.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn unpack<'a>(&mut self, packed: &'a v1::WatchResponse) -> Result<Changes<'a>, Failure> {
+        let mut changes = Changes {
+            deliveries: Vec::new(),
+            packed: &packed.deliveries,
+            progress: None,
+            generation: self.group.generation(),
+            end: packed.ended.first().map(end).transpose()?,
+        };
+        // Once a watch has ended, the events of the others would move the cursor past those that it has missed.
+        if changes.end.is_some() {
+            return Ok(changes);
+        }
+        for delivery in deliveries(&packed.deliveries) {
+            let (ids, delivery) = delivery.map_err(|malformed| Failure::internal(malformed.to_string()))?;
+            if self.known.skip > 0 && delivery.index == self.known.index {
+                self.known.skip -= 1;
+            } else {
+                changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery)));
+            }
+        }
+        changes.progress = packed.progress.first().map(|progress| progress.index);
+        Ok(changes)
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        self.outbox.close();
+    }
+}
+
+fn end(ended: &v1::WatchEnded) -> Result<v1::WatchEnd, Failure> {
+    let v1::WatchEnded { code, oldest_index, latest_index, .. } = *ended;
+    match &ended.failure {
+        Some(failure) if ended.code() == Code::Success => Err(status::from_v1(failure.clone())),
+        _ => Ok(v1::WatchEnd { code, oldest_index, latest_index }),
+    }
+}
