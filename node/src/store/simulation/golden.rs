@@ -38,11 +38,10 @@ fn state_that_comes_back_after_its_replica_was_destroyed_is_deleted() {
             let engine = cluster.store(id).expect("it runs").0.engine.clone();
             let tombstone = pb::ReplicaTombstone { group_id: GROUP.0, ..Default::default() };
             engine.write(vec![records::replica_tombstone_op(&tombstone)]).await.expect("a write");
-            if id == 4 {
-                let record = WriteOp::put(Family::State, keyspace::state_key(GROUP, 7, b"key"), "old");
-                let mark = engine.write_state(vec![record]).await.expect("a write");
-                engine.settle(mark).await.expect("it is durable");
-            }
+            let leftover = WriteOp::put(Family::State, keyspace::state_key(GROUP, 7, b"key"), "old");
+            let ops = if id == 4 { vec![leftover] } else { Vec::new() };
+            // Also on n1: its checkpoint can be read before it is durable.
+            engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("it is durable");
             drop(engine);
             cluster.crash(id).await;
             assert_eq!(cluster.restart(id).await, Ok(()));
