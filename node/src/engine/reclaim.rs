@@ -2,17 +2,24 @@
 //! RocksDB compacts them, which may never happen by itself.
 //!
 //! Whole files are never deleted here: the group may exist again by now, and then they hold its new records.
+//!
+//! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet; a busy one needs them.
 
 use super::rocks::Rocks;
+use super::tuning::RECYCLED_FILES;
+use crate::clock;
 use crate::ids::GroupId;
 use crate::keyspace::{Family, group_log_range, group_state_range};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 /// Less than this is left to RocksDB: a compaction also rewrites the neighbours in the same tables.
 const WORTHWHILE_BYTES: u64 = 1 << 20;
+/// A node is quiet if it logs less than that in this time.
+const QUIET_TIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Reclaimer {
     rocks: Arc<Rocks>,
@@ -45,7 +52,34 @@ impl Reclaimer {
     }
 
     fn run(&self) {
-        while let Some(group) = self.next() {
+        let mut logged_at_shrink = 0;
+        while self.compact_destroyed(None) {
+            if self.rocks.logged_bytes() - logged_at_shrink >= WORTHWHILE_BYTES && self.wait_until_quiet() {
+                logged_at_shrink = self.rocks.logged_bytes();
+                // The current file and each recycled one must be used once more. If the disk is broken, writes notice it.
+                if let Err(refusal) = (0..RECYCLED_FILES + 2).try_for_each(|_| self.rocks.switch_log_file()) {
+                    tracing::info!(%refusal, "cannot shrink the write-ahead files now");
+                }
+            }
+        }
+    }
+
+    /// False: the engine stops.
+    fn wait_until_quiet(&self) -> bool {
+        loop {
+            let (logged, began) = (self.rocks.logged_bytes(), clock::now());
+            if !self.compact_destroyed(Some(QUIET_TIME)) {
+                return false;
+            }
+            if began.elapsed() >= QUIET_TIME && self.rocks.logged_bytes() - logged < WORTHWHILE_BYTES {
+                return true;
+            }
+        }
+    }
+
+    /// Waits for a destroyed group, at most for `timeout`, and compacts its ranges. False: the engine stops.
+    fn compact_destroyed(&self, timeout: Option<Duration>) -> bool {
+        if let Some(group) = self.next(timeout) {
             // The first compaction usually covers the neighbours as well, and they are not worth another one.
             let state = || group_state_range(group);
             for (family, range) in
@@ -56,15 +90,17 @@ impl Reclaimer {
                 }
             }
         }
+        !self.state.lock().stopping
     }
 
-    /// Waits for the next group. None: the engine stops.
-    fn next(&self) -> Option<GroupId> {
+    fn next(&self, timeout: Option<Duration>) -> Option<GroupId> {
         let mut state = self.state.lock();
-        while state.destroyed.is_empty() && !state.stopping {
-            self.wake.wait(&mut state);
+        let is_idle = |state: &mut State| state.destroyed.is_empty() && !state.stopping;
+        match timeout {
+            Some(timeout) => _ = self.wake.wait_while_for(&mut state, is_idle, timeout),
+            None => self.wake.wait_while(&mut state, is_idle),
         }
-        if state.stopping { None } else { state.destroyed.pop_front() }
+        state.destroyed.pop_front()
     }
 }
 

@@ -195,6 +195,16 @@ impl Rocks {
         self.database(family).compact_range_cf_opt(self.family(family), Some(from), Some(to), &options);
     }
 
+    /// Continues the write-ahead log in the next recycled file. RocksDB cuts the current one to what it has written there.
+    pub(super) fn switch_log_file(&self) -> io::Result<()> {
+        // RocksDB stays in a file that is empty. No record has this key.
+        self.log.delete_cf(self.family(Family::Meta), b"").map_err(io_error)?;
+        Family::LOGGED
+            .into_iter()
+            .try_for_each(|family| self.log.flush_cf(self.family(family)))
+            .map_err(io_error)
+    }
+
     /// Interrupts compactions and flushes, and allows no others. Nothing may be written any more.
     pub(super) fn stop_compactions(&self) {
         for database in [&self.log, &self.state] {

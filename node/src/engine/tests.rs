@@ -541,6 +541,27 @@ fn the_disk_space_of_a_destroyed_group_is_given_back() {
 }
 
 #[test]
+fn write_ahead_files_shrink_after_a_group_was_destroyed_and_lose_no_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    (0..40).for_each(|index| engine.write_blocking(vec![put(index, &vec![1; 500_000])]).unwrap());
+    let bytes =
+        || log_files(dir.path()).iter().flat_map(std::fs::metadata).map(|file| file.len()).sum::<u64>();
+    engine.reclaim(GroupId(5));
+    let deadline = crate::clock::now() + Duration::from_secs(60);
+    let mut written = 40;
+    while bytes() > 200_000 || written < 50 {
+        assert!(crate::clock::now() < deadline, "{} bytes", bytes());
+        engine.write_blocking(vec![put(written, b"meanwhile")]).unwrap();
+        written += 1;
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    drop(engine);
+    let engine = open(dir.path());
+    assert!((0..written).all(|index| get(&engine, index).is_some()));
+}
+
+#[test]
 fn metrics_count_what_was_written() {
     let dir = tempfile::tempdir().unwrap();
     let registry = prometheus::Registry::new();

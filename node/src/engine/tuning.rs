@@ -20,6 +20,9 @@ const TABLE_BYTES_PER_SECOND_MAX: i64 = 1 << 30;
 const RATE_PERIOD_US: i64 = 2_000;
 const RATE_FAIRNESS: i32 = 10;
 
+/// Write-ahead files that are kept to be overwritten.
+pub(super) const RECYCLED_FILES: usize = 4;
+
 /// Flushes at the same time. One that waits for another one can stop all writes.
 const FLUSHES_AT_ONCE: i32 = 4;
 
@@ -41,7 +44,7 @@ pub(super) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
     // Syncing an overwritten file needs no journal commit, which doubles the number of syncs per second. The
     // stricter recovery modes disable recycling. The watermark detects what point-in-time recovery silently
     // drops.
-    db.set_recycle_log_file_num(4);
+    db.set_recycle_log_file_num(RECYCLED_FILES);
     db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     // Records in the small families must not keep old log files from being recycled.
     db.set_max_total_wal_size(2 * options.write_buffer_bytes as u64);
