@@ -172,3 +172,27 @@ impl Drop for History {
         self.node.bytes.sub(self.bytes as i64);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::watch::WatchOptions;
+
+    #[test]
+    fn unwatched_history_lasts_long_enough_for_the_watches_of_a_lost_node() {
+        let options = WatchOptions::default();
+        for (is_watched, seconds, is_kept) in
+            [(false, 29, true), (false, 31, false), (true, 299, true), (true, 301, false)]
+        {
+            let mut history = History::new(0, 1 << 20, options.history_age_max, options.node.clone());
+            let batch = Batch::new(1, 0, Vec::new());
+            let at = batch.at;
+            history.push(batch);
+            if is_watched {
+                history.note_watched(at);
+            }
+            history.trim(at + Duration::from_secs(seconds));
+            assert_eq!(history.read(1, 1).is_ok(), is_kept, "watched: {is_watched}, after {seconds} s");
+        }
+    }
+}
