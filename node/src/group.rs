@@ -28,6 +28,7 @@ pub mod lifecycle;
 pub mod log_store;
 pub mod membership;
 pub mod metrics;
+pub mod neighbours;
 pub mod network;
 pub mod nodes;
 pub mod parking;
@@ -60,6 +61,7 @@ use crate::group::heartbeat::Heartbeat;
 use crate::group::inbound::GroupInbound;
 use crate::group::log_store::{LogBudget, LogStore};
 use crate::group::metrics::ReplicaMetrics;
+use crate::group::neighbours::Neighbours;
 use crate::group::nodes::Nodes;
 use crate::group::parking::Parking;
 use crate::group::promise::Promise;
@@ -100,6 +102,8 @@ pub struct GroupOptions {
     pub log_bytes_max: u64,
     /// What the logs of all groups of the node may take.
     pub log_budget: Arc<LogBudget>,
+    /// Which groups of the node are being written to.
+    pub neighbours: Arc<Neighbours>,
     /// Log that all replicas of a node together keep after checkpoints, for members that lag a little when
     /// leadership moves.
     pub log_tail_bytes: u64,
@@ -120,6 +124,7 @@ impl Default for GroupOptions {
             small_checkpoint_interval: Duration::from_secs(10),
             log_bytes_max: 64 << 20,
             log_budget: Arc::default(),
+            neighbours: Arc::default(),
             log_tail_bytes: 32 << 20,
             park_after: Some(Duration::from_secs(10)),
             watch: WatchOptions::default(),
@@ -265,7 +270,7 @@ impl Group {
         &self,
         consistency: v1::Consistency,
         deadline: Instant,
-        read: impl Fn(Option<u64>) -> T,
+        read: impl Fn(Option<u64>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         self.touch();
         if consistency == v1::Consistency::Stale && !self.is_fresh() {
@@ -274,19 +279,19 @@ impl Group {
         if consistency == v1::Consistency::Lease
             && let Some(page) = self.0.reads.by_lease(|| read(None))
         {
-            return Ok(page);
+            return page;
         }
         let lag_ms = self.0.reads.permit(consistency, deadline).await?;
-        Ok(read(lag_ms))
+        read(lag_ms)
     }
 
     fn page(
         &self,
         list: impl Fn(&State) -> Result<ListPage, v1::Code>,
         lag_ms: Option<u64>,
-    ) -> v1::ListResponse {
+    ) -> Result<v1::ListResponse, Failure> {
         let (index, page) = {
-            let state = self.0.replica.state();
+            let state = self.0.replica.state()?;
             (state.applied_index(), list(&state))
         };
         let mut response = v1::ListResponse { index, lag_ms, ..Default::default() };
@@ -298,13 +303,16 @@ impl Group {
             }
             Err(code) => response.code = code.into(),
         }
-        response
+        Ok(response)
     }
 
     /// The applied index, a digest of the state at this index, and the number of nodes.
-    pub fn digest(&self) -> (u64, Digest, u64) {
-        let state = self.0.replica.state();
-        (state.applied_index(), state.machine.digest(), state.machine.tree.node_count())
+    ///
+    /// # Errors
+    /// While a snapshot is being installed.
+    pub fn digest(&self) -> Result<(u64, Digest, u64), Failure> {
+        let state = self.0.replica.state()?;
+        Ok((state.applied_index(), state.machine.digest(), state.machine.tree.visible_count()))
     }
 
     /// The index of the last entry that this replica has applied.

@@ -90,6 +90,10 @@ pub enum Fault {
     IndexGuardIgnored,
     /// A failed transaction is not undone.
     TxnNotUndone,
+    /// A node of a removed directory can be found until it is freed.
+    DetachedNodeFound,
+    /// A checkpoint keeps the nodes of a removed directory that have not been freed yet.
+    DetachedNodeSaved,
     /// openraft is started again while the one before still applies entries.
     StartedTooEarly,
 }

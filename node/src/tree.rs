@@ -11,6 +11,7 @@
 
 mod ahead;
 mod apply;
+mod detached;
 mod digest;
 mod dirty;
 mod event;
@@ -20,8 +21,10 @@ mod node;
 mod owner;
 mod place;
 mod record;
+mod remove;
 mod segment;
 mod slab;
+mod spare;
 mod temp;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -38,6 +41,7 @@ pub use list::{ListPage, ListQuery};
 pub use node::{ListedNode, Meta, NodeView};
 pub use owner::OwnedQuery;
 pub use record::{BadRecord, NodeRecord};
+pub use spare::Spares;
 pub use ttl::{ClientId, Due, Ttl};
 
 use dirty::{Changes, Mark};
@@ -46,6 +50,7 @@ use dtkv_contract::packed::lock::LockEntry;
 use dtkv_contract::v1::Code;
 use event::Events;
 use node::{Body, NewNode, Node};
+use segment::Children;
 use slab::{KeyHash, KeyIndex, Slab, Slot};
 use std::sync::Arc;
 use ttl::Ttls;
@@ -79,6 +84,10 @@ pub struct Counters {
 pub struct Tree {
     slab: Slab,
     index: KeyIndex,
+    /// The children of removed directories that are still to be freed.
+    detached: Vec<Children>,
+    /// Memory for the nodes that are about to be loaded.
+    spares: Spares,
     changes: Changes,
     events: Events,
     /// Event kind for removals: `Expire` while expired nodes are removed, otherwise `Remove`.
@@ -116,6 +125,8 @@ impl Tree {
         Tree {
             slab,
             index: KeyIndex::new(),
+            detached: Vec::new(),
+            spares: Spares::default(),
             changes: Changes::default(),
             events: Events::default(),
             removal: EventKind::Remove,
@@ -154,14 +165,20 @@ impl Tree {
         }
     }
 
+    /// Sets the memory that [`Tree::load`] uses where it fits.
+    pub fn set_spares(&mut self, spares: Spares) {
+        self.spares = spares;
+    }
+
     /// Loads one node from its record. Keys must arrive in byte order, so that parents precede children.
     ///
     /// # Errors
     /// When the record is damaged, the key already exists, or its parent does not.
     pub fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), BadRecord> {
-        let loaded = NodeRecord::decode(record).and_then(|record| match key {
+        let (spare_key, spare_value) = self.spares.take(key).unzip();
+        let loaded = NodeRecord::decode_into(record, spare_value).and_then(|record| match key {
             [] => self.load_root(record),
-            _ => self.load_node(key, record),
+            _ => self.load_node(&spare_key.unwrap_or_else(|| Arc::from(key)), record),
         });
         loaded.map_err(|what| BadRecord { key: key.to_vec(), what })
     }
@@ -184,7 +201,7 @@ impl Tree {
         Ok(())
     }
 
-    fn load_node(&mut self, key: &[u8], record: NodeRecord) -> Result<(), &'static str> {
+    fn load_node(&mut self, key: &Arc<[u8]>, record: NodeRecord) -> Result<(), &'static str> {
         check_key(key).map_err(|_| "the key breaks the syntax")?;
         let hash = self.index.hash(key);
         if self.index.find(&self.slab, hash, key).is_some() {
@@ -201,7 +218,7 @@ impl Tree {
             self.check_lock_record(parent, &record)?;
         }
         let node = Node {
-            key: Arc::from(key),
+            key: Arc::clone(key),
             parent,
             mark: Mark::CLEAN,
             stored: true,
@@ -230,7 +247,12 @@ impl Tree {
         digest::digest(self)
     }
 
-    /// Number of nodes, including the root.
+    /// Number of nodes that the digest covers. May read the whole tree.
+    pub fn visible_count(&self) -> u64 {
+        if self.has_detached() { 1 + walk::Walk::new(self, ROOT, true).count() as u64 } else { self.nodes }
+    }
+
+    /// Number of nodes, including the root and detached nodes.
     pub fn node_count(&self) -> u64 {
         self.nodes
     }
@@ -243,7 +265,8 @@ impl Tree {
     #[inline]
     fn find(&self, key: &[u8]) -> Option<Slot> {
         let slot = self.index.find(&self.slab, self.index.hash(key), key)?;
-        self.slab[slot].live.then_some(slot)
+        let is_removed = !self.slab[slot].live || self.has_detached() && self.is_detached(slot);
+        (!is_removed).then_some(slot)
     }
 
     /// Creates a node in a directory. The key must be free.
@@ -292,8 +315,11 @@ impl Tree {
         slot
     }
 
-    /// Creates a node in the slot that a removed node with the same key still occupies.
+    /// Creates a node in the slot that a removed or detached node with the same key still occupies.
     fn revive(&mut self, slot: Slot, parent: Slot, meta: Meta, new: NewNode<'_>) -> Slot {
+        if self.slab[slot].live {
+            self.free(slot);
+        }
         let node = self.change(slot);
         node.live = true;
         node.parent = parent;
@@ -334,20 +360,32 @@ impl Tree {
 
     /// Removes a node and its entry in the directory. The caller has already removed everything below it.
     fn unlink(&mut self, at: ApplyContext, slot: Slot) {
+        let parent = self.disown(slot);
+        self.empty_slot(slot);
+        self.touch(at, parent);
+    }
+
+    /// Takes a node out of its directory, and returns the directory.
+    fn disown(&mut self, slot: Slot) -> Slot {
         let node = &self.slab[slot];
         let (parent, key) = (node.parent, Arc::clone(&node.key));
         if let Body::Dir(children) = &mut self.slab[parent].body {
             children.remove(&key);
             self.undo.disowned(parent, &key, slot);
         }
-        self.empty_slot(slot);
-        self.touch(at, parent);
+        parent
     }
 
     /// Marks a node as removed and drops its content. The caller removes it from its directory, or removes
     /// that directory too.
     fn empty_slot(&mut self, slot: Slot) {
         self.events.removed(self.removal, &self.slab[slot]);
+        let body = self.take_body(slot);
+        self.undo.emptied(slot, body);
+    }
+
+    /// Marks a node as removed, without an event.
+    fn take_body(&mut self, slot: Slot) -> Body {
         if self.slab[slot].ttl.is_some() {
             self.withdraw(slot);
         }
@@ -357,9 +395,9 @@ impl Tree {
         let body = std::mem::replace(&mut node.body, Body::Value(Arc::default()));
         node.lock = false;
         node.ttl = None;
-        self.undo.emptied(slot, body);
         self.nodes -= 1;
         self.bytes -= bytes;
+        body
     }
 
     /// Updates the index and time of a directory and of all directories above it. Stops at a directory that

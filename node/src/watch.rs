@@ -89,8 +89,8 @@ impl KeyState {
 
 /// A replica, as watches see it.
 pub trait Source: Send + Sync {
-    /// What a key holds now.
-    fn state(&self, key: &[u8]) -> KeyState;
+    /// What a key holds now. None while the tree is being replaced; [`Hub::reset`] then marks all state watches again.
+    fn state(&self, key: &[u8]) -> Option<KeyState>;
     /// Time since the replica last heard from its leader, or as leader from a quorum.
     fn lag(&self) -> Duration;
     /// Distinguishes the group from earlier groups with the same id.

@@ -9,6 +9,7 @@ use crate::ids::GroupId;
 use crate::keyspace::{self, Family, GroupKind, MetaKey, STATE_APART};
 use crate::machine::Machine;
 use crate::storage_v1::Applied;
+use crate::tree::Spares;
 use std::io;
 
 /// Bytes that are copied at once when a base moves.
@@ -84,20 +85,38 @@ impl Place {
     ///
     /// # Errors
     /// When the engine fails.
-    pub fn write_blocking(self, engine: &Engine, ops: Vec<WriteOp>) -> io::Result<Mark> {
+    pub fn write_blocking(self, engine: &Engine, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
         match self {
-            Place::BesideLog => engine.write_blocking(ops).map(|()| Mark::default()),
+            Place::BesideLog => engine.write_blocking(ops.into_iter().collect()).map(|()| Mark::default()),
             Place::Apart => engine.write_state_blocking(ops),
         }
+    }
+
+    /// Drops a machine, except for the memory that the records of an epoch can use.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn spares(self, engine: &Engine, id: GroupId, epoch: u64, old: Machine) -> io::Result<Spares> {
+        let (from, to) = keyspace::state_range(id, epoch);
+        let mut spares = Spares::default();
+        // A new replica has only its root.
+        if old.tree.node_count() > 1 {
+            for item in engine.scan(self.family(), &from, &to) {
+                let (key, record) = item?;
+                spares.keep(&old.tree, &key[from.len()..], &record);
+            }
+        }
+        Ok(spares)
     }
 
     /// The machine that the records of an epoch describe.
     ///
     /// # Errors
     /// When the engine fails or a record is damaged.
-    pub fn load(self, engine: &Engine, id: GroupId, epoch: u64) -> io::Result<Machine> {
+    pub fn load(self, engine: &Engine, id: GroupId, epoch: u64, spares: Spares) -> io::Result<Machine> {
         let (from, to) = keyspace::state_range(id, epoch);
         let mut machine = Machine::default();
+        machine.tree.set_spares(spares);
         for item in engine.scan(self.family(), &from, &to) {
             let (key, record) = item?;
             machine.load(&key[from.len()..], &record).map_err(|error| {
@@ -105,6 +124,8 @@ impl Place {
                 io::Error::new(io::ErrorKind::InvalidData, cause)
             })?;
         }
+        // The empty list still has its capacity.
+        machine.tree.set_spares(Spares::default());
         Ok(machine)
     }
 

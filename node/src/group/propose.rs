@@ -2,7 +2,8 @@
 //!
 //! A large frame becomes a proposal of its own. Small frames of a group are merged: they wait while two
 //! proposals of the group are in flight, and are then proposed together. There is no timer; a batch is what
-//! arrived while the previous proposals were in flight.
+//! arrived while the previous proposals were in flight. While other groups are written to, large frames wait as well; see
+//! `neighbours`.
 
 use crate::clock;
 use crate::failure::Failure;
@@ -34,6 +35,8 @@ const MERGED_OPS_MAX: u32 = 1024;
 const MERGED_BYTES_MAX: usize = 256 << 10;
 /// While this many proposals are in flight, small frames wait to be merged.
 const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
+/// While a group with neighbours has this many bytes in flight, all its frames wait.
+const SHARED_IN_FLIGHT_BYTES: usize = 2 << 20;
 
 /// Packed writes of one caller. The service has checked them.
 pub struct WriteFrame {
@@ -57,9 +60,17 @@ struct Waiting {
 struct Queue {
     waiting: VecDeque<Waiting>,
     in_flight: u32,
+    in_flight_bytes: usize,
+    has_neighbours: bool,
     /// How many callers are waking the group. Frames wait for them.
     paused: u32,
     closed: bool,
+}
+
+impl Queue {
+    fn is_held(&self) -> bool {
+        self.paused > 0 || self.has_neighbours && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
+    }
 }
 
 /// The proposals of one replica.
@@ -95,7 +106,8 @@ impl Proposals {
             return waiting.reply.send(Err(Failure::stopping(self.group)));
         }
         // Frames of one caller keep their order, so a large frame does not overtake waiting ones.
-        if is_large && queue.waiting.is_empty() && queue.paused == 0 {
+        if is_large && queue.waiting.is_empty() && !queue.is_held() {
+            queue.in_flight_bytes += waiting.ops.len();
             queue.in_flight += 1;
             drop(queue);
             return self.submit(vec![waiting]);
@@ -106,6 +118,11 @@ impl Proposals {
         if let Some(batch) = batch {
             self.submit(batch);
         }
+    }
+
+    /// Sets whether other groups of the node are being written to.
+    pub fn set_neighbours(&self, has_neighbours: bool) {
+        self.queue.lock().has_neighbours = has_neighbours;
     }
 
     /// Holds frames back until `resume` has been called as many times.
@@ -158,6 +175,7 @@ impl Proposals {
 
     fn submit(self: &Arc<Self>, frames: Vec<Waiting>) {
         let (ops, count) = merge(&frames);
+        let bytes = ops.len();
         // First the term, then the clock. The clock is unreliable until all entries of earlier terms have
         // been applied; read in this order, Raft refuses a proposal with such a clock.
         let term = CommittedLeaderId { term: self.replica.applied_term() };
@@ -165,7 +183,7 @@ impl Proposals {
         let commands = Commands { time_ms, clock_ms, count, ops };
         self.metrics.proposals.inc();
         self.metrics.commands.inc_by(u64::from(count));
-        let completion = Completion { proposals: self.clone(), frames, proposed_at: clock::now() };
+        let completion = Completion { proposals: self.clone(), frames, bytes, proposed_at: clock::now() };
         let responder = Responder(Box::new(move |result| completion.complete(result)));
         let raft = self.raft.get();
         let send = raft.write(commands).with_leader(term).responder(responder).into_future();
@@ -187,10 +205,11 @@ impl Proposals {
         Failure { retry_after_ms: Some(10), ..Failure::new(Reason::GroupNotReady, message) }
     }
 
-    fn proposal_done(self: &Arc<Self>) {
+    fn proposal_done(self: &Arc<Self>, bytes: usize) {
         let batch = {
             let mut queue = self.queue.lock();
             queue.in_flight = queue.in_flight.saturating_sub(1);
+            queue.in_flight_bytes -= bytes;
             take_batch(&mut queue)
         };
         if let Some(batch) = batch {
@@ -201,7 +220,7 @@ impl Proposals {
 
 /// Takes the frames of the next proposal, if one may start.
 fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
-    if queue.in_flight >= IN_FLIGHT_BEFORE_MERGE || queue.waiting.is_empty() || queue.paused > 0 {
+    if queue.in_flight >= IN_FLIGHT_BEFORE_MERGE || queue.waiting.is_empty() || queue.is_held() {
         return None;
     }
     let (mut count, mut bytes, mut frames) = (0, 0, 0);
@@ -215,6 +234,7 @@ fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
         frames += 1;
     }
     queue.in_flight += 1;
+    queue.in_flight_bytes += bytes;
     Some(queue.waiting.drain(..frames).collect())
 }
 
@@ -234,6 +254,7 @@ fn merge(frames: &[Waiting]) -> (Bytes, u32) {
 struct Completion {
     proposals: Arc<Proposals>,
     frames: Vec<Waiting>,
+    bytes: usize,
     proposed_at: Instant,
 }
 
@@ -260,7 +281,7 @@ impl Drop for Completion {
         for frame in self.frames.drain(..) {
             frame.reply.send(Err(Failure::stopping(self.proposals.group).unknown()));
         }
-        self.proposals.proposal_done();
+        self.proposals.proposal_done(self.bytes);
     }
 }
 

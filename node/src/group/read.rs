@@ -261,7 +261,7 @@ impl Reads {
 /// checked after each key.
 fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<Answer, Failure> {
     let clock_ms = replica.clock_ms();
-    let state = replica.state();
+    let state = replica.state()?;
     let mut results = Vec::with_capacity((ops.len() * 4).min(ANSWER_BYTES_MAX));
     for (at, op) in packed::ops(ops).flatten().enumerate() {
         state.machine.tree.pack_get(op.key, clock_ms, &mut results);
@@ -277,11 +277,15 @@ fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<Answer, Failure> {
 }
 
 /// Answers as many keys as fit into a page, which is at least one, and returns their number.
-pub(super) fn answer_page(replica: &Replica, keys: &[Bytes], lag_ms: Option<u64>) -> (usize, Answer) {
+pub(super) fn answer_page(
+    replica: &Replica,
+    keys: &[Bytes],
+    lag_ms: Option<u64>,
+) -> Result<(usize, Answer), Failure> {
     /// What the message of a node may take beyond its key and its packed form.
     const ENVELOPE_BYTES: usize = 32;
     let clock_ms = replica.clock_ms();
-    let state = replica.state();
+    let state = replica.state()?;
     let (mut results, mut count, mut other_bytes) = (Vec::new(), 0, 0);
     for key in keys {
         let before = results.len();
@@ -293,5 +297,5 @@ pub(super) fn answer_page(replica: &Replica, keys: &[Bytes], lag_ms: Option<u64>
         }
         count += 1;
     }
-    (count, Answer { index: state.applied_index(), results: results.into(), lag_ms })
+    Ok((count, Answer { index: state.applied_index(), results: results.into(), lag_ms }))
 }

@@ -4,9 +4,15 @@
 //! together with the applied log id and the membership, in one atomic write. A restart loads that base, and
 //! openraft replays the log after it. A checkpoint reaches the disk later, and the log stays until then.
 
+mod checkpoint;
+mod install;
+
+pub use checkpoint::PendingCheckpoint;
+
 use crate::clock;
-use crate::engine::{Engine, Mark, WriteOp};
-use crate::group::base::{self, Base, Place};
+use crate::engine::{Engine, Mark};
+use crate::failure::Failure;
+use crate::group::base::{Base, Place};
 use crate::group::expiry_pace::ExpiryPace;
 use crate::group::group_clock::GroupClock;
 use crate::group::metrics::ReplicaMetrics;
@@ -17,30 +23,33 @@ use crate::group::raft::{
 use crate::group::snapshot::{Records, SnapshotHandle};
 use crate::ids::GroupId;
 use crate::keyspace;
-use crate::machine::{Changes, Machine, Outcome};
+use crate::machine::{Machine, Outcome};
 use crate::planted::{self, Fault};
 use crate::storage_v1 as pb;
-use crate::tree::{ApplyContext, Due, EventKind};
+use crate::tree::{ApplyContext, Due, EventKind, Spares};
 use crate::watch::{Hub, WatchOptions};
 use bytes::Bytes;
+use dtkv_contract::v1::failure::Reason;
 use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Number of changed nodes that are taken in one go while the lock is held.
-const DRAINED_AT_ONCE: usize = 64;
-/// A checkpoint rests for so many times as long as it works, because clients need the processor as well.
-const REST: u32 = 2;
+/// Number of detached nodes that are freed while the lock is held, which takes less than a millisecond ...
+const FREED_AT_ONCE: usize = 2048;
+/// ... and the pause after them.
+const FREEING_PAUSE: Duration = Duration::from_millis(1);
 
 /// The state that reads see. Installing a snapshot replaces it as a whole.
 pub struct State {
     /// The machine to which the log is applied.
     pub machine: Machine,
+    /// Whether the machine is only an empty placeholder, because a snapshot is being installed.
+    is_dropped: bool,
     /// The last applied log id.
     pub applied: Option<LogId>,
     membership: StoredMembership,
@@ -79,6 +88,7 @@ pub struct Replica {
     applied_term: AtomicU64,
     unsaved_bytes: AtomicU64,
     hub: Arc<Hub>,
+    history_bytes_max: u64,
     metrics: ReplicaMetrics,
     /// Whether openraft has loaded the replica. Before that, it asks for snapshots only to learn their log ids.
     is_loaded: AtomicBool,
@@ -93,15 +103,6 @@ impl State {
     pub fn applied_index(&self) -> u64 {
         self.applied.map_or(0, |id| id.index())
     }
-}
-
-/// A consistent set of changes: frozen in the machine, and still to be written.
-pub struct PendingCheckpoint {
-    /// Bytes of the commands that led to them.
-    bytes: u64,
-    applied: Option<LogId>,
-    membership: StoredMembership,
-    epoch: u64,
 }
 
 impl Replica {
@@ -119,11 +120,12 @@ impl Replica {
         let base = Base::find(&engine, id, first_epoch)?;
         let (applied, membership) = base.progress.as_ref().map(progress_of).transpose()?.unwrap_or_default();
         let (place, epoch) = (base.place, base.epoch);
-        let machine = place.load(&engine, id, epoch)?;
+        let mut machine = place.load(&engine, id, epoch, Spares::default())?;
+        machine.tree.limit_events(watch.history_bytes_max);
         base.delete_leftovers(&engine, id)?;
         let checkpointed = Checkpointed { log_id: applied, membership: membership.clone() };
         let clock = GroupClock::new(machine.tree.counters().clock_ms, clock::now());
-        let state = State { machine, applied, membership, epoch, place, checkpointed };
+        let state = State { machine, is_dropped: false, applied, membership, epoch, place, checkpointed };
         Ok(Replica {
             id,
             engine,
@@ -138,6 +140,7 @@ impl Replica {
             next_epoch: AtomicU64::new(epoch + 1),
             unsaved_bytes: AtomicU64::new(0),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
+            history_bytes_max: watch.history_bytes_max,
             metrics,
             is_loaded: AtomicBool::new(false),
             clock,
@@ -157,8 +160,17 @@ impl Replica {
     }
 
     /// The state, for readers.
-    pub fn state(&self) -> parking_lot::RwLockReadGuard<'_, State> {
-        self.state.read()
+    ///
+    /// # Errors
+    /// GROUP_NOT_READY while a snapshot is being installed.
+    pub fn state(&self) -> Result<parking_lot::RwLockReadGuard<'_, State>, Failure> {
+        let state = self.state.read();
+        if !state.is_dropped {
+            return Ok(state);
+        }
+        let message =
+            format!("the replica of {} on this node is installing a snapshot; ask another node", self.id);
+        Err(Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) })
     }
 
     /// Index of the last applied entry, without taking the lock.
@@ -230,11 +242,15 @@ impl Replica {
     }
 
     /// Applies one committed entry.
-    pub fn apply(&self, entry: &Entry) -> Applied {
+    pub fn apply(self: &Arc<Self>, entry: &Entry) -> Applied {
         let _timer = self.metrics.apply_seconds.start_timer();
         let (mut outcome, mut time_ms) = (Outcome::default(), 0);
         let mut state = self.state.write();
-        let began = clock::now();
+        assert!(
+            !state.is_dropped,
+            "openraft applies no entry during an installation, or after one that failed"
+        );
+        let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
         let deadline = state.machine.tree.next_deadline();
         match &entry.payload {
             // A blank entry changes nothing, but the group cannot be parked until a checkpoint contains its
@@ -266,11 +282,19 @@ impl Replica {
         let index = entry.log_id.index();
         self.applied_index.store(index, Ordering::Release);
         self.applied_term.store(term_of(state.applied), Ordering::Release);
-        let events = state.machine.tree.take_events();
+        let tree = &mut state.machine.tree;
+        let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
+        if tree.has_detached() && !had_detached {
+            tokio::spawn(free_detached(Arc::downgrade(self)));
+        }
         drop(state);
         let expired =
             events.first().filter(|event| event.kind == EventKind::Expire).map_or(0, |_| events.len());
-        self.hub.publish(index, time_ms, events);
+        if has_gap {
+            self.hub.reset(index);
+        } else {
+            self.hub.publish(index, time_ms, events);
+        }
         self.expiry_pace.note(expired, began.elapsed());
         Applied { index, results: Bytes::from(outcome.results), repeats: outcome.repeats }
     }
@@ -279,106 +303,6 @@ impl Replica {
         if now.is_some_and(|now| before.is_none_or(|before| now < before)) {
             self.earlier_deadline.notify_one();
         }
-    }
-
-    /// Freezes the changes since the last checkpoint; None if nothing was applied since.
-    pub fn begin_checkpoint(&self) -> Option<PendingCheckpoint> {
-        let mut state = self.state.write();
-        if state.applied == state.checkpointed.log_id {
-            return None;
-        }
-        let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed);
-        state.machine.freeze_dirty();
-        Some(PendingCheckpoint {
-            bytes,
-            applied: state.applied,
-            membership: state.membership.clone(),
-            epoch: state.epoch,
-        })
-    }
-
-    /// Writes a checkpoint.
-    ///
-    /// # Errors
-    /// When the engine fails.
-    pub async fn write_checkpoint(self: &Arc<Self>, pending: PendingCheckpoint) -> io::Result<SnapshotMeta> {
-        let _disk = self.disk.lock().await;
-        self.move_base().await?;
-        let replica = self.clone();
-        // A thread of its own, because clients would wait for all the work on one of the runtime.
-        let written =
-            tokio::task::spawn_blocking(move || replica.write_frozen(&pending).map(|mark| (mark, pending)));
-        // Without a mark, a snapshot was installed in the meantime, and these changes belong to the machine that it
-        // replaced.
-        if let (Some(mark), pending) = written.await.map_err(io::Error::other)?? {
-            self.metrics.checkpoints.inc();
-            self.settling.lock().waiting.push_back((mark, pending.applied.map_or(0, |id| id.index())));
-            self.state.write().checkpointed =
-                Checkpointed { log_id: pending.applied, membership: pending.membership };
-        }
-        Ok(self.checkpoint_meta())
-    }
-
-    fn write_frozen(&self, pending: &PendingCheckpoint) -> io::Result<Option<Mark>> {
-        let (place, mut ops) = (self.state.read().place, Vec::new());
-        loop {
-            let began = clock::now();
-            let mut changes = Changes::default();
-            let is_last = {
-                let mut state = self.state.write();
-                if state.epoch != pending.epoch {
-                    return Ok(None);
-                }
-                state.machine.drain_frozen(DRAINED_AT_ONCE, &mut changes)
-            };
-            // The changes were collected under the lock; they are encoded without it.
-            let (changed, removed) = changes.into_records();
-            let key = |record: &[u8]| keyspace::state_key(self.id, pending.epoch, record);
-            ops.extend(changed.map(|(record, value)| WriteOp::put(place.family(), key(&record), value)));
-            ops.extend(removed.map(|record| WriteOp::delete(place.family(), key(&record))));
-            if is_last {
-                break;
-            }
-            if planted::has(Fault::CheckpointInPieces) || planted::has(Fault::SnapshotBetweenPieces) {
-                place.write_blocking(&self.engine, std::mem::take(&mut ops))?;
-            }
-            planted::pause();
-            // Unless changes arrive faster than they are written.
-            if self.unsaved_bytes() < pending.bytes {
-                std::thread::sleep(began.elapsed() * REST);
-            }
-        }
-        if !planted::has(Fault::ProgressSkipped) {
-            let progress = progress_record(pending.epoch, pending.applied, &pending.membership);
-            ops.push(place.progress_op(self.id, &progress));
-        }
-        if planted::has(Fault::CheckpointSkipped) {
-            ops.clear();
-        }
-        place.write_blocking(&self.engine, ops).map(Some)
-    }
-
-    /// Moves the base to where new ones are. Nothing else may change it meanwhile.
-    async fn move_base(&self) -> io::Result<()> {
-        let (place, epoch) = {
-            let state = self.state.read();
-            (state.place, state.epoch)
-        };
-        if place == Place::of_new(&self.engine) {
-            return Ok(());
-        }
-        if let Some(progress) = place.progress(&self.engine, self.id)? {
-            tracing::debug!(group = %self.id, "moving the state to its own database");
-            let (engine, id) = (self.engine.clone(), self.id);
-            let copy = tokio::task::spawn_blocking(move || {
-                base::copy_apart(&engine, id, epoch)?;
-                engine.write_state_blocking([Place::Apart.progress_op(id, &progress)])
-            });
-            self.engine.settle(copy.await.map_err(io::Error::other)??).await?;
-            base::leave_log(&self.engine, self.id).await?;
-        }
-        self.state.write().place = Place::Apart;
-        Ok(())
     }
 
     /// Log id and membership of the last checkpoint.
@@ -435,50 +359,17 @@ impl Replica {
     pub fn epoch(&self) -> u64 {
         self.state.read().epoch
     }
+}
 
-    /// Replaces the state of this replica by a received snapshot.
-    ///
-    /// # Errors
-    /// When the engine fails or a record is damaged.
-    pub async fn install(&self, meta: &SnapshotMeta, epoch: u64, received: Place) -> io::Result<()> {
-        let _disk = self.disk.lock().await;
-        let (engine, id, place) = (self.engine.clone(), self.id, Place::of_new(&self.engine));
-        let load = tokio::task::spawn_blocking(move || {
-            planted::pause();
-            if received != place {
-                base::copy_apart(&engine, id, epoch)?;
-            }
-            place.load(&engine, id, epoch)
-        });
-        let machine = load.await.map_err(io::Error::other)??;
-        let progress = progress_record(epoch, meta.last_log_id, &meta.last_membership);
-        let mut ops: Vec<WriteOp> = place.delete_others(id, epoch).collect();
-        ops.push(place.progress_op(id, &progress));
-        // openraft purges the log as soon as this returns.
-        self.engine.settle(place.write(&self.engine, ops).await?).await?;
-        if place != received || place != self.state.read().place {
-            base::leave_log(&self.engine, id).await?;
-        }
-        let index = meta.last_log_id.map_or(0, |id| id.index());
-        *self.settling.lock() = Settling { index, ..Settling::default() };
-        let mut state = self.state.write();
-        *state = State {
-            machine,
-            applied: meta.last_log_id,
-            membership: meta.last_membership.clone(),
-            epoch,
-            place,
-            checkpointed: Checkpointed { log_id: meta.last_log_id, membership: meta.last_membership.clone() },
-        };
-        let term = term_of(meta.last_log_id);
-        self.clock.observe(term, state.machine.tree.counters().clock_ms, clock::now());
-        self.note_deadline(None, state.machine.tree.next_deadline());
-        self.applied_index.store(index, Ordering::Release);
-        self.applied_term.store(term, Ordering::Release);
-        self.unsaved_bytes.store(0, Ordering::Relaxed);
-        drop(state);
-        self.hub.reset(index);
-        Ok(())
+/// Frees the nodes of removed directories, between the requests of clients.
+async fn free_detached(replica: Weak<Replica>) {
+    let free_some = |replica: Arc<Replica>| {
+        let tree = &mut replica.state.write().machine.tree;
+        tree.free_detached(FREED_AT_ONCE);
+        tree.has_detached()
+    };
+    while replica.upgrade().is_some_and(free_some) {
+        tokio::time::sleep(FREEING_PAUSE).await;
     }
 }
 

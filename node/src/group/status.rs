@@ -47,10 +47,9 @@ impl Group {
         let ids = |set: Option<&std::collections::BTreeSet<NodeId>>| {
             set.map(|set| set.iter().map(|node| node.0).collect()).unwrap_or_default()
         };
-        let (tree_bytes, tree_nodes) = {
-            let state = self.0.replica.state();
-            (state.machine.bytes(), state.machine.tree.node_count())
-        };
+        let size =
+            self.0.replica.state().map(|state| (state.machine.bytes(), state.machine.tree.node_count()));
+        let (tree_bytes, tree_nodes) = size.unwrap_or_default();
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let broken = self.breakdown().map(|breakdown| breakdown.cause.clone());
         let state = if broken.is_some() { ServerState::Shutdown } else { metrics.state };

@@ -5,7 +5,7 @@ use crate::group::raft::LogId;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 /// A checkpoint of fewer bytes of commands can wait.
@@ -19,6 +19,8 @@ const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
 pub struct Upkeep {
     last_checkpoint: Mutex<Instant>,
     purged: Mutex<u64>,
+    /// The applied index at the last upkeep.
+    applied: AtomicU64,
     recovered: AtomicBool,
     recover_to: u64,
 }
@@ -30,6 +32,7 @@ impl Upkeep {
         Upkeep {
             last_checkpoint: Mutex::new(now),
             purged: Mutex::new(0),
+            applied: AtomicU64::new(0),
             recovered: AtomicBool::new(recover_to == 0),
             recover_to,
         }
@@ -37,8 +40,12 @@ impl Upkeep {
 }
 
 impl Group {
-    /// Begins a checkpoint if one is due, and purges log entries that the last one covers.
+    /// Looks for neighbours, begins a checkpoint if one is due, and purges log entries that the last one covers.
     pub(super) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
+        let applied = self.0.replica.applied_index();
+        if self.0.upkeep.applied.swap(applied, Ordering::Relaxed) != applied {
+            self.0.proposals.set_neighbours(self.0.options.neighbours.note(self.id(), now));
+        }
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);
     }

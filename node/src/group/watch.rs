@@ -95,8 +95,8 @@ impl Group {
 }
 
 impl Source for Group {
-    fn state(&self, key: &[u8]) -> KeyState {
-        KeyState::of(&self.0.replica.state().machine.tree, key)
+    fn state(&self, key: &[u8]) -> Option<KeyState> {
+        self.0.replica.state().ok().map(|state| KeyState::of(&state.machine.tree, key))
     }
 
     fn lag(&self) -> Duration {

@@ -18,6 +18,7 @@ mod golden;
 mod nemesis;
 mod network;
 mod planted;
+mod stream;
 
 use crate::planted::Plot;
 use clients::Clients;
@@ -71,7 +72,7 @@ async fn run(seed: u64, plot: Plot) -> Report {
         let Some(group) = cluster.group(leader) else { return false };
         let status = group.status_now();
         let members: Vec<u64> = status.voters.iter().chain(&status.learners).copied().collect();
-        let index = |id: &u64| cluster.group(*id).map_or(0, |group| group.digest().0);
+        let index = |id: &u64| cluster.group(*id).map_or(0, |group| group.status_now().applied_index);
         members.iter().all(|id| index(id) == status.last_index) || !group.is_leader()
     })
     .await;

@@ -8,7 +8,6 @@ use super::ahead::Ahead;
 use super::lock::Grant;
 use super::node::{Body, NewNode, Node};
 use super::place::Place;
-use super::slab::Slot;
 use super::{ApplyContext, ClientId, Tree};
 use bytes::Bytes;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_value};
@@ -184,71 +183,6 @@ impl Tree {
                 Ok(Code::Success)
             }
         }
-    }
-
-    fn remove(&mut self, at: ApplyContext, op: &Op<'_>, caller: Option<ClientId>) -> Result<Code, Code> {
-        let Some(slot) = self.find(op.key) else {
-            return check_key(op.key).and(Err(Code::NotFound));
-        };
-        let below = self.check_removal(slot, op.recursive, caller)?;
-        self.check_expected(op, Some(slot))?;
-        self.remove_subtree(at, slot, below);
-        Ok(Code::Success)
-    }
-
-    /// Returns everything below the node if the caller may remove the node and all of that.
-    fn check_removal(
-        &self,
-        slot: Slot,
-        recursive: bool,
-        caller: Option<ClientId>,
-    ) -> Result<Vec<Slot>, Code> {
-        let node = &self.slab[slot];
-        if node.lock {
-            return Err(Code::IsLockNode);
-        }
-        if node.is_foreign(caller) {
-            return Err(Code::NotOwner);
-        }
-        if node.child_count() == 0 {
-            return Ok(Vec::new());
-        }
-        if !recursive {
-            return Err(Code::HasChildren);
-        }
-        self.removable_below(slot, caller)
-    }
-
-    /// Returns everything below a directory if the caller may remove it. A lock anywhere below takes
-    /// precedence over another client's temporary node in the error.
-    fn removable_below(&self, dir: Slot, caller: Option<ClientId>) -> Result<Vec<Slot>, Code> {
-        let below = self.below(dir);
-        let is_any = |wanted: &dyn Fn(&Node) -> bool| below.iter().any(|slot| wanted(&self.slab[*slot]));
-        if is_any(&|node| node.lock) {
-            return Err(Code::IsLockNode);
-        }
-        if is_any(&|node| node.is_foreign(caller)) { Err(Code::NotOwner) } else { Ok(below) }
-    }
-
-    /// Removes a node and everything below it. Children are removed before their directories, so that a
-    /// client that mirrors the tree can apply the events in order.
-    pub(super) fn remove_subtree(&mut self, at: ApplyContext, slot: Slot, below: Vec<Slot>) {
-        below.into_iter().rev().for_each(|slot| self.empty_slot(slot));
-        self.unlink(at, slot);
-    }
-
-    /// Returns everything below a directory, in breadth-first order.
-    pub(super) fn below(&self, dir: Slot) -> Vec<Slot> {
-        let mut below = Vec::new();
-        let mut next = Some(dir);
-        let mut visited = 0;
-        while let Some(slot) = next {
-            let children = self.slab[slot].children();
-            below.extend(children.into_iter().flat_map(|children| children.iter()));
-            next = below.get(visited).copied();
-            visited += 1;
-        }
-        below
     }
 
     fn compare_and_set(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<Code, Code> {

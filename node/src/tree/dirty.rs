@@ -10,6 +10,7 @@ use super::Tree;
 use super::node::Node;
 use super::record::NodeRecord;
 use super::slab::Slot;
+use crate::planted::{self, Fault};
 use std::sync::Arc;
 
 /// The records to write, and the keys whose records to delete, in one batch with the applied index.
@@ -110,8 +111,12 @@ impl Tree {
     }
 
     /// Fixes the set that [`Tree::drain_frozen`] drains: the current state of everything that changed since
-    /// the last call, and of everything not drained before.
+    /// the last call, and of everything not drained before. Detached nodes are freed first, which takes long if there
+    /// are many.
     pub fn freeze_dirty(&mut self) {
+        if !planted::has(Fault::DetachedNodeSaved) {
+            self.free_detached(usize::MAX);
+        }
         self.thaw();
         let changes = &mut self.changes;
         changes.frozen = std::mem::take(&mut changes.dirty);

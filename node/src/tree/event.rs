@@ -3,7 +3,8 @@
 //! Every change of a visible node becomes one [`Event`], in the order in which the changes were applied.
 //! The functions that change nodes emit the events ([`Tree::insert`], [`Tree::overwrite`],
 //! [`Tree::empty_slot`]), so no operation can omit one. Two kinds of update emit no event: a directory's new
-//! index after a change below it, and the renewal of a TTL.
+//! index after a change below it, and the renewal of a TTL. A removal whose events nobody could keep leaves a gap
+//! instead; see [`Tree::limit_events`].
 
 use super::Tree;
 use super::node::Node;
@@ -63,9 +64,17 @@ pub(super) struct Events {
     /// The operations of the current log entry. Events share values with this buffer, not with the
     /// nodes, so that nodes can still be overwritten in place.
     ops: Bytes,
+    bytes_max: Option<u64>,
+    /// Whether nodes were removed without events.
+    pub(super) has_gap: bool,
 }
 
 impl Events {
+    /// Whether this many events, with keys of this length or longer, may be within the limit.
+    pub(super) fn can_keep(&self, count: usize, key_bytes: usize) -> bool {
+        self.bytes_max.is_none_or(|max| count as u64 * (EVENT_BYTES + key_bytes) as u64 <= max)
+    }
+
     /// Sets the operations that are about to be applied.
     #[inline]
     pub(super) fn begin_entry(&mut self, ops: &Bytes) {
@@ -107,6 +116,17 @@ impl Events {
 }
 
 impl Tree {
+    /// Sets how many bytes of events the caller can keep. A directory whose removal would cause more is detached without
+    /// events. This affects neither results nor state, so replicas may have different limits.
+    pub fn limit_events(&mut self, bytes_max: u64) {
+        self.events.bytes_max = Some(bytes_max);
+    }
+
+    /// Whether events were left out since the last call.
+    pub fn take_event_gap(&mut self) -> bool {
+        std::mem::take(&mut self.events.has_gap)
+    }
+
     /// Takes the events of all changes since the last call.
     pub fn take_events(&mut self) -> Vec<Event> {
         self.events.taken_before = self.events.pending.len();

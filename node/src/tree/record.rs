@@ -12,6 +12,7 @@
 //! | value | the rest | nothing for directories |
 
 use super::node::Meta;
+use super::spare;
 use super::ttl::Ttl;
 use std::sync::Arc;
 
@@ -78,6 +79,16 @@ impl NodeRecord {
     /// # Errors
     /// The reason why the bytes are not a valid record.
     pub fn decode(bytes: &[u8]) -> Result<NodeRecord, &'static str> {
+        NodeRecord::decode_into(bytes, None)
+    }
+
+    /// The length of the value in a record.
+    pub(super) fn value_len(bytes: &[u8]) -> Option<usize> {
+        let ttl = if bytes.get(1)? & TTL_FLAG == 0 { 0 } else { TTL_BYTES };
+        bytes.len().checked_sub(2 + META_BYTES + ttl)
+    }
+
+    pub(super) fn decode_into(bytes: &[u8], memory: Option<Arc<[u8]>>) -> Result<NodeRecord, &'static str> {
         let (&[version, flags], rest) = bytes.split_first_chunk().ok_or(CUT)?;
         if version != VERSION {
             return Err("its format version is unknown; it was written by a newer release or is damaged");
@@ -95,7 +106,12 @@ impl NodeRecord {
         if dir && !rest.is_empty() {
             return Err("it is a directory with a value");
         }
-        Ok(NodeRecord { meta, lock: flags & LOCK != 0, ttl, value: (!dir).then(|| Arc::from(rest)) })
+        Ok(NodeRecord {
+            meta,
+            lock: flags & LOCK != 0,
+            ttl,
+            value: (!dir).then(|| spare::fill(memory, rest)),
+        })
     }
 }
 

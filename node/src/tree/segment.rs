@@ -96,6 +96,11 @@ impl Children {
         self.0.remove(&key[last_segment_start(key)..]);
     }
 
+    /// Takes the first child. A checkpoint then finds the keys in order, which RocksDB writes fastest.
+    pub(super) fn pop(&mut self) -> Option<Slot> {
+        self.0.pop_first().map(|(_, slot)| slot)
+    }
+
     pub(super) fn get(&self, segment: &[u8]) -> Option<Slot> {
         self.0.get(segment).copied()
     }

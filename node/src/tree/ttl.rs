@@ -93,6 +93,13 @@ impl Ttls {
     pub(super) fn owned(&self, owner: &ClientId) -> Option<&BTreeMap<Arc<[u8]>, Slot>> {
         self.owned.get(owner)
     }
+
+    /// Returns the nodes with a TTL below a directory other than the root.
+    pub(super) fn below(&self, dir: &[u8]) -> Vec<Slot> {
+        let [from, to] = [b'.', b'.' + 1].map(|end| [dir, &[end]].concat());
+        let keys = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
+        self.owned.values().flat_map(|owned| owned.range::<[u8], _>(keys)).map(|(_, slot)| *slot).collect()
+    }
 }
 
 impl Tree {

@@ -34,6 +34,8 @@ enum Note {
     Disowned(Slot, Arc<[u8]>, Slot),
     /// A removed node lost its body, children included.
     Emptied(Slot, Body),
+    /// The children of a removed directory were detached.
+    Detached(Slot),
 }
 
 /// The notes of the open savepoint; `None` if no savepoint is open.
@@ -46,6 +48,7 @@ pub(super) struct Savepoint {
     nodes: u64,
     bytes: u64,
     events: usize,
+    has_event_gap: bool,
     changes: ChangesLen,
 }
 
@@ -93,6 +96,10 @@ impl Undo {
         }
     }
 
+    pub(super) fn detached(&mut self, dir: Slot) {
+        self.note(Note::Detached(dir));
+    }
+
     #[inline]
     pub(super) fn emptied(&mut self, slot: Slot, body: Body) {
         if self.is_open() {
@@ -111,6 +118,7 @@ impl Tree {
             nodes: self.nodes,
             bytes: self.bytes,
             events: self.event_count(),
+            has_event_gap: self.events.has_gap,
             changes,
         }
     }
@@ -131,6 +139,7 @@ impl Tree {
         self.nodes = savepoint.nodes;
         self.bytes = savepoint.bytes;
         self.truncate_events(savepoint.events);
+        self.events.has_gap = savepoint.has_event_gap;
         self.changes.truncate(savepoint.changes);
     }
 
@@ -149,6 +158,9 @@ impl Tree {
                 }
             }
             Note::Emptied(slot, body) => self.slab[slot].body = body,
+            Note::Detached(dir) => {
+                self.slab[dir].body = Body::Dir(Box::new(self.detached.pop().unwrap_or_default()));
+            }
         }
     }
 

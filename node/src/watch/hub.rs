@@ -97,7 +97,7 @@ impl Hub {
         }
     }
 
-    /// The tree was replaced by one at index `applied`. The events in between are not known.
+    /// The tree is at index `applied` now, but the events that led there are not known.
     pub fn reset(&self, applied: u64) {
         self.history.lock().reset(applied);
         self.woken.notify_one();

@@ -28,8 +28,8 @@ struct Fixture {
 struct Replica(RwLock<Tree>);
 
 impl Source for Replica {
-    fn state(&self, key: &[u8]) -> KeyState {
-        KeyState::of(&self.0.read(), key)
+    fn state(&self, key: &[u8]) -> Option<KeyState> {
+        Some(KeyState::of(&self.0.read(), key))
     }
 
     fn lag(&self) -> Duration {

@@ -160,13 +160,19 @@ impl Audit {
     pub fn sample(&self, group: &Group) {
         let (generation, node) = (group.generation(), group.node_id().0);
         let status = group.status_now();
-        let (index, digest, _) = group.digest();
+        let digest = group.digest();
         let mut seen = self.seen.lock();
         if status.role() == Role::Leader {
             self.once("two leaders in a term", &mut seen.leaders, (generation, status.term), node);
         }
-        let key = (generation, index);
-        self.once("replicas differ at an index", &mut seen.trees, key, digest.to_string());
+        if let Ok((index, digest, _)) = digest {
+            self.once(
+                "replicas differ at an index",
+                &mut seen.trees,
+                (generation, index),
+                digest.to_string(),
+            );
+        }
     }
 
     /// A replica was removed from the group and destroyed, or may be created again.

@@ -76,6 +76,7 @@ impl Setup {
             small_checkpoint_interval: Duration::from_millis(80),
             log_bytes_max: 16 << 10,
             log_budget: Arc::default(),
+            neighbours: Arc::default(),
             log_tail_bytes: 4 << 10,
             park_after: Some(Duration::from_millis(20)),
             watch: WatchOptions::default(),
@@ -443,8 +444,8 @@ impl Cluster {
         eventually("the replicas are equal", || async {
             let groups: Vec<Group> = nodes.iter().filter_map(|id| self.group(*id)).collect();
             groups.iter().for_each(|group| self.network.audit.sample(group));
-            let digests: Vec<_> = groups.iter().map(Group::digest).collect();
-            groups.len() == nodes.len() && digests.windows(2).all(|pair| pair[0].0 == pair[1].0)
+            let digests: Vec<_> = groups.iter().flat_map(Group::digest).collect();
+            digests.len() == nodes.len() && digests.windows(2).all(|pair| pair[0].0 == pair[1].0)
                 || !self.network.audit.violations().is_empty()
         })
         .await;

@@ -3,23 +3,34 @@
 use super::cluster::{Cluster, GROUP, PATIENCE, Setup, eventually, runtime};
 use super::nemesis::change_members;
 use super::network::Flow;
+use super::stream::Stream;
+use crate::clock;
 use crate::engine::WriteOp;
+use crate::group::propose::WriteFrame;
+use crate::ids::GroupId;
 use crate::keyspace::{self, Family};
 use crate::planted::Plot;
 use crate::storage_v1 as pb;
 use crate::store::records;
-use dtkv_contract::v1::{self, Consistency};
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{self, Code, Consistency, WatchMode};
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Runs a script, in which no violation may occur.
 fn play<F: Future<Output = ()>>(script: impl FnOnce(Arc<Cluster>) -> F) {
+    play_with(Setup::script(), script);
+}
+
+fn play_with<F: Future<Output = ()>>(setup: Setup, script: impl FnOnce(Arc<Cluster>) -> F) {
     let plot = Plot::default();
     plot.enter();
     let runtime = runtime(&plot);
     runtime.block_on(async {
-        let cluster = Cluster::start(Setup::script(), plot).await;
+        let cluster = Cluster::start(setup, plot).await;
         let watch = tokio::spawn(cluster.clone().watch());
         timeout(3 * PATIENCE, script(cluster.clone())).await.expect("the script comes to its end");
         watch.abort();
@@ -95,6 +106,110 @@ fn a_snapshot_that_was_interrupted_leaves_nothing_and_the_next_one_has_its_own_e
                 "n3 has the new state",
             ]
         );
+    });
+}
+
+#[test]
+fn a_replica_has_no_tree_while_it_installs_a_snapshot_and_never_shows_an_empty_one() {
+    play(async |cluster: Arc<Cluster>| {
+        cluster.put_somewhere("key", b"old").await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+        cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
+        let (pause, group) = (cluster.plot.pause_next(), cluster.group(3).expect("it runs"));
+        cluster.network.repair();
+        eventually("n3 drops its tree", || async { group.status_now().tree_bytes == 0 }).await;
+        let stale = cluster.get(3, "key", Consistency::Stale).await;
+        assert_eq!(stale.map_err(|failure| failure.reason), Err(Reason::GroupNotReady));
+        let mut stream = Stream::new();
+        stream.watch(&cluster, 1, WatchMode::WatchState, None);
+        stream.take();
+        assert_eq!(stream.delivered, []);
+        pause.release();
+        eventually("the watch gets the state", || {
+            stream.take();
+            ready(!stream.delivered.is_empty())
+        })
+        .await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        assert_eq!(cluster.get(3, "key", Consistency::Stale).await, Ok(Some("old".into())));
+    });
+}
+
+#[test]
+fn a_directory_that_exceeds_the_history_is_freed_after_its_removal_and_stays_removed() {
+    let mut setup = Setup::script();
+    setup.group.watch.history_bytes_max = 20_000;
+    play_with(setup, async |cluster: Arc<Cluster>| {
+        let write = async |op: Op<'_>| loop {
+            if let Ok(answer) = cluster.write(cluster.leader().await, op, PATIENCE).await {
+                break answer.index;
+            }
+        };
+        let mut ops = Vec::new();
+        for number in 0..1_000 {
+            let key = format!("key.{number}.a.b.c.d");
+            Op { create_parents: true, ..Op::new(Kind::Put, key.as_bytes(), b"v") }.pack(&mut ops);
+        }
+        let filled = write(Op::new(Kind::Batch, b"", &ops)).await;
+        cluster.outgrow_log(&[1, 2, 3]).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        let status = || cluster.group(3).expect("it runs").status_now();
+        assert!(status().tree_nodes > 5_000);
+        let mut stream = Stream::new();
+        stream.watch(&cluster, 1, WatchMode::WatchState, filled);
+        stream.watch(&cluster, 2, WatchMode::WatchEvents, status().applied_index + 1);
+        write(Op { recursive: true, ..Op::new(Kind::Remove, b"key", b"") }).await;
+        eventually("both watches learn of it", || {
+            stream.take();
+            ready(!stream.delivered.is_empty() && !stream.ended.is_empty())
+        })
+        .await;
+        assert!(stream.delivered.iter().all(|(id, _)| *id == 1), "{:?}", stream.delivered);
+        assert_eq!((stream.ended[0].code(), &stream.ended[0].watch_ids[..]), (Code::Compacted, &[2][..]));
+        eventually("its nodes are freed", || async { status().tree_nodes < 100 }).await;
+        cluster.outgrow_log(&[1, 2, 3]).await;
+        cluster.crash(3).await;
+        cluster.restart(3).await.expect("it starts again");
+        cluster.wait_equal(&[1, 2, 3]).await;
+        assert!(status().tree_nodes < 100);
+    });
+}
+
+#[test]
+fn the_backlog_of_an_import_waits_outside_the_queue_of_the_disk_if_other_groups_write() {
+    const VALUE_BYTES: usize = 1 << 20;
+    let setup = Setup::script();
+    let neighbours = setup.group.neighbours.clone();
+    play_with(setup, async |cluster: Arc<Cluster>| {
+        eventually("n1 is alone", || async { change_members(&cluster, &[1]).await.is_ok() }).await;
+        let (group, engine) =
+            (cluster.group(1).expect("it runs"), cluster.store(1).expect("it runs").0.engine.clone());
+        let mut ops = Vec::new();
+        Op::new(Kind::Put, b"key", &vec![1; VALUE_BYTES]).pack(&mut ops);
+        neighbours.note(GroupId(2), clock::now() + PATIENCE);
+        // The upkeep that purges the log has seen the neighbour.
+        cluster.outgrow_log(&[1]).await;
+        let before = group.status_now().last_index;
+        engine.hold_syncs(true);
+        let (send, mut answers) = tokio::sync::mpsc::unbounded_channel();
+        for send in vec![send; 6] {
+            let reply = Box::new(move |answer| drop(send.send(answer)));
+            group.propose(WriteFrame {
+                ops: ops.clone().into(),
+                count: 1,
+                deadline: clock::now() + PATIENCE,
+                reply,
+            });
+        }
+        eventually("it has begun", || async { engine.queue_bytes() >= 2 * VALUE_BYTES }).await;
+        sleep(Duration::from_millis(100)).await;
+        let queued = engine.queue_bytes();
+        engine.hold_syncs(false);
+        assert!(queued < 3 * VALUE_BYTES, "{queued} bytes wait for the disk");
+        for _ in 0..6 {
+            assert!(answers.recv().await.expect("an answer").expect("it is written").index > before);
+        }
     });
 }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The contents of the storage engine: records by key, in byte order.
-type Records = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn encoded(record: &NodeRecord) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -22,7 +22,7 @@ fn write_behind(tree: &mut Tree, records: &mut Records) -> usize {
     write(dirty, records)
 }
 
-fn write(dirty: Dirty, records: &mut Records) -> usize {
+pub(super) fn write(dirty: Dirty, records: &mut Records) -> usize {
     let keys: BTreeSet<_> = dirty.changed.iter().map(|(key, _)| key).chain(&dirty.removed).collect();
     assert_eq!(keys.len(), dirty.changed.len() + dirty.removed.len(), "each key once");
     let (mut bytes, mut pointless) = (0, 0);
@@ -40,7 +40,7 @@ fn write(dirty: Dirty, records: &mut Records) -> usize {
     pointless
 }
 
-fn restored(records: &Records) -> Tree {
+pub(super) fn restored(records: &Records) -> Tree {
     let mut tree = Tree::new();
     records.iter().for_each(|(key, record)| tree.load(key, record).unwrap());
     tree
@@ -53,7 +53,7 @@ fn apply(tree: &mut Tree, index: usize, step: &Step) -> Vec<u8> {
     results
 }
 
-fn assert_same(a: &Tree, b: &Tree) {
+pub(super) fn assert_same(a: &Tree, b: &Tree) {
     assert_eq!(a.digest(), b.digest());
     assert_eq!((a.node_count(), a.bytes()), (b.node_count(), b.bytes()));
     assert_eq!(due(a, u64::MAX), due(b, u64::MAX));
@@ -146,6 +146,33 @@ fn temporary_nodes_and_locks_survive_a_restore() {
     f.mkdir("d");
     write_behind(&mut f.tree, &mut records);
     assert_same(&restored(&records), &f.tree);
+}
+
+#[test]
+fn a_tree_is_loaded_into_the_memory_of_the_one_that_it_replaces() {
+    let (mut old, mut new, mut records) = (Fixture::new(), Fixture::new(), Records::new());
+    for key in ["changed", "gone", "longer", "read", "same", "temporary"] {
+        old.put(key, "old");
+    }
+    for (key, value) in
+        [("added", "new"), ("changed", "new"), ("longer", "longer"), ("read", "new"), ("same", "old")]
+    {
+        new.put(key, value);
+    }
+    new.apply(&by(ME, with_ttl(1_000, op(Kind::Put, "temporary", "new"))));
+    write_behind(&mut new.tree, &mut records);
+    let value = |tree: &Tree, key: &str| {
+        tree.get(key.as_bytes()).ok().and_then(|node| node.value().cloned()).unwrap()
+    };
+    let places = |tree: &Tree| ["changed", "same", "temporary"].map(|key| value(tree, key).as_ptr());
+    let (before, being_read) = (places(&old.tree), value(&old.tree, "read"));
+    let (mut spares, mut loaded) = (Spares::default(), Tree::new());
+    records.iter().for_each(|(key, record)| spares.keep(&old.tree, key, record));
+    drop(old);
+    loaded.set_spares(spares);
+    records.iter().for_each(|(key, record)| loaded.load(key, record).unwrap());
+    assert_same(&loaded, &new.tree);
+    assert_eq!((places(&loaded), &*being_read), (before, &b"old"[..]));
 }
 
 #[test]

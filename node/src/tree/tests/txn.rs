@@ -5,14 +5,14 @@ use dtkv_contract::packed::{self, PackedResult};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-fn packed_txn(compares: &[Compare<'_>], then_ops: &[u8], else_ops: &[u8]) -> Vec<u8> {
+pub(super) fn packed_txn(compares: &[Compare<'_>], then_ops: &[u8], else_ops: &[u8]) -> Vec<u8> {
     let (mut value, mut packed) = (Vec::new(), Vec::new());
     Txn { compares: compares.to_vec(), then_ops, else_ops }.pack(&mut value);
     Op { session: Some((ME, 0)), ..Op::new(Kind::Txn, b"", &value) }.pack(&mut packed);
     packed
 }
 
-fn pack(ops: &[Op<'_>]) -> Vec<u8> {
+pub(super) fn pack(ops: &[Op<'_>]) -> Vec<u8> {
     let mut packed = Vec::new();
     ops.iter().for_each(|op| op.pack(&mut packed));
     packed

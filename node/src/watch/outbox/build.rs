@@ -84,7 +84,7 @@ impl State {
             let Some(watch) = self.watches.get_mut(&id) else { continue };
             let Mode::State { known, is_marked } = &mut watch.mode else { continue };
             *is_marked = planted::has(Fault::LastStateLost);
-            let state = watch.source.state(&watch.key);
+            let Some(state) = watch.source.state(&watch.key) else { continue };
             if known.is_some_and(|known| state.index <= known) {
                 continue;
             }

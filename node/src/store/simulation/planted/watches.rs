@@ -2,54 +2,13 @@
 
 use super::super::cluster::{GROUP, eventually};
 use super::super::network::Fate;
+use super::super::stream::Stream;
 use super::{Play, finds};
 use crate::peer_v1::message::Body;
 use crate::planted::Fault;
-use crate::watch::{Outbox, OutboxOptions, WatchRequest};
-use dtkv_contract::packed::delivery::deliveries;
-use dtkv_contract::v1::{Code, WatchEnded, WatchMode};
-use futures::task::noop_waker;
+use dtkv_contract::v1::{Code, WatchMode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
-use std::time::Duration;
-
-/// A watch stream on n3.
-struct Stream {
-    outbox: Arc<Outbox>,
-    /// Watch id and index of the deliveries.
-    delivered: Vec<(u32, u64)>,
-    ended: Vec<WatchEnded>,
-}
-
-impl Stream {
-    fn new() -> Stream {
-        let outbox = Outbox::new(OutboxOptions {
-            window_bytes: 1 << 20,
-            queue_bytes_max: 1 << 20,
-            watches_max: 100,
-            progress_interval: Duration::from_secs(5),
-        });
-        Stream { outbox, delivered: Vec::new(), ended: Vec::new() }
-    }
-
-    fn watch(&self, play: &Play, id: u32, mode: WatchMode, index: u64) {
-        let (key, kinds) = (Arc::from(&b"key"[..]), Vec::new());
-        let request =
-            WatchRequest { id, key, mode, index: Some(index), keys_only: false, kinds, generation: 0 };
-        play.cluster.group(3).expect("it runs").watch(request, &self.outbox).expect("it is taken");
-    }
-
-    fn take(&mut self) {
-        while let Poll::Ready(Some(response)) = self.outbox.poll(&Context::from_waker(&noop_waker())) {
-            for delivery in deliveries(&response.deliveries) {
-                let (ids, delivery) = delivery.expect("well formed");
-                self.delivered.extend(ids.iter().map(|id| (id, delivery.index)));
-            }
-            self.ended.extend(response.ended);
-        }
-    }
-}
 
 /// The client knows the index from another replica, and n3 is behind.
 #[test]
@@ -71,9 +30,9 @@ fn a_follower_that_takes_its_own_lag_for_a_mistake_of_the_client_is_found() {
         });
         let Ok(known) = cluster.put(1, "key", "1").await else { return };
         let mut stream = Stream::new();
-        stream.watch(&play, 1, WatchMode::WatchState, known);
-        stream.watch(&play, 2, WatchMode::WatchEvents, known);
-        stream.watch(&play, 3, WatchMode::WatchEvents, known + 1);
+        stream.watch(&play.cluster, 1, WatchMode::WatchState, known);
+        stream.watch(&play.cluster, 2, WatchMode::WatchEvents, known);
+        stream.watch(&play.cluster, 3, WatchMode::WatchEvents, known + 1);
         eventually("the watch was judged", || {
             stream.take();
             let is_judged = asked.load(Ordering::SeqCst) || !stream.ended.is_empty();
@@ -93,7 +52,7 @@ fn a_follower_that_takes_its_own_lag_for_a_mistake_of_the_client_is_found() {
         if !stream.ended.is_empty() || events.len() != 3 {
             play.violation(&format!("{GROUP} was at {known}, and n3 sent {events:?}, {:?}", stream.ended));
         }
-        stream.watch(&play, 4, WatchMode::WatchEvents, next + 1000);
+        stream.watch(&play.cluster, 4, WatchMode::WatchEvents, next + 1000);
         eventually("a watch that is ahead of the group ends", || {
             stream.take();
             let is_told = stream.ended.iter().any(|ended| ended.code() == Code::IndexAhead);

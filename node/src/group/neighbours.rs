@@ -1,0 +1,44 @@
+//! Whether other groups of the node are being written to.
+//!
+//! All groups share the queue of the disk and the streams between nodes, in order of arrival. So a leader with such
+//! neighbours proposes only a little at a time, and its backlog waits where it delays nobody else.
+
+use crate::ids::GroupId;
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
+
+/// How long a group counts after its last write.
+const REMEMBERED: Duration = Duration::from_secs(10);
+
+/// The last two groups of a node that were written to, the latest first.
+#[derive(Debug, Default)]
+pub struct Neighbours(Mutex<[Option<(GroupId, Instant)>; 2]>);
+
+impl Neighbours {
+    /// Notes that a group was written to, and returns whether another one was lately.
+    pub fn note(&self, group: GroupId, now: Instant) -> bool {
+        let [latest, other] = &mut *self.0.lock();
+        if let Some(before) = latest.replace((group, now)).filter(|(id, _)| *id != group) {
+            *other = Some(before);
+        }
+        other.is_some_and(|(_, at)| now.saturating_duration_since(at) < REMEMBERED)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_has_neighbours_until_they_have_been_quiet_for_a_while() {
+        let (neighbours, start) = (Neighbours::default(), crate::clock::now());
+        let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
+        for (group, second, expected) in steps {
+            assert_eq!(
+                neighbours.note(GroupId(group), start + Duration::from_secs(second)),
+                expected,
+                "at {second} s"
+            );
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Frees the nodes of a very large directory after it was removed, so that the group does not stand still for it.
+//!
+//! The removal only takes the directory out of its parent. The nodes below it are *detached*: they are still in the key
+//! index, but no path from the root leads to them. While there are such nodes, every look-up checks that path. So
+//! results never depend on how many have been freed, and each replica frees them at its own pace.
+
+use super::node::Body;
+use super::slab::Slot;
+use super::{ApplyContext, Tree};
+use crate::planted::{self, Fault};
+
+impl Tree {
+    /// Whether [`Tree::free_detached`] has work. Until it is done, detached nodes count for the size of the tree.
+    #[inline]
+    pub fn has_detached(&self) -> bool {
+        !self.detached.is_empty()
+    }
+
+    /// Frees up to `limit` detached nodes.
+    pub fn free_detached(&mut self, limit: usize) {
+        for _ in 0..limit {
+            let Some(children) = self.detached.last_mut() else { return };
+            match children.pop() {
+                Some(slot) if self.slab[slot].live && self.is_detached(slot) => self.free(slot),
+                // It was freed early, and another node may have its slot.
+                Some(_) => {}
+                None => drop(self.detached.pop()),
+            }
+        }
+    }
+
+    /// Removes a directory without events. The nodes with a TTL are freed at once, because their indexes find them
+    /// without a look-up.
+    pub(super) fn detach(&mut self, at: ApplyContext, dir: Slot, with_ttl: &[Slot]) {
+        self.events.has_gap = true;
+        with_ttl.iter().for_each(|slot| self.free(*slot));
+        let parent = self.disown(dir);
+        self.free(dir);
+        self.touch(at, parent);
+    }
+
+    #[cold]
+    pub(super) fn is_detached(&self, slot: Slot) -> bool {
+        self.find_nearest(&self.slab[slot].key) != slot && !planted::has(Fault::DetachedNodeFound)
+    }
+
+    /// Frees a detached node, and leaves its children for later.
+    #[cold]
+    pub(super) fn free(&mut self, slot: Slot) {
+        if let Body::Dir(children) = self.take_body(slot) {
+            self.detached.push(*children);
+            self.undo.detached(slot);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Removes nodes, and directories with everything below them.
+
+use super::slab::Slot;
+use super::{ApplyContext, ClientId, Tree};
+use crate::work;
+use dtkv_contract::limits::check_key;
+use dtkv_contract::packed::Op;
+use dtkv_contract::v1::Code;
+
+/// The nodes below a directory.
+pub(super) enum Below {
+    /// All of them, in breadth-first order.
+    Few(Vec<Slot>),
+    /// Only those with a TTL, because there are too many to visit them now.
+    Many(Vec<Slot>),
+}
+
+impl Tree {
+    pub(super) fn remove(
+        &mut self,
+        at: ApplyContext,
+        op: &Op<'_>,
+        caller: Option<ClientId>,
+    ) -> Result<Code, Code> {
+        let Some(slot) = self.find(op.key) else {
+            return check_key(op.key).and(Err(Code::NotFound));
+        };
+        self.check_removable(&[slot], caller)?;
+        if !op.recursive && self.slab[slot].child_count() > 0 {
+            return Err(Code::HasChildren);
+        }
+        let below = self.below(slot);
+        // Every lock has a holder, whose entry has a TTL.
+        let (Below::Few(nodes) | Below::Many(nodes)) = &below;
+        self.check_removable(nodes, caller)?;
+        self.check_expected(op, Some(slot))?;
+        self.remove_subtree(at, slot, below);
+        Ok(Code::Success)
+    }
+
+    /// A lock takes precedence over another client's temporary node in the error.
+    fn check_removable(&self, slots: &[Slot], caller: Option<ClientId>) -> Result<(), Code> {
+        let nodes = || slots.iter().map(|slot| &self.slab[*slot]);
+        if nodes().any(|node| node.lock) {
+            return Err(Code::IsLockNode);
+        }
+        if nodes().any(|node| node.is_foreign(caller)) { Err(Code::NotOwner) } else { Ok(()) }
+    }
+
+    /// Removes a node and everything below it.
+    pub(super) fn remove_subtree(&mut self, at: ApplyContext, slot: Slot, below: Below) {
+        match below {
+            Below::Few(all) => {
+                // Children before their directories, so that a client that mirrors the tree can apply the events in order.
+                all.into_iter().rev().for_each(|slot| self.empty_slot(slot));
+                self.unlink(at, slot);
+            }
+            Below::Many(with_ttl) => self.detach(at, slot, &with_ttl),
+        }
+    }
+
+    pub(super) fn below(&self, dir: Slot) -> Below {
+        let mut below = Vec::new();
+        let mut next = Some(dir);
+        let mut visited = 0;
+        while let Some(slot) = next {
+            work::add(1);
+            if let Some(children) = self.slab[slot].children() {
+                let key = &self.slab[dir].key;
+                if !self.events.can_keep(below.len() + children.len(), key.len()) {
+                    return Below::Many(self.ttls.below(key));
+                }
+                below.extend(children.iter());
+            }
+            next = below.get(visited).copied();
+            visited += 1;
+        }
+        Below::Few(below)
+    }
+}

@@ -1,0 +1,41 @@
+//! Hands the memory of values from a tree to the one that replaces it.
+//!
+//! Dropping the old tree is not enough: the allocator keeps what is freed for the threads that allocated it, and the
+//! thread that loads the new tree would take as much again.
+
+use super::Tree;
+use super::node::Body;
+use super::record::NodeRecord;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// Keys, and values with the length that the new tree needs for them, in the order of loading.
+#[derive(Default)]
+pub struct Spares(VecDeque<Spare>);
+
+pub(super) type Spare = (Arc<[u8]>, Arc<[u8]>);
+
+impl Spares {
+    /// Keeps the memory of a node if it fits this record. To be called in the order in which the records will be loaded.
+    pub fn keep(&mut self, old: &Tree, key: &[u8], record: &[u8]) {
+        if let Some(node) = old.find(key).map(|slot| &old.slab[slot])
+            && let Body::Value(value) = &node.body
+            && NodeRecord::value_len(record) == Some(value.len())
+        {
+            self.0.push_back((Arc::clone(&node.key), Arc::clone(value)));
+        }
+    }
+
+    pub(super) fn take(&mut self, key: &[u8]) -> Option<Spare> {
+        self.0.pop_front_if(|(next, _)| **next == *key)
+    }
+}
+
+/// The bytes in the memory of `spare`, if it has their length and is not shared; otherwise in new memory.
+pub(super) fn fill(mut spare: Option<Arc<[u8]>>, bytes: &[u8]) -> Arc<[u8]> {
+    match spare.as_mut().and_then(Arc::get_mut) {
+        Some(memory) if memory.len() == bytes.len() => memory.copy_from_slice(bytes),
+        _ => spare = None,
+    }
+    spare.unwrap_or_else(|| Arc::from(bytes))
+}
