@@ -1,0 +1,43 @@
+// Package store is a client of DtKV that retries calls and numbers writes.
+package store
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"strconv"
+
+	pb "dtkv.dev/examples/dtkvv1"
+)
+
+// Store is one client of one group. It makes one call at a time, so give each goroutine its own.
+type Store struct {
+	pb.KvClient
+	*conn
+	Group    uint32
+	clientID [16]byte
+	sequence uint64
+}
+
+// Open returns a client for DTKV_ADDRESS and DTKV_GROUP.
+func Open() (*Store, error) {
+	group, err := strconv.ParseUint(cmp.Or(os.Getenv("DTKV_GROUP"), "1"), 10, 32)
+	if err != nil {
+		return nil, fmt.Errorf("DTKV_GROUP: %w", err)
+	}
+	first, err := dial(cmp.Or(os.Getenv("DTKV_ADDRESS"), "127.0.0.1:9332"))
+	if err != nil {
+		return nil, fmt.Errorf("DTKV_ADDRESS: %w", err)
+	}
+	c := &conn{first}
+	s := &Store{KvClient: pb.NewKvClient(c), conn: c, Group: uint32(group)}
+	rand.Read(s.clientID[:])
+	return s, nil
+}
+
+// Next numbers a write, so that it is applied once, however often it is sent.
+func (s *Store) Next() *pb.Session {
+	s.sequence++
+	return &pb.Session{ClientId: s.clientID[:], Sequence: s.sequence, AcknowledgedBelow: s.sequence}
+}

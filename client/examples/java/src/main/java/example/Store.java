@@ -1,0 +1,91 @@
+package example;
+
+import com.google.protobuf.ByteString;
+import dev.dtkv.v1.Failure;
+import dev.dtkv.v1.KvGrpc;
+import dev.dtkv.v1.KvGrpc.KvBlockingStub;
+import dev.dtkv.v1.Session;
+import io.grpc.Deadline;
+import io.grpc.Grpc;
+import io.grpc.InsecureChannelCredentials;
+import io.grpc.ManagedChannel;
+import io.grpc.StatusRuntimeException;
+import java.security.SecureRandom;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+
+/** A client of one group that retries calls and numbers writes. Give each thread its own. */
+final class Store implements AutoCloseable {
+  static final int GROUP = Integer.parseUnsignedInt(System.getenv().getOrDefault("DTKV_GROUP", "1"));
+  private static final String ADDRESS = System.getenv().getOrDefault("DTKV_ADDRESS", "127.0.0.1:9332");
+  private static final int ATTEMPT_SECONDS = 3;
+  private static final int RETRY_SECONDS = 60;
+
+  private final byte[] clientId = new byte[16];
+  private long sequence;
+  private ManagedChannel channel = connect();
+
+  Store() {
+    new SecureRandom().nextBytes(clientId);
+  }
+
+  private static ManagedChannel connect() {
+    return Grpc.newChannelBuilder(ADDRESS, InsecureChannelCredentials.create())
+        // Pings end a watch whose node has vanished.
+        .keepAliveTime(10, TimeUnit.SECONDS)
+        .keepAliveTimeout(ATTEMPT_SECONDS, TimeUnit.SECONDS)
+        .build();
+  }
+
+  KvBlockingStub kv() {
+    return KvGrpc.newBlockingStub(channel);
+  }
+
+  <T> T read(Function<KvBlockingStub, T> call) throws InterruptedException {
+    return retry((kv, isRetry) -> call.apply(kv));
+  }
+
+  /** Applies the write once, however often it is sent. After an exception, the outcome is unknown. */
+  <T> T write(BiFunction<KvBlockingStub, Session, T> call) throws InterruptedException {
+    sequence++;
+    var session = Session.newBuilder()
+        .setClientId(ByteString.copyFrom(clientId))
+        .setSequence(sequence)
+        .setAcknowledgedBelow(sequence);
+    return retry((kv, isRetry) -> call.apply(kv, session.setRetry(isRetry).build()));
+  }
+
+  private <T> T retry(BiFunction<KvBlockingStub, Boolean, T> attempt) throws InterruptedException {
+    var deadline = Deadline.after(RETRY_SECONDS, TimeUnit.SECONDS);
+    for (boolean isRetry = false; ; isRetry = true) {
+      try {
+        return attempt.apply(kv().withDeadlineAfter(ATTEMPT_SECONDS, TimeUnit.SECONDS), isRetry);
+      } catch (StatusRuntimeException error) {
+        if (deadline.isExpired()) {
+          throw error;
+        }
+        recover(error);
+      }
+    }
+  }
+
+  /** Prepares the next attempt, or throws if it cannot succeed. */
+  void recover(StatusRuntimeException error) throws InterruptedException {
+    if (!Errors.isTransient(error)) {
+      throw new IllegalStateException(Errors.describe(error), error);
+    }
+    int requested = Errors.failureOf(error).map(Failure::getRetryAfterMs).orElse(0);
+    Thread.sleep(ThreadLocalRandom.current().nextLong(50, 250) + requested);
+    System.err.println("retrying after " + Errors.describe(error));
+    // A Service chooses a node for each connection, so only a new one gets away from a broken node.
+    channel.shutdownNow();
+    channel = connect();
+  }
+
+  @Override
+  public void close() {
+    channel.shutdownNow();
+  }
+}
