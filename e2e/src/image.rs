@@ -5,6 +5,7 @@
 
 mod archive;
 mod debian;
+mod directory;
 mod layer;
 mod program;
 mod recipe;

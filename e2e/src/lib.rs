@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod contract;
 pub mod image;
 pub mod kubernetes;
+pub mod languages;
 pub mod released;
 pub mod sample;
 pub mod workload;

@@ -18,6 +18,14 @@ mod cluster {
     mod hanging_leader;
     mod hanging_node;
     mod kill_leader;
+    /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
+    mod languages {
+        mod errors;
+        mod grpcurl;
+        mod large;
+        mod once;
+        mod owners;
+    }
     mod locks;
     mod lost_disk;
     mod membership;

@@ -13,6 +13,7 @@ mod kubernetes {
         mod tear_down;
     }
     mod cluster;
+    mod languages;
     mod operator_day_two;
     mod operator_external;
     mod operator_faults;

@@ -14,13 +14,19 @@ pub fn add_program(layer: &mut Layer, program: &Path, destination: &str) -> Resu
     let content = without_debug(program)?;
     layer.add(destination, Entry::File { mode: 0o755, content })?;
     let libraries = libraries(program)?;
-    for library in &libraries {
+    add_libraries(layer, &libraries)?;
+    Ok(libraries)
+}
+
+/// Adds shared libraries at the same paths as on this machine.
+pub(super) fn add_libraries(layer: &mut Layer, libraries: &[PathBuf]) -> Result<()> {
+    for library in libraries {
         // The path may be a link to a file with a version in its name. The loader needs the name of the link.
         let content = std::fs::read(library).with_context(|| format!("read {}", library.display()))?;
         let path = library.to_str().context("the path of a library is not UTF-8")?;
         layer.add(path, Entry::File { mode: 0o755, content })?;
     }
-    Ok(libraries)
+    Ok(())
 }
 
 /// Removes debugging sections, but keeps function names for backtraces.
@@ -47,7 +53,7 @@ fn run(command: &mut Command, package: &str) -> Result<Output> {
     Ok(output)
 }
 
-fn libraries(program: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn libraries(program: &Path) -> Result<Vec<PathBuf>> {
     let output = Command::new("ldd").arg(program).env("LC_ALL", "C").output();
     let output = output.context("could not start ldd: install the package libc-bin")?;
     let text = String::from_utf8_lossy(&output.stdout);

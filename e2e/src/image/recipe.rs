@@ -1,9 +1,11 @@
 //! The images of this project and their content.
 
 use super::archive::{Image, write_archive};
+use super::directory::add_directory;
 use super::layer::{Entry, Layer, USER};
 use super::program::add_program;
 use super::sbom;
+use crate::languages;
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,8 @@ pub enum Kind {
     Pause,
     /// A shell and common tools, for tests
     Busybox,
+    /// The examples in Python, Go and Java that e2e/languages.sh has built, for tests
+    Examples,
 }
 
 /// Input and output of image builds.
@@ -60,6 +64,7 @@ impl Kind {
             Kind::Sample => "sample",
             Kind::Pause => "pause",
             Kind::Busybox => "busybox",
+            Kind::Examples => "examples",
         }
     }
 
@@ -69,7 +74,7 @@ impl Kind {
             Kind::Node => &["dtkv-node", "dtkv"],
             Kind::Operator => &["dtkv-operator"],
             Kind::Sample => &["dtkv-sample", "dtkv"],
-            Kind::Pause | Kind::Busybox => &[],
+            Kind::Pause | Kind::Busybox | Kind::Examples => &[],
         }
     }
 
@@ -80,6 +85,7 @@ impl Kind {
             Kind::Sample => "A service that writes to a DtKV cluster and counts",
             Kind::Pause => "The pause program of Kubernetes",
             Kind::Busybox => "A shell and small tools",
+            Kind::Examples => "Clients of DtKV in Python, Go and Java",
         }
     }
 }
@@ -106,6 +112,11 @@ impl Recipe {
         let entrypoint = match kind {
             Kind::Pause => self.add_foreign(&mut layer, &self.pause.clone(), "/pause")?,
             Kind::Busybox => self.add_busybox(&mut layer)?,
+            Kind::Examples => {
+                add_directory(&mut layer, &languages::bundles()?, languages::BUNDLES_IN_IMAGE)?;
+                // Each container names its example.
+                Vec::new()
+            }
             _ => self.add_own(&mut layer, kind)?,
         };
         let path = self.out.join(format!("{}-{}.tar", kind.name(), self.tag));

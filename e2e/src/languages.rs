@@ -1,0 +1,95 @@
+//! Runs what `e2e/languages.sh` has installed: the examples in `client/examples`, and grpcurl.
+
+mod balancer;
+pub mod counting;
+mod process;
+
+pub use balancer::{Balancer, Network};
+pub use process::{PATIENCE, Process};
+
+use anyhow::{Context, Result, ensure};
+use std::fmt;
+use std::path::PathBuf;
+
+/// Where the image of the examples has the [`bundles`].
+pub const BUNDLES_IN_IMAGE: &str = "/opt/examples";
+
+/// A language with examples.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Language {
+    /// With grpcio.
+    Python,
+    /// With grpc-go.
+    Go,
+    /// With grpc-java.
+    Java,
+}
+
+impl Language {
+    /// Every language, once.
+    pub const ALL: [Language; 3] = [Language::Python, Language::Go, Language::Java];
+
+    /// The command for an example with its arguments, like `watch app`. `LANGUAGE` in an argument stands for the name
+    /// of the language, which keeps their keys apart.
+    pub fn command(self, bundles: &str, example: &str) -> Vec<String> {
+        let (name, arguments) = example.split_once(' ').unwrap_or((example, ""));
+        let home = format!("{bundles}/{self}");
+        let mut command = match self {
+            Language::Python => vec![format!("{home}/bin/python3"), format!("{home}/app/{name}.py")],
+            Language::Go => vec![format!("{home}/{name}")],
+            Language::Java => vec![
+                format!("{home}/jre/bin/java"),
+                // These two save processor time, which concurrent tests need.
+                "-XX:TieredStopAtLevel=1".to_owned(),
+                "-XX:+UseSerialGC".to_owned(),
+                "-cp".to_owned(),
+                format!("{home}/lib/*"),
+                format!("example.{}{}", name[..1].to_uppercase(), &name[1..]),
+            ],
+        };
+        command.extend(arguments.split_whitespace().map(|word| word.replace("LANGUAGE", &self.to_string())));
+        command
+    }
+}
+
+impl fmt::Display for Language {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// Starts an example in each language, in the order of [`Language::ALL`].
+///
+/// # Errors
+/// When the examples have not been built.
+pub fn start(example: &str, address: &str, group: u32) -> Result<Vec<Process>> {
+    let (bundles, group) = (bundles()?.display().to_string(), group.to_string());
+    let environment = [("DTKV_ADDRESS", address), ("DTKV_GROUP", &group)];
+    Language::ALL.iter().map(|it| Process::start(&it.command(&bundles, example), &environment)).collect()
+}
+
+/// Starts `grpcurl -plaintext` with these arguments.
+///
+/// # Errors
+/// When it is not installed.
+pub fn grpcurl(arguments: &[&str]) -> Result<Process> {
+    let mut command = vec![installed("grpcurl")?.display().to_string(), "-plaintext".to_owned()];
+    command.extend(arguments.iter().map(|&argument| argument.to_owned()));
+    Process::start(&command, &[])
+}
+
+/// The directory with the examples and the runtime of each language.
+///
+/// # Errors
+/// When the examples have not been built.
+pub fn bundles() -> Result<PathBuf> {
+    installed("run")
+}
+
+fn installed(name: &str) -> Result<PathBuf> {
+    let in_home = || Some(std::env::home_dir()?.join(".cache"));
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(in_home);
+    let path = cache.context("HOME is not set")?.join("dtkv/languages").join(name);
+    ensure!(path.exists(), "{} is missing: run e2e/languages.sh", path.display());
+    Ok(path.canonicalize()?)
+}

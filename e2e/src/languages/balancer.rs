@@ -1,0 +1,127 @@
+//! One address for several nodes, like a Kubernetes Service, with faults between clients and nodes.
+
+use anyhow::Result;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinHandle, JoinSet};
+
+/// The state of the network between clients and nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Network {
+    /// Everything arrives.
+    #[default]
+    Healthy,
+    /// Requests arrive, but connections often break instead of delivering a response.
+    LosesResponses,
+    /// Connections break as soon as they carry anything.
+    Down,
+}
+
+#[derive(Default)]
+struct State {
+    network: Network,
+    connections: usize,
+    silent_below: usize,
+    request_bytes: usize,
+}
+
+/// Passes each new connection to the next node, whether it is running or not.
+pub struct Balancer {
+    address: String,
+    state: Arc<Mutex<State>>,
+    task: JoinHandle<()>,
+}
+
+impl Balancer {
+    /// Listens on loopback.
+    ///
+    /// # Errors
+    /// When no port is free.
+    pub async fn start(nodes: Vec<String>) -> Result<Balancer> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let (address, state) = (listener.local_addr()?.to_string(), Arc::default());
+        let task = tokio::spawn(accept(listener, nodes, Arc::clone(&state)));
+        Ok(Balancer { address, state, task })
+    }
+
+    /// The address for clients.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Applies to open connections and to new ones.
+    pub fn set(&self, network: Network) {
+        self.state.lock().network = network;
+    }
+
+    /// Open connections stay open but deliver nothing any more, as if their nodes had lost power.
+    pub fn silence_open_connections(&self) {
+        let mut state = self.state.lock();
+        state.silent_below = state.connections;
+    }
+
+    /// Bytes that clients have sent to nodes.
+    pub fn request_bytes(&self) -> usize {
+        self.state.lock().request_bytes
+    }
+}
+
+impl Drop for Balancer {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn accept(listener: TcpListener, nodes: Vec<String>, state: Arc<Mutex<State>>) {
+    let mut tasks = JoinSet::new();
+    while let Ok((client, _)) = listener.accept().await {
+        let number = tasks.len();
+        state.lock().connections = number + 1;
+        let connection = Connection { number, state: Arc::clone(&state) };
+        tasks.spawn(connection.serve(client, nodes[number % nodes.len()].clone()));
+    }
+}
+
+struct Connection {
+    number: usize,
+    state: Arc<Mutex<State>>,
+}
+
+impl Connection {
+    async fn serve(self, mut client: TcpStream, node: String) -> Result<()> {
+        let mut node = TcpStream::connect(node).await?;
+        client.set_nodelay(true)?;
+        node.set_nodelay(true)?;
+        let ((from_client, to_client), (from_node, to_node)) = (client.split(), node.split());
+        tokio::select! {
+            result = self.copy(from_client, to_node, true) => result,
+            result = self.copy(from_node, to_client, false) => result,
+        }
+    }
+
+    async fn copy(&self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, is_request: bool) -> Result<()> {
+        let mut buffer = vec![0; 64 << 10];
+        loop {
+            let read = from.read(&mut buffer).await;
+            if self.number < self.state.lock().silent_below {
+                return std::future::pending().await;
+            }
+            let length = read?;
+            let breaks = match self.state.lock().network {
+                Network::Healthy => false,
+                Network::LosesResponses => !is_request && rand::random_ratio(1, 8),
+                Network::Down => true,
+            };
+            if length == 0 || breaks {
+                return Ok(());
+            }
+            if is_request {
+                self.state.lock().request_bytes += length;
+            }
+            to.write_all(&buffer[..length]).await?;
+        }
+    }
+}
