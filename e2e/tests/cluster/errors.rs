@@ -6,7 +6,8 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, DESCRIPTOR};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
 use futures::future::join_all;
-use futures::{Stream, stream};
+use futures::stream::FuturesUnordered;
+use futures::{Stream, StreamExt, stream};
 use prost::Message;
 use prost_types::FileDescriptorSet;
 use tonic::client::Grpc;
@@ -75,8 +76,8 @@ async fn every_call_of_the_contract_fails_by_the_table() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> Result<()> {
-    let mut cluster =
-        Cluster::start("timeouts", "the test stops nodes", plain_client::steady_options()).await?;
+    let options = plain_client::steady_options().with("limits.inflight_bytes_max", 8 << 20);
+    let mut cluster = Cluster::start("timeouts", "the test stops nodes", options).await?;
     let (leader, outsider) = (cluster.leader(1).await?, outsider(&cluster).await?);
     kv(&cluster, outsider).put(put("before")).await?;
     let followers: Vec<u64> = cluster.running().filter(|node| ![leader, outsider].contains(node)).collect();
@@ -85,6 +86,8 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
     while kv(&cluster, leader).put(with("grpc-timeout", "250m", put("before"))).await.is_ok() {}
     for node in [leader, outsider] {
         let kv = &kv(&cluster, node);
+        let get = v1::GetRequest { group_id: 1, ..Default::default() };
+        failure(kv.clone().get(with("grpc-timeout", "250m", get)).await)?;
         // The deadlines cover the time between two ticks of a group.
         let write = async |ms| kv.clone().put(with("grpc-timeout", &format!("{ms}m"), put("k"))).await;
         // The nodes' own deadline is longer than this.
@@ -95,24 +98,30 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
         }
     }
 
-    // The node must not retry a write that the leader had when it died. A retry would end as a definite failure.
-    let mut kv = kv(&cluster, outsider);
+    // Seven of these writes fit into the budget of the node that forwards them.
+    let kv = kv(&cluster, outsider);
     let large = v1::PutRequest { value: vec![b'v'; 1 << 20].into(), ..put("k") };
-    let kill = async {
-        wait_until("the write to reach the leader", PATIENCE, async || {
-            let bytes = cluster.metric(leader, "dtkv_service_inflight_bytes").await?;
-            Ok(if bytes > 1e6 { Ok(()) } else { Err(bytes) })
-        })
-        .await?;
-        cluster.node_mut(leader).kill()
-    };
-    let (written, killed) = tokio::join!(kv.put(large), kill);
-    killed?;
-    let lost = failure(written)?;
-    ensure!(lost.reason() == Reason::GroupNotReady && lost.outcome_unknown, "{lost:?}");
+    let mut writes: FuturesUnordered<_> =
+        (0..10).map(async |_| kv.clone().put(large.clone()).await).collect();
+    for _ in 0..3 {
+        let refused = failure(writes.next().await.context("a write")?)?;
+        ensure!(refused.reason() == Reason::Overloaded && !refused.outcome_unknown, "{refused:?}");
+        ensure!(refused.retry_after_ms > 0 && !refused.message.contains("forwarded"), "{refused:?}");
+    }
+    wait_until("the writes to reach the leader", PATIENCE, async || {
+        let bytes = cluster.metric(leader, "dtkv_service_inflight_bytes").await?;
+        Ok(if bytes > 7e6 { Ok(()) } else { Err(bytes) })
+    })
+    .await?;
+    // The node must not retry what the leader had when it died. A retry would end as a definite failure.
+    cluster.node_mut(leader).kill()?;
+    while let Some(written) = writes.next().await {
+        let lost = failure(written)?;
+        ensure!(lost.reason() == Reason::GroupNotReady && lost.outcome_unknown, "{lost:?}");
+    }
     followers.iter().try_for_each(|node| cluster.node_mut(*node).kill())?;
     wait_until("a definite failure", PATIENCE, async || {
-        let failure = failure(kv.put(with("grpc-timeout", "500m", put("k"))).await)?;
+        let failure = failure(kv.clone().put(with("grpc-timeout", "500m", put("k"))).await)?;
         Ok(if failure.reason() == Reason::GroupNotReady && !failure.outcome_unknown {
             Ok(())
         } else {

@@ -8,6 +8,7 @@ use dtkv_client::v1::admin_client::AdminClient;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code, Consistency};
 use dtkv_e2e::cluster::Cluster;
+use std::time::{Duration, Instant};
 
 const FORWARDED: &str = "dtkv_service_forwarded_total";
 
@@ -27,6 +28,7 @@ async fn followers_and_nodes_without_a_replica_answer_every_call() -> Result<()>
         ensure!(cluster.metric(node, FORWARDED).await? >= 18.0 && lookups().await? < before + 5.0);
         carries_large_messages(&cluster, node).await?;
         reports_the_grant_of_a_lock(&cluster, node).await?;
+        stays_quiet_about_a_missing_key(&cluster, node).await?;
         let missing = failure(kv(&cluster, node).put(v1::PutRequest { group_id: 9, ..put("k") }).await)?;
         ensure!(missing.reason() == Reason::GroupNotFound && !missing.outcome_unknown, "{missing:?}");
     }
@@ -146,6 +148,30 @@ async fn reports_the_grant_of_a_lock(cluster: &Cluster, node: u64) -> Result<()>
         }
     };
     tokio::time::timeout(PATIENCE, wait).await?
+}
+
+/// The index of a missing key grows with every write beside it. That must not make a response each time.
+async fn stays_quiet_about_a_missing_key(cluster: &Cluster, node: u64) -> Result<()> {
+    let (kv, key, began) = (kv(cluster, node), format!("missing{node}"), Instant::now());
+    let keys = vec![v1::WatchedKey { key: key.clone().into(), index: None }];
+    let mut watch = kv.clone().watch_state(request!(WatchStateRequest { keys: keys })).await?.into_inner();
+    let write = async |_| {
+        while began.elapsed() < Duration::from_secs(1) {
+            cluster.client().group(1).with_timeout(PATIENCE).put("beside", "v").await?;
+        }
+        anyhow::Ok(())
+    };
+    futures::future::try_join_all((0..8).map(write)).await?;
+    kv.clone().put(put(&key)).await?;
+    for count in 0.. {
+        let response = watch.message().await?.context("the stream ended")?;
+        if response.states.last().is_some_and(|state| state.exists) {
+            break;
+        }
+        let marks = began.elapsed().as_millis() / u128::from(response.progress_interval_ms);
+        ensure!(count <= marks + 1 && began.elapsed() < PATIENCE, "{count} responses in {marks} intervals");
+    }
+    Ok(())
 }
 
 async fn is_measured_by_bench(cluster: &Cluster) -> Result<()> {

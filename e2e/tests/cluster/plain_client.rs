@@ -43,7 +43,10 @@ pub fn options() -> ClusterOptions {
 
 /// The same, but a node that is slow or paused is not taken for lost, so the leader stays.
 pub fn steady_options() -> ClusterOptions {
-    options().with_long_elections().with("peers.silent_pings_max", 100)
+    options()
+        .with_long_elections()
+        .with("peers.silent_pings_max", 300)
+        .with("peers.connect_timeout_ms", 20_000)
 }
 
 /// The node without a replica.

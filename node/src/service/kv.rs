@@ -3,6 +3,7 @@
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::calls::{self, Call};
+use crate::service::plain_watch::StateWatch;
 use dtkv_contract::v1;
 use dtkv_contract::v1::kv_server::Kv;
 use futures::stream::BoxStream;
@@ -96,7 +97,7 @@ impl Kv for Service {
     }
 
     async fn watch_state(&self, request: Request<v1::WatchStateRequest>) -> Answers<v1::WatchStateResponse> {
-        self.open_plain_watch(request).await
+        self.open_plain_watch(request.map(StateWatch::new)).await
     }
 
     async fn watch_events(

@@ -9,6 +9,8 @@ mod events;
 mod feed;
 mod state;
 
+pub(super) use state::StateWatch;
+
 use crate::failure::Failure;
 use crate::group::Group;
 use crate::ids::{GroupId, NodeId};
@@ -40,6 +42,10 @@ pub(super) trait Plain: Message + Default + 'static {
     fn response(&self, changes: Changes<'_>) -> Self::Response;
     /// Moves behind a response, and completes that for the client.
     fn advance(&mut self, response: &mut Self::Response, progress_interval_ms: u32);
+    /// Whether the first response of a feed says nothing that the client needs at once ...
+    fn can_wait(&self, response: &Self::Response) -> bool;
+    /// ... so that it can be sent as part of the next one.
+    fn join(waiting: Self::Response, next: Self::Response) -> Self::Response;
     fn end(response: &Self::Response) -> Option<v1::WatchEnd>;
 }
 
@@ -82,7 +88,11 @@ impl Service {
         let mut request: W = calls::decode(request)?;
         request.prepare()?;
         let mut feed = Feed::open(self, &mut request)?;
-        Ok(self.unless_stopping(feed.next(&request, wait)).await?.encode_to_vec())
+        let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
+        if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
+            response = W::join(response, self.unless_stopping(feed.next(&request, wait)).await?);
+        }
+        Ok(response.encode_to_vec())
     }
 
     async fn unless_stopping<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {

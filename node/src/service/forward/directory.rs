@@ -13,12 +13,10 @@ use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Group ids come from clients, so their number is bounded: beyond it, all of them are forgotten.
 const GROUPS_MAX: usize = 16_384;
-/// How long a peer may take to report its replica.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where a group is.
 #[derive(Clone, Copy, Debug)]
@@ -116,7 +114,9 @@ impl Service {
         group: GroupId,
     ) -> impl Stream<Item = (NodeId, Result<pb::ReplicaState, Failure>)> + Unpin {
         self.0.metrics.lookups.inc();
-        let (me, deadline) = (self.0.store.node_id(), clock::now() + ANSWER_TIMEOUT);
+        // Peers answer at once, so most of the time goes into connecting.
+        let deadline = clock::now() + self.0.transport.options().connect_timeout;
+        let me = self.0.store.node_id();
         let ask = move |node| async move {
             let state =
                 self.ask_peer(node, group, Body::ReplicaQuery(true), deadline).await.and_then(|answer| {

@@ -5,10 +5,10 @@ use crate::ids::GroupId;
 use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
 use crate::service::audience::Audience;
-use crate::service::plain_watch::Plain;
+use crate::service::plain_watch::{Plain, StateWatch};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX, calls, status};
 use crate::transport::ReplySender;
-use dtkv_contract::v1::{WatchEventsRequest, WatchStateRequest};
+use dtkv_contract::v1::WatchEventsRequest;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl Service {
     async fn answer_call(&self, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
         let response = match call.method.as_str() {
-            WatchStateRequest::METHOD => self.watch_once::<WatchStateRequest>(request, timeout).await,
+            StateWatch::METHOD => self.watch_once::<StateWatch>(request, timeout).await,
             WatchEventsRequest::METHOD => self.watch_once::<WatchEventsRequest>(request, timeout).await,
             method => calls::answer_encoded(self, method, request, self.deadline(Some(timeout))).await,
         };

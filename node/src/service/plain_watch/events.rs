@@ -78,6 +78,14 @@ impl Plain for WatchEventsRequest {
         response.progress_interval_ms = progress_interval_ms;
     }
 
+    fn can_wait(&self, response: &WatchEventsResponse) -> bool {
+        response.events.is_empty()
+    }
+
+    fn join(_: WatchEventsResponse, next: WatchEventsResponse) -> WatchEventsResponse {
+        next
+    }
+
     fn end(response: &WatchEventsResponse) -> Option<v1::WatchEnd> {
         response.end
     }

@@ -7,19 +7,42 @@ use crate::ids::GroupId;
 use dtkv_contract::packed::delivery::DeliveryKind;
 use dtkv_contract::v1::{self, WatchStateRequest, WatchStateResponse};
 
-impl Plain for WatchStateRequest {
+/// A request, with what the stream has sent so far. Nodes forward it in this form.
+#[derive(prost::Message)]
+pub struct StateWatch {
+    #[prost(message, required, tag = "1")]
+    request: WatchStateRequest,
+    /// For each key, whether its last state was that it does not exist.
+    #[prost(bool, repeated, tag = "2")]
+    absent: Vec<bool>,
+}
+
+impl StateWatch {
+    pub fn new(request: WatchStateRequest) -> StateWatch {
+        StateWatch { request, absent: Vec::new() }
+    }
+
+    fn position(&self, key: &[u8]) -> Option<usize> {
+        self.request.keys.binary_search_by(|watched| watched.key[..].cmp(key)).ok()
+    }
+}
+
+impl Plain for StateWatch {
     const METHOD: &str = "WatchState";
     type Response = WatchStateResponse;
 
     fn group(&self) -> GroupId {
-        GroupId(self.group_id)
+        GroupId(self.request.group_id)
     }
 
-    /// Sorts the keys, so that `advance` finds them.
+    /// Sorts the keys, so that `position` finds them.
     fn prepare(&mut self) -> Result<(), Failure> {
-        check_keys(self.keys.iter().map(|watched| &watched.key))?;
-        self.keys.sort_by(|a, b| a.key.cmp(&b.key));
-        let Some(twice) = self.keys.windows(2).find(|pair| pair[0].key == pair[1].key) else { return Ok(()) };
+        check_keys(self.request.keys.iter().map(|watched| &watched.key))?;
+        self.absent.resize(self.request.keys.len(), false);
+        self.request.keys.sort_by(|a, b| a.key.cmp(&b.key));
+        let Some(twice) = self.request.keys.windows(2).find(|pair| pair[0].key == pair[1].key) else {
+            return Ok(());
+        };
         let key = String::from_utf8_lossy(&twice[0].key);
         Err(Failure::invalid(format!("name each key of a watch once; {key:?} is there twice"))
             .in_field("keys"))
@@ -30,17 +53,17 @@ impl Plain for WatchStateRequest {
             key: watched.key.clone(),
             mode: v1::WatchMode::WatchState.into(),
             index: watched.index,
-            keys_only: self.keys_only,
-            generation: self.generation,
+            keys_only: self.request.keys_only,
+            generation: self.request.generation,
             ..Default::default()
         };
-        (self.keys.iter().map(create).collect(), v1::WatchCursor::default())
+        (self.request.keys.iter().map(create).collect(), v1::WatchCursor::default())
     }
 
     fn response(&self, changes: Changes<'_>) -> WatchStateResponse {
         let Changes { deliveries, packed, generation, end, .. } = changes;
         let states = deliveries.into_iter().map(|(at, state)| v1::WatchedState {
-            key: self.keys[at].key.clone(),
+            key: self.request.keys[at].key.clone(),
             exists: state.kind != DeliveryKind::StateNotExists,
             dir: state.dir,
             value: packed.slice_ref(state.value),
@@ -50,16 +73,28 @@ impl Plain for WatchStateRequest {
     }
 
     fn advance(&mut self, response: &mut WatchStateResponse, progress_interval_ms: u32) {
-        if ![0, response.generation].contains(&self.generation) {
-            self.keys.iter_mut().for_each(|watched| watched.index = None);
+        if ![0, response.generation].contains(&self.request.generation) {
+            self.request.keys.iter_mut().for_each(|watched| watched.index = None);
         }
-        self.generation = response.generation;
+        self.request.generation = response.generation;
         for state in &response.states {
-            if let Ok(at) = self.keys.binary_search_by(|watched| watched.key.cmp(&state.key)) {
-                self.keys[at].index = Some(state.index);
+            if let Some(at) = self.position(&state.key) {
+                self.request.keys[at].index = Some(state.index);
+                self.absent[at] = !state.exists;
             }
         }
         response.progress_interval_ms = progress_interval_ms;
+    }
+
+    /// A key that does not exist has the index of its directory, so in a busy group every new feed reports it again.
+    /// That state is not dropped, because the key may have come and gone.
+    fn can_wait(&self, response: &WatchStateResponse) -> bool {
+        let was_absent = |key| self.position(key).is_some_and(|at| self.absent[at]);
+        response.states.iter().all(|state| !state.exists && was_absent(&state.key))
+    }
+
+    fn join(waiting: WatchStateResponse, next: WatchStateResponse) -> WatchStateResponse {
+        WatchStateResponse { states: [waiting.states, next.states].concat(), ..next }
     }
 
     fn end(response: &WatchStateResponse) -> Option<v1::WatchEnd> {
