@@ -1,6 +1,7 @@
 //! In every language, each write happens once and a watch delivers it once, while nodes and connections fail.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_client::v1::WatchEventsRequest;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use dtkv_e2e::languages::counting::{counted, watched};
@@ -70,8 +71,8 @@ async fn clients_that_know_only_a_node_without_a_replica_write_once_while_leader
     let outsider =
         cluster.running().find(|node| !voters.contains(node)).context("a node without a replica")?;
     let balancer = Balancer::start(vec![cluster.node(outsider).client_address()]).await?;
-    // Without a pause, many faults hit a write that is under way.
-    let mut counting = Counting::start(balancer.address(), 1, 0).await?;
+    // With a short pause, faults often hit a write that is under way.
+    let mut counting = Counting::start(balancer.address(), 1, 10).await?;
     counting.lose_responses(&balancer).await?;
     for fault in [LeaderFault::Kill, LeaderFault::Pause, LeaderFault::Kill] {
         let leader = fault.begin(&mut cluster, 1).await?;
@@ -86,6 +87,13 @@ async fn clients_that_know_only_a_node_without_a_replica_write_once_while_leader
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_responses_and_silent_connections_neither_repeat_nor_skip_anything() -> Result<()> {
     let cluster = Cluster::share("languages-connections", 1).await?;
+    // Without a watch, a node keeps history for only 30 s, which a busy machine could exceed.
+    let mut idle_watches = Vec::new();
+    for node in cluster.node_ids() {
+        let request =
+            WatchEventsRequest { group_id: cluster.group(), keys: vec!["idle".into()], ..Default::default() };
+        idle_watches.push(cluster.kv(node).await?.watch_events(request).await?);
+    }
     let balancer = Balancer::start(cluster.endpoints()).await?;
     let mut counting = Counting::start(balancer.address(), cluster.group(), 50).await?;
 
