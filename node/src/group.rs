@@ -320,6 +320,14 @@ impl Group {
         self.0.replica.applied_index()
     }
 
+    /// Like [`Group::digest`], but waits for a snapshot to be installed. For threads that may block.
+    ///
+    /// # Errors
+    /// When the installation has failed.
+    pub fn digest_blocking(&self) -> Result<(u64, Digest, u64), Failure> {
+        self.digest().or_else(|_| self.0.replica.between_installations(|| self.digest()))
+    }
+
     /// Whether this replica leads.
     pub fn is_leader(&self) -> bool {
         self.0.raft.is_leader() && self.breakdown().is_none()

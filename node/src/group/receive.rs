@@ -32,11 +32,6 @@ pub struct SnapshotReceiver {
 }
 
 impl Group {
-    /// Waits while a snapshot is being installed.
-    pub async fn wait_for_installation(&self) {
-        self.0.replica.wait_for_installation().await;
-    }
-
     /// Begins to receive a snapshot.
     pub fn receive_snapshot(&self, engine: Engine, header: pb::SnapshotHeader) -> Box<dyn SnapshotSink> {
         let (epoch, place) = (self.0.replica.allocate_epoch(), Place::of_new(&engine));

@@ -602,9 +602,8 @@ impl Store {
         request: v1::TreeDigestRequest,
     ) -> Result<v1::TreeDigestResponse, Failure> {
         let group = self.group(GroupId(request.group_id))?;
-        group.wait_for_installation().await;
         // This takes long for a large tree, so it must not block a worker of the runtime.
-        let digest = tokio::task::spawn_blocking(move || group.digest()).await;
+        let digest = tokio::task::spawn_blocking(move || group.digest_blocking()).await;
         let (applied_index, digest, nodes) = digest.map_err(|e| Failure::internal(e.to_string()))??;
         Ok(v1::TreeDigestResponse { applied_index, digest: digest.to_string(), nodes })
     }

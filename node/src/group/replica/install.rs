@@ -13,11 +13,10 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 impl Replica {
-    /// Waits while a snapshot is being installed.
-    pub async fn wait_for_installation(&self) {
-        if self.state.read().is_dropped {
-            drop(self.disk.lock().await);
-        }
+    /// Blocks the thread until no snapshot is being installed, and calls `read` before the next one is.
+    pub fn between_installations<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _disk = self.disk.blocking_lock();
+        read()
     }
 
     /// Installs the records of an epoch. The replica answers no reads meanwhile.

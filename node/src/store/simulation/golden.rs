@@ -125,7 +125,11 @@ fn a_replica_has_no_tree_while_it_installs_a_snapshot_and_never_shows_an_empty_o
         stream.watch(&cluster, 1, WatchMode::WatchState, None);
         stream.take();
         assert_eq!(stream.delivered, []);
+        let store = cluster.store(3).expect("it runs");
+        let mut digest = Box::pin(store.tree_digest(v1::TreeDigestRequest { group_id: GROUP.0 }));
+        assert!(timeout(Duration::from_millis(50), &mut digest).await.is_err(), "a digest waits");
         pause.release();
+        assert!(digest.await.expect("a digest").nodes > 1);
         eventually("the watch gets the state", || {
             stream.take();
             ready(!stream.delivered.is_empty())
