@@ -98,13 +98,26 @@ pub enum Fault {
     StartedTooEarly,
 }
 
+/// A place where a thread may lose the processor for long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spot {
+    /// In a lease read.
+    LeaseRead,
+    /// Before the expiry of nodes is proposed.
+    Expiry,
+    /// Between two pieces of a checkpoint.
+    Checkpoint,
+    /// Before a received snapshot is loaded.
+    Installation,
+}
+
 #[cfg(test)]
 pub use plot::{Pause, assert_found};
 pub use plot::{Plot, apply_slowly, has, pause};
 
 #[cfg(not(test))]
 mod plot {
-    use super::Fault;
+    use super::{Fault, Spot};
 
     /// Nothing is planted.
     pub struct Plot;
@@ -123,7 +136,7 @@ mod plot {
     }
 
     #[inline(always)]
-    pub const fn pause() {}
+    pub const fn pause(_: Spot) {}
 
     #[inline(always)]
     pub async fn apply_slowly() {}
@@ -131,7 +144,7 @@ mod plot {
 
 #[cfg(test)]
 mod plot {
-    use super::Fault;
+    use super::{Fault, Spot};
     use parking_lot::Mutex;
     use proptest::strategy::Strategy;
     use proptest::test_runner::{Config, RngAlgorithm, TestCaseResult, TestError, TestRng, TestRunner};
@@ -155,6 +168,7 @@ mod plot {
     }
 
     struct Gate {
+        spot: Spot,
         reached: mpsc::Sender<()>,
         released: mpsc::Receiver<()>,
     }
@@ -181,11 +195,11 @@ mod plot {
             *self.0.fault.lock() = fault;
         }
 
-        /// The next thread that could be paused will be.
-        pub fn pause_next(&self) -> Pause {
+        /// Pauses the next thread that reaches the spot.
+        pub fn pause_next(&self, spot: Spot) -> Pause {
             let (reach, reached) = mpsc::channel();
             let (release, released) = mpsc::channel();
-            *self.0.gate.lock() = Some(Gate { reached: reach, released });
+            *self.0.gate.lock() = Some(Gate { spot, reached: reach, released });
             Pause { reached, release }
         }
 
@@ -196,9 +210,9 @@ mod plot {
     }
 
     impl Pause {
-        /// Waits until a thread has paused; false if none does within ten seconds.
+        /// Waits until a thread has paused; false if none does within a minute.
         pub fn reached(&self) -> bool {
-            self.reached.recv_timeout(Duration::from_secs(10)).is_ok()
+            self.reached.recv_timeout(Duration::from_secs(60)).is_ok()
         }
 
         /// Lets the thread continue.
@@ -234,9 +248,9 @@ mod plot {
         HERE.with_borrow(|plot| *plot.0.fault.lock() == Some(fault))
     }
 
-    /// A place where a thread may lose the processor for long.
-    pub fn pause() {
-        let gate = HERE.with_borrow(|plot| plot.0.gate.lock().take());
+    /// Waits here if a script has asked for it.
+    pub fn pause(spot: Spot) {
+        let gate = HERE.with_borrow(|plot| plot.0.gate.lock().take_if(|gate| gate.spot == spot));
         if let Some(gate) = gate {
             let _ = gate.reached.send(());
             let _ = gate.released.recv();

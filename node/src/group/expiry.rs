@@ -20,7 +20,7 @@ use crate::group::propose::WriteFrame;
 use crate::group::raft::TypeConfig;
 use crate::group::reply::Answer;
 use crate::group::{Group, Inner};
-use crate::planted::{self, Fault};
+use crate::planted::{self, Fault, Spot};
 use crate::tree::Due;
 use bytes::Bytes;
 use dtkv_contract::packed::expiry::Expired;
@@ -150,7 +150,7 @@ impl Group {
                     break;
                 }
                 last = due.last().cloned();
-                planted::pause();
+                planted::pause(Spot::Expiry);
                 on_their_way.push_back(self.propose_expiry(due));
             }
             match on_their_way.pop_front() {

@@ -11,7 +11,7 @@ use crate::group::replica::Replica;
 use crate::group::reply::{Answer, Reply};
 use crate::group::state_machine::StateMachine;
 use crate::ids::GroupId;
-use crate::planted::{self, Fault};
+use crate::planted::{self, Fault, Spot};
 use bytes::Bytes;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
 use dtkv_contract::packed;
@@ -110,7 +110,7 @@ impl Reads {
         if !self.holds_lease() {
             return None;
         }
-        planted::pause();
+        planted::pause(Spot::LeaseRead);
         let found = read();
         // The thread may have paused between the check and the read, and the lease may have run out
         // meanwhile.

@@ -62,6 +62,12 @@ impl Group {
         recovered.load(Ordering::Relaxed)
     }
 
+    /// Whether everything that was applied is in a durable checkpoint.
+    #[cfg(test)]
+    pub fn is_checkpointed(&self) -> bool {
+        self.0.replica.settled_index() >= self.0.replica.applied_index()
+    }
+
     fn begin_checkpoint_if_due(&self, now: Instant) {
         let unsaved = self.0.replica.unsaved_bytes();
         if unsaved == 0 {

@@ -7,7 +7,7 @@ use crate::group::base::{self, Place};
 use crate::group::raft::{LogId, SnapshotMeta, StoredMembership};
 use crate::keyspace;
 use crate::machine::Changes;
-use crate::planted::{self, Fault};
+use crate::planted::{self, Fault, Spot};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -90,7 +90,7 @@ impl Replica {
                 return None;
             }
             if let Some(worked) = began.map(|began| began.elapsed()) {
-                planted::pause();
+                planted::pause(Spot::Checkpoint);
                 // Unless changes arrive faster than they are written.
                 if self.unsaved_bytes() < pending.bytes {
                     std::thread::sleep(worked * REST);

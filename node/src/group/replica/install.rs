@@ -8,7 +8,7 @@ use crate::clock;
 use crate::engine::WriteOp;
 use crate::group::base::{self, Place};
 use crate::group::raft::SnapshotMeta;
-use crate::planted;
+use crate::planted::{self, Spot};
 use std::io;
 use std::sync::atomic::Ordering;
 
@@ -32,7 +32,7 @@ impl Replica {
             std::mem::take(&mut state.machine)
         };
         let load = tokio::task::spawn_blocking(move || {
-            planted::pause();
+            planted::pause(Spot::Installation);
             if received != place {
                 base::copy_apart(&engine, id, epoch)?;
             }

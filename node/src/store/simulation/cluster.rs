@@ -361,6 +361,17 @@ impl Cluster {
         written
     }
 
+    /// Writes operations as one entry, and repeats it until it is acknowledged.
+    pub async fn write_entry(&self, ops: &[Op<'_>]) {
+        let mut packed = Vec::new();
+        ops.iter().for_each(|op| op.pack(&mut packed));
+        let (ops, count) = (Bytes::from(packed), ops.len() as u32);
+        let propose = |group: &Group, reply| {
+            group.propose(WriteFrame { ops: ops.clone(), count, deadline: clock::now() + PATIENCE, reply });
+        };
+        while self.ask(self.leader().await, propose).await.is_err() {}
+    }
+
     async fn ask(
         &self,
         id: u64,
@@ -443,12 +454,28 @@ impl Cluster {
     pub async fn wait_equal(&self, nodes: &[u64]) {
         eventually("the replicas are equal", || async {
             let groups: Vec<Group> = nodes.iter().filter_map(|id| self.group(*id)).collect();
-            groups.iter().for_each(|group| self.network.audit.sample(group));
             let digests: Vec<_> = groups.iter().flat_map(Group::digest).collect();
+            // Afterwards, so that the index at which they meet is always compared.
+            groups.iter().for_each(|group| self.network.audit.sample(group));
             digests.len() == nodes.len() && digests.windows(2).all(|pair| pair[0].0 == pair[1].0)
                 || !self.network.audit.violations().is_empty()
         })
         .await;
+    }
+
+    /// Waits until these members have applied the same index, and have it in a durable checkpoint.
+    pub async fn wait_checkpointed(&self, nodes: &[u64]) {
+        self.wait_equal(nodes).await;
+        eventually("everything is in a durable checkpoint", || async {
+            nodes.iter().all(|id| self.group(*id).is_some_and(|group| group.is_checkpointed()))
+        })
+        .await;
+    }
+
+    /// Makes all state durable that a node has written.
+    pub async fn settle(&self, id: u64) {
+        let engine = self.store(id).expect("it runs").0.engine.clone();
+        engine.settle(engine.write_state(Vec::new()).await.expect("a mark")).await.expect("a flush");
     }
 
     /// The epochs under which a node has records of the group.

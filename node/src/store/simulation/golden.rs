@@ -9,7 +9,7 @@ use crate::engine::WriteOp;
 use crate::group::propose::WriteFrame;
 use crate::ids::GroupId;
 use crate::keyspace::{self, Family};
-use crate::planted::Plot;
+use crate::planted::{Plot, Spot};
 use crate::storage_v1 as pb;
 use crate::store::records;
 use dtkv_contract::packed::{Kind, Op};
@@ -116,7 +116,8 @@ fn a_replica_has_no_tree_while_it_installs_a_snapshot_and_never_shows_an_empty_o
         cluster.wait_equal(&[1, 2, 3]).await;
         cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
-        let (pause, group) = (cluster.plot.pause_next(), cluster.group(3).expect("it runs"));
+        let (pause, group) =
+            (cluster.plot.pause_next(Spot::Installation), cluster.group(3).expect("it runs"));
         cluster.network.repair();
         eventually("n3 drops its tree", || async { group.status_now().tree_bytes == 0 }).await;
         let stale = cluster.get(3, "key", Consistency::Stale).await;

@@ -9,7 +9,7 @@ use super::cluster::{Cluster, GROUP, Setup, eventually, runtime};
 use super::nemesis::change_members;
 use super::network::{Fate, Flow};
 use crate::peer_v1::message::Body;
-use crate::planted::{Fault, Pause, Plot};
+use crate::planted::{Fault, Pause, Plot, Spot};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Consistency};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// A slow machine at the wrong moment can hide a fault, so each script has several tries.
-const TRIES: usize = 4;
+const TRIES: usize = 10;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A cluster, and the fault to plant in it, if any.
@@ -48,6 +48,14 @@ impl Play {
         let found = self.cluster.get(leader, key, Consistency::Linearizable).await;
         if !matches!(&found, Ok(Some(found)) if found == value) {
             self.violation(&format!("{key} was acknowledged as {value} and is {found:?}"));
+        }
+    }
+
+    /// Waits for what the fault makes happen. Without the fault, it has a moment to happen all the same.
+    async fn let_happen(&self, what: &str, has_happened: impl Fn() -> bool) {
+        match self.fault {
+            Some(_) => eventually(what, || async { has_happened() }).await,
+            None => sleep(Duration::from_millis(500)).await,
         }
     }
 
@@ -98,9 +106,10 @@ fn finds<F: Future<Output = ()>>(fault: Fault, script: impl Fn(Play) -> F) {
 fn finds_with<F: Future<Output = ()>>(setup: &Setup, fault: Fault, script: impl Fn(Play) -> F) {
     let right = play(setup, None, &script);
     assert!(right.is_empty(), "nothing was planted, and this was found: {right:#?}");
-    let found = (0..TRIES).map(|_| play(setup, Some(fault), &script)).find(|found| !found.is_empty());
-    let found = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
-    println!("{fault:?}: {}", found[0]);
+    let mut tries = (1..=TRIES).map(|number| (number, play(setup, Some(fault), &script)));
+    let found = tries.find(|(_, found)| !found.is_empty());
+    let (number, found) = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
+    println!("{fault:?}, in try {number}: {}", found[0]);
 }
 
 #[test]
@@ -129,7 +138,7 @@ fn a_lease_that_is_not_checked_again_is_found() {
         play.plant();
         play.cluster.put_somewhere("key", b"old").await;
         play.cluster.lead(1).await;
-        let pause = play.cluster.plot.pause_next();
+        let pause = play.cluster.plot.pause_next(Spot::LeaseRead);
         let is_paused = Arc::new(AtomicBool::new(false));
         let (cluster, reached, runtime) =
             (play.cluster.clone(), is_paused.clone(), tokio::runtime::Handle::current());
@@ -331,7 +340,7 @@ fn a_checkpoint_without_its_index_is_found() {
     finds(Fault::ProgressSkipped, async |play: Play| {
         let cluster = &play.cluster;
         cluster.put_somewhere("key", b"1").await;
-        sleep(Duration::from_millis(600)).await;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
         // If both are applied twice, the first one succeeds.
         for (expect, new) in [("2", "3"), ("1", "2")] {
@@ -339,54 +348,54 @@ fn a_checkpoint_without_its_index_is_found() {
             (op.expect, op.has_new_value) = (Some(expect.as_bytes()), true);
             let _ = cluster.write(cluster.leader().await, op, PATIENCE).await;
         }
-        cluster.wait_equal(&[1, 2, 3]).await;
-        sleep(Duration::from_millis(600)).await;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
         cluster.crash(3).await;
         play.restart(3).await;
         cluster.wait_equal(&[1, 2, 3]).await;
     });
 }
 
-/// Writes until a checkpoint pauses between two of its pieces.
-async fn pause_between_pieces(cluster: &Cluster) -> Pause {
-    let pause = cluster.plot.pause_next();
-    let waiting = tokio::task::spawn_blocking(move || {
-        assert!(pause.reached(), "no checkpoint has several pieces");
-        pause
+/// Writes one entry, and pauses a checkpoint between two of its pieces. Whichever keys are in the first piece, they
+/// get a wrong value if the entry is applied to them again.
+async fn pause_between_pieces(play: &Play, members: &[u64]) -> Pause {
+    let cluster = &play.cluster;
+    let keys: Vec<String> = (0..100).map(|number| format!("many{number}")).collect();
+    let puts: Vec<Op<'_>> = keys.iter().map(|key| Op::new(Kind::Put, key.as_bytes(), b"1")).collect();
+    cluster.write_entry(&puts).await;
+    cluster.wait_checkpointed(members).await;
+    play.plant();
+    let pause = cluster.plot.pause_next(Spot::Checkpoint);
+    let changes = keys.iter().flat_map(|key| {
+        [(b"2", b"3"), (b"1", b"2")].map(|(old, new)| Op {
+            expect: Some(old),
+            has_new_value: true,
+            ..Op::new(Kind::CompareAndSet, key.as_bytes(), new)
+        })
     });
-    for round in 0.. {
-        let _ = cluster.write(1, Op::new(Kind::Batch, b"", &many(round)), PATIENCE).await;
-        // Applied to their own result, these two give another one.
-        for step in [1, 0] {
-            let (old, new) = ((round + step).to_string(), (round + step + 1).to_string());
-            let mut op = Op::new(Kind::CompareAndSet, b"key", new.as_bytes());
-            (op.expect, op.has_new_value) = (Some(old.as_bytes()), true);
-            let _ = cluster.write(1, op, PATIENCE).await;
-        }
-        if waiting.is_finished() {
-            break;
-        }
-    }
-    waiting.await.expect("a thread")
+    cluster.write_entry(&changes.collect::<Vec<_>>()).await;
+    cluster.wait_equal(members).await;
+    reached(pause).await
+}
+
+async fn reached(pause: Pause) -> Pause {
+    let waiting = tokio::task::spawn_blocking(move || pause.reached().then_some(pause));
+    waiting.await.expect("a thread").expect("a thread pauses")
 }
 
 #[test]
 fn a_checkpoint_that_reaches_the_disk_in_pieces_is_found() {
     finds(Fault::CheckpointInPieces, async |play: Play| {
         let cluster = &play.cluster;
-        cluster.put_somewhere("key", b"0").await;
-        cluster.wait_equal(&[1, 2, 3]).await;
-        play.plant();
-        let pause = pause_between_pieces(cluster).await;
-        // Long enough for what was written to reach the disk.
-        sleep(Duration::from_millis(300)).await;
+        let pause = pause_between_pieces(&play, &[1, 2, 3]).await;
         for id in [1, 2, 3] {
+            cluster.settle(id).await;
             cluster.crash(id).await;
         }
         pause.release();
         for id in [1, 2, 3] {
             play.restart(id).await;
         }
+        cluster.put_somewhere("key", b"applied after the entry").await;
         cluster.wait_equal(&[1, 2, 3]).await;
     });
 }
@@ -395,29 +404,17 @@ fn a_checkpoint_that_reaches_the_disk_in_pieces_is_found() {
 fn a_snapshot_of_half_a_checkpoint_is_found() {
     finds(Fault::SnapshotBetweenPieces, async |play: Play| {
         let cluster = &play.cluster;
-        cluster.put_somewhere("key", b"0").await;
         // Only n1 writes checkpoints, and n3 needs a snapshot.
         change_members(cluster, &[1]).await.expect("a group with one member");
         cluster.outgrow_log(&[1]).await;
-        play.plant();
-        let pause = pause_between_pieces(cluster).await;
+        let pause = pause_between_pieces(&play, &[1]).await;
         let adding = cluster.clone();
         let added = tokio::spawn(async move { change_members(&adding, &[1, 3]).await });
-        sleep(Duration::from_millis(500)).await;
+        play.let_happen("n3 gets a snapshot", || added.is_finished()).await;
         pause.release();
         added.await.expect("a task").expect("n3 is a member");
         cluster.wait_equal(&[1, 3]).await;
     });
-}
-
-/// Writes to so many keys that a checkpoint has several pieces.
-fn many(round: u64) -> Vec<u8> {
-    let mut ops = Vec::new();
-    for number in 0..300 {
-        let (key, value) = (format!("many{number}"), round.to_string());
-        Op::new(Kind::Put, key.as_bytes(), value.as_bytes()).pack(&mut ops);
-    }
-    ops
 }
 
 #[test]
@@ -439,8 +436,7 @@ fn a_snapshot_that_becomes_valid_too_early_is_found() {
         play.plant();
         network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
-        // Now the last checkpoint contains everything.
-        sleep(Duration::from_millis(600)).await;
+        cluster.wait_checkpointed(&[1, 2]).await;
         network.repair();
         network.break_next_snapshot(1);
         eventually("the snapshot breaks off", || async { network.counts().contains_key("snapshots broken") })
@@ -458,15 +454,17 @@ fn a_snapshot_that_is_deleted_during_its_installation_is_found() {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
+        // A later checkpoint would be sent as another snapshot, which repairs n3.
+        cluster.wait_checkpointed(&[1, 2]).await;
         play.plant();
-        let pause = cluster.plot.pause_next();
+        let pause = cluster.plot.pause_next(Spot::Installation);
         network.repair();
-        let pause = tokio::task::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
-        assert!(pause.0, "n3 installs no snapshot");
+        let pause = reached(pause).await;
+        let received = cluster.epochs(3).into_iter().max().expect("the records of the snapshot");
         let stopping = cluster.group(3).expect("it runs");
         let stopped = tokio::spawn(async move { stopping.shutdown().await });
-        sleep(Duration::from_millis(500)).await;
-        pause.1.release();
+        play.let_happen("the records are deleted", || !cluster.epochs(3).contains(&received)).await;
+        pause.release();
         stopped.await.expect("a task");
         cluster.crash(3).await;
         play.restart(3).await;

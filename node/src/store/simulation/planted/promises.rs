@@ -5,7 +5,7 @@ use super::super::network::{Fate, Flow};
 use super::{Cluster, Play, eventually, finds};
 use crate::clock;
 use crate::peer_v1::message::Body;
-use crate::planted::Fault;
+use crate::planted::{Fault, Spot};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Consistency;
@@ -138,7 +138,7 @@ fn an_expiry_that_ends_what_was_renewed_in_front_of_it_is_found() {
     finds(Fault::ExpiryUnguarded, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
-        let pause = cluster.plot.pause_next();
+        let pause = cluster.plot.pause_next(Spot::Expiry);
         write_temporary(cluster, Kind::Put, Duration::from_millis(300)).await;
         let pause = tokio::task::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
         let renewed = write_temporary(cluster, Kind::UpdateTtl, Duration::from_secs(60)).await;
