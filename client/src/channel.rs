@@ -1,14 +1,23 @@
 //! The HTTP/2 connections: one for each node, created on first use and shared by all calls.
 
+mod renewal;
+
 use crate::connection::{ClusterId, Connection};
+use crate::credentials::Keyring;
 use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
+use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
+use dtkv_credentials::Credentials;
+use dtkv_credentials::connect::{Connector, Refusal};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::Endpoint;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::{Channel, Endpoint};
 
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
@@ -20,34 +29,62 @@ const REPLY_BYTES_MAX: usize = 1 << 30;
 /// `host:port` of a node's client listener.
 pub(crate) type Address = Arc<str>;
 
+/// How a client reaches nodes.
+#[derive(Default)]
+pub(crate) struct Reach {
+    /// Reachable addresses, by advertised address.
+    pub address_map: FxHashMap<Address, Address>,
+    pub keyring: Arc<Keyring>,
+    pub is_tls: bool,
+}
+
 /// The connections of one client.
 pub(crate) struct Channels {
-    open: Mutex<FxHashMap<Address, Connection>>,
+    open: Mutex<FxHashMap<Address, Open>>,
     cluster: ClusterId,
     connect_timeout: Duration,
-    /// Reachable addresses, by advertised address.
-    address_map: FxHashMap<Address, Address>,
+    reach: Reach,
+}
+
+struct Open {
+    connection: Connection,
+    /// The credentials when it was made.
+    credentials: Arc<Credentials>,
+    since: Instant,
 }
 
 impl Channels {
-    pub fn new(
-        cluster: ClusterId,
-        connect_timeout: Duration,
-        address_map: FxHashMap<Address, Address>,
-    ) -> Channels {
-        Channels { open: Mutex::default(), cluster, connect_timeout, address_map }
+    pub fn new(cluster: ClusterId, connect_timeout: Duration, reach: Reach) -> Channels {
+        Channels { open: Mutex::default(), cluster, connect_timeout, reach }
     }
 
     /// The connection to an address. It connects with the first request, and again after a failure.
     pub fn get(&self, address: &Address) -> Result<Connection, Error> {
         let mut open = self.open.lock();
-        if let Some(connection) = open.get(address) {
-            return Ok(connection.clone());
+        if let Some(open) = open.get(address) {
+            return Ok(open.connection.clone());
         }
-        let channel = self.endpoint(address)?.connect_lazy();
-        let connection = Connection { channel, cluster: self.cluster.clone() };
-        open.insert(address.clone(), connection.clone());
-        Ok(connection)
+        let endpoint = self.endpoint(address)?;
+        let channel = match self.connector(address) {
+            Some(connector) => endpoint.connect_with_connector_lazy(connector),
+            None => endpoint.connect_lazy(),
+        };
+        Ok(open.entry(address.clone()).or_insert(self.opened(channel)).connection.clone())
+    }
+
+    fn opened(&self, channel: Channel) -> Open {
+        let (cluster, keyring) = (self.cluster.clone(), self.reach.keyring.clone());
+        Open {
+            credentials: keyring.current(),
+            connection: Connection { channel, cluster, keyring, replaced: CancellationToken::new() },
+            since: Instant::now(),
+        }
+    }
+
+    /// Expects a certificate for the advertised host, wherever a tunnel leads.
+    fn connector(&self, address: &Address) -> Option<Connector> {
+        let keyring = self.reach.keyring.clone();
+        self.reach.is_tls.then(|| Connector::new(host(address), move || keyring.current().client_config()))
     }
 
     pub fn kv(&self, address: &Address) -> Result<KvClient<Connection>, Error> {
@@ -59,9 +96,18 @@ impl Channels {
     }
 
     fn endpoint(&self, address: &Address) -> Result<Endpoint, Error> {
-        let reachable = self.address_map.get(address).unwrap_or(address);
-        let endpoint = Endpoint::from_shared(format!("http://{reachable}"))
-            .map_err(|error| Error::invalid(format!("{address} is not a valid host:port: {error}")))?;
+        let reachable = self.reach.address_map.get(address).unwrap_or(address);
+        let invalid = |error: String| Error::invalid(format!("{address} is not a valid host:port: {error}"));
+        let mut endpoint = Endpoint::from_shared(format!("http://{reachable}"))
+            .map_err(|error| invalid(error.to_string()))?;
+        if self.reach.is_tls {
+            let origin = format!("https://{address}").parse::<http::Uri>();
+            endpoint = endpoint.origin(origin.map_err(|error| invalid(error.to_string()))?);
+        } else if self.reach.keyring.current().authorization().is_some() && !is_loopback(reachable) {
+            let message =
+                format!("{address}: a token is not sent in plaintext; add ca.crt to the credentials");
+            return Err(Error::did_not_happen(Reason::Unauthenticated, message));
+        }
         Ok(endpoint
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true)
@@ -73,15 +119,33 @@ impl Channels {
     }
 }
 
-/// Accepts `host:port` and `http://host:port/`. Returns `host:port`.
+fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+fn is_loopback(address: &str) -> bool {
+    host(address) == "localhost" || host(address).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Whether a client with these endpoints speaks TLS to all nodes. It never falls back to plaintext.
+pub(crate) fn is_tls(endpoints: &[String], has_ca: bool) -> Result<bool, Error> {
+    let count = |scheme: &str| endpoints.iter().filter(|text| text.trim().starts_with(scheme)).count();
+    match (count("http://"), count("https://")) {
+        (_, 1..) if !has_ca => Err(Error::invalid(
+            "https:// needs credentials with a ca.crt; name their directory with --credentials or DTKV_CREDENTIALS",
+        )),
+        (plain @ 1.., _) if has_ca && plain < endpoints.len() => {
+            Err(Error::invalid("http:// means plaintext; write it before all endpoints or before none"))
+        }
+        (plain, _) => Ok(has_ca && plain == 0),
+    }
+}
+
+/// Accepts `host:port`, `http://host:port/` and `https://host:port/`. Returns `host:port`.
 pub(crate) fn parse_address(text: &str) -> Result<Address, Error> {
     let text = text.trim();
-    if text.starts_with("https://") {
-        return Err(Error::invalid(format!(
-            "{text}: TLS is not supported; use http:// or a plain host:port"
-        )));
-    }
-    let bare = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+    let bare =
+        text.strip_prefix("http://").or(text.strip_prefix("https://")).unwrap_or(text).trim_end_matches('/');
     let port = bare.rsplit_once(':').map(|(host, port)| (host.is_empty(), port.parse::<u16>()));
     match port {
         Some((false, Ok(port))) if port > 0 => Ok(bare.into()),
@@ -107,7 +171,11 @@ pub(crate) fn never_connected(status: &tonic::Status) -> bool {
 pub(crate) fn call_error(address: &str, status: &tonic::Status) -> Error {
     if never_connected(status) {
         let message = format!("{address} cannot be reached: {}", deepest(status));
-        return Error::did_not_happen(crate::v1::failure::Reason::Unspecified, message);
+        let is_refused = matches!(Refusal::within(status), Some(Refusal::Certificate(_)));
+        return Error::did_not_happen(
+            if is_refused { Reason::Unauthenticated } else { Reason::Unspecified },
+            message,
+        );
     }
     Error::from(status).context(address)
 }
@@ -136,16 +204,41 @@ mod tests {
 
     #[test]
     fn addresses_without_a_port_are_refused_with_an_example() {
-        for text in ["", "localhost", "localhost:", ":9332", "host:0", "https://a:1"] {
+        for text in ["", "localhost", "localhost:", ":9332", "host:0"] {
             let error = parse_address(text).unwrap_err();
             assert!(!error.message().is_empty());
         }
         assert!(parse_address("localhost").unwrap_err().message().contains("127.0.0.1:9332"));
     }
 
+    #[test]
+    fn a_ca_means_tls_unless_all_endpoints_say_otherwise() {
+        for (endpoints, without_ca, with_ca) in [
+            (["a:1", "b:1"], Some(false), Some(true)),
+            (["http://a:1", "http://b:1"], Some(false), Some(false)),
+            (["http://a:1", "b:1"], Some(false), None),
+            (["https://a:1", "b:1"], None, Some(true)),
+            (["https://a:1", "http://b:1"], None, None),
+        ] {
+            let found = [false, true].map(|has_ca| is_tls(&endpoints.map(String::from), has_ca).ok());
+            assert_eq!(found, [without_ca, with_ca], "{endpoints:?}");
+        }
+    }
+
+    #[test]
+    fn a_token_is_sent_in_plaintext_only_to_loopback() {
+        let files = dtkv_credentials::Files { token: Some("secret".into()), ..Default::default() };
+        let source = crate::credentials::Source::Fixed(Arc::new(Credentials::new(files).unwrap()));
+        let reach = Reach { keyring: Arc::new(Keyring::open(&source).unwrap()), ..Reach::default() };
+        let channels = Channels::new(ClusterId::default(), Duration::ZERO, reach);
+        let is_sent =
+            ["localhost:1", "[::1]:1", "node.example:1"].map(|to| channels.endpoint(&to.into()).is_ok());
+        assert_eq!(is_sent, [true, true, false]);
+    }
+
     #[tokio::test]
     async fn refused_connection_is_a_definite_failure() {
-        let channels = Channels::new(ClusterId::default(), Duration::from_millis(500), FxHashMap::default());
+        let channels = Channels::new(ClusterId::default(), Duration::from_millis(500), Reach::default());
         let address: Address = "127.0.0.1:1".into();
         let mut admin = channels.admin(&address).unwrap();
         let status = admin.identity(crate::v1::IdentityRequest {}).await.unwrap_err();

@@ -1,7 +1,8 @@
 //! The client and its options.
 
 use crate::admin::Admin;
-use crate::channel::{Address, parse_address};
+use crate::channel::{Address, Reach, is_tls, parse_address};
+use crate::credentials::{Keyring, Source};
 use crate::dispatch::numbering::Identity;
 use crate::dispatch::{Handle, Options, Shared};
 use crate::error::Error;
@@ -10,7 +11,9 @@ use crate::retry;
 use crate::route::Discovery;
 use crate::v1::Consistency;
 use crate::v1::failure::Reason;
+use dtkv_credentials::{Credentials, owner};
 use rustc_hash::FxHashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -83,6 +86,8 @@ impl Default for ClientBuilder {
                 in_flight_bytes_max: 64 << 20,
                 address_map: Vec::new(),
                 cluster_id: None,
+                credentials: Source::Environment,
+                credentials_interval: Duration::from_secs(10),
             },
         }
     }
@@ -113,6 +118,9 @@ impl ClientBuilder {
     /// Id of the client: random by default. With the id that it had before a restart, a client still owns its temporary
     /// nodes and locks. Avoid running several clients with one id at a time: they share what they own, and have to
     /// repeat some requests.
+    ///
+    /// With a token or certificate, the id is mapped to one that belongs to this identity, the same one each time.
+    /// [`Client::client_id`] returns it.
     #[must_use]
     pub fn client_id(mut self, id: [u8; 16]) -> ClientBuilder {
         self.options.identity = Identity { client_id: id, is_shared: true };
@@ -178,13 +186,45 @@ impl ClientBuilder {
         self
     }
 
+    /// The directory with any of `ca.crt`, `tls.crt`, `tls.key` and `token`. By default it is the one that
+    /// `DTKV_CREDENTIALS` names, or else `/var/run/secrets/dtkv` if that exists.
+    ///
+    /// With a `ca.crt`, the client speaks only TLS, unless all endpoints begin with `http://`. Renewed files are used
+    /// without a failed call.
+    #[must_use]
+    pub fn credentials(mut self, directory: impl Into<PathBuf>) -> ClientBuilder {
+        self.options.credentials = Source::Directory(directory.into());
+        self
+    }
+
+    /// How often the directory of credentials is read again: every 10 s by default, at most every 10 ms.
+    #[must_use]
+    pub fn credentials_interval(mut self, interval: Duration) -> ClientBuilder {
+        self.options.credentials_interval = interval.max(Duration::from_millis(10));
+        self
+    }
+
+    /// Uses no credentials, even if the environment has some.
+    #[must_use]
+    pub fn without_credentials(self) -> ClientBuilder {
+        self.fixed_credentials(Arc::default())
+    }
+
+    /// For the programs of DtKV that keep credentials in memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fixed_credentials(mut self, credentials: Arc<Credentials>) -> ClientBuilder {
+        self.options.credentials = Source::Fixed(credentials);
+        self
+    }
+
     /// Connects to the cluster as soon as one endpoint answers.
     ///
     /// # Errors
-    /// - `InvalidRequest`: there is no endpoint, an address is invalid, or the endpoints belong to different clusters
-    ///   and no [`ClientBuilder::cluster_id`] is set.
+    /// - `InvalidRequest`: there is no endpoint, an address or the credentials are invalid, or the endpoints belong to
+    ///   different clusters and no [`ClientBuilder::cluster_id`] is set.
     /// - `DidNotHappen`: no endpoint answered in time. With the reason `ClusterMismatch`, all of them belong to another
-    ///   cluster.
+    ///   cluster; with `Unauthenticated` or `Forbidden`, they refuse the credentials.
     pub async fn connect(
         self,
         endpoints: impl IntoIterator<Item = impl Into<String>>,
@@ -197,13 +237,14 @@ impl ClientBuilder {
     /// Returns a client that connects with its first call. Nodes may still be down. Call this within a Tokio runtime.
     ///
     /// # Errors
-    /// `InvalidRequest` if there is no endpoint, or an address is invalid.
+    /// `InvalidRequest` if there is no endpoint, or an address or the credentials are invalid.
     pub fn connect_lazily(
-        self,
+        mut self,
         endpoints: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Client, Error> {
+        let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
         let addresses: Result<Vec<Address>, Error> =
-            endpoints.into_iter().map(|endpoint| parse_address(&endpoint.into())).collect();
+            endpoints.iter().map(|text| parse_address(text)).collect();
         let addresses = addresses?;
         let pairs = self.options.address_map.iter();
         let address_map: Result<FxHashMap<Address, Address>, Error> = pairs
@@ -213,7 +254,16 @@ impl ClientBuilder {
         if addresses.is_empty() {
             return Err(Error::invalid("name at least one endpoint, for example 127.0.0.1:9332"));
         }
-        Ok(Client { handle: Handle::start(self.options, addresses, address_map) })
+        let keyring = Arc::new(Keyring::open(&self.options.credentials)?);
+        let credentials = keyring.current();
+        let is_tls = is_tls(&endpoints, !credentials.authorities().is_empty())?;
+        // In plaintext, no certificate is shown.
+        if let Some(identity) =
+            credentials.identity().filter(|_| is_tls || credentials.authorization().is_some())
+        {
+            self.options.identity.client_id = owner::bind(&identity, self.options.identity.client_id);
+        }
+        Ok(Client { handle: Handle::start(self.options, addresses, Reach { address_map, keyring, is_tls }) })
     }
 }
 
@@ -228,8 +278,8 @@ impl Shared {
                 Ok(discovery) if discovery.answered > 0 => return self.check_endpoints(&discovery),
                 // Some nodes answered before the timeout.
                 Err(_) if !self.router.nodes().is_empty() => return Ok(()),
-                Ok(discovery) => match discovery.mismatch() {
-                    Some(mismatch) => return Err(mismatch),
+                Ok(discovery) => match discovery.mismatch().or_else(|| discovery.refusal()) {
+                    Some(error) => return Err(error),
                     None => discovery.failure_text(),
                 },
                 Err(_) => self.no_answer(timeout),

@@ -1,6 +1,7 @@
 //! Connections that are limited to one cluster, because a node of another cluster can take over an address at any time.
 
 use crate::cluster_id::{METADATA, mismatch};
+use crate::credentials::Keyring;
 use crate::v1::Failure;
 use dtkv_contract::metadata::{ERRORS, ERRORS_STATUS, FORWARD, FORWARD_OFF};
 use futures::future::{BoxFuture, Either};
@@ -8,6 +9,7 @@ use http::{HeaderValue, Request, Response};
 use prost::Message;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::channel::ResponseFuture;
@@ -50,6 +52,9 @@ fn refusal(theirs: &HeaderValue, ours: &HeaderValue) -> Status {
 pub(crate) struct Connection {
     pub channel: Channel,
     pub cluster: ClusterId,
+    pub keyring: Arc<Keyring>,
+    /// Cancelled when a newer connection has replaced this one. Streams then move there.
+    pub replaced: CancellationToken,
 }
 
 impl Service<Request<Body>> for Connection {
@@ -65,6 +70,9 @@ impl Service<Request<Body>> for Connection {
         // This client finds leaders itself. It says so, because a proxy may replace its user agent.
         request.headers_mut().insert(FORWARD, HeaderValue::from_static(FORWARD_OFF));
         request.headers_mut().insert(ERRORS, HeaderValue::from_static(ERRORS_STATUS));
+        if let Some(token) = self.keyring.current().authorization() {
+            request.headers_mut().insert(http::header::AUTHORIZATION, token.clone());
+        }
         if let Some(id) = self.cluster.0.get() {
             request.headers_mut().insert(METADATA, id.clone());
             return Either::Left(self.channel.call(request));

@@ -40,14 +40,14 @@ impl Error {
 
     /// Creates an error for an operation that the store refused.
     pub fn refused(code: Code) -> Error {
-        let message = format!("{}: {}", code.as_str_name(), explain(code));
-        Error::new(ErrorKind::Refused(code), Reason::Unspecified, message)
+        Error::refused_with(code, explain(code))
     }
 
     /// As [`Error::refused`], with the store's message in place of the explanation.
     pub(crate) fn refused_with(code: Code, message: &str) -> Error {
         let message = format!("{}: {message}", code.as_str_name());
-        Error::new(ErrorKind::Refused(code), Reason::Unspecified, message)
+        let reason = if code == Code::Forbidden { Reason::Forbidden } else { Reason::Unspecified };
+        Error::new(ErrorKind::Refused(code), reason, message)
     }
 
     /// Creates an error for a request that breaks the rule in `message`.
@@ -78,7 +78,8 @@ impl Error {
         }
     }
 
-    /// Returns the reason of a failure; `Unspecified` if the store refused the operation with a code.
+    /// Returns the reason of a failure; `Unspecified` if the store refused the operation with a code. The exception is
+    /// `Forbidden`, which is the reason wherever a right is missing.
     pub fn reason(&self) -> Reason {
         self.0.reason
     }
@@ -192,6 +193,11 @@ impl fmt::Display for Error {
         let advice = match self.0.kind {
             ErrorKind::Refused(_) => return f.write_str(&self.0.message),
             ErrorKind::InvalidRequest => "change the request",
+            ErrorKind::DidNotHappen
+                if matches!(self.0.reason, Reason::Forbidden | Reason::Unauthenticated) =>
+            {
+                "it did not happen"
+            }
             ErrorKind::DidNotHappen => "it did not happen; it is safe to try again",
             ErrorKind::OutcomeUnknown => "the outcome is unknown; read before you write again",
         };
@@ -247,6 +253,9 @@ pub fn explain(code: Code) -> &'static str {
             "the store no longer knows whether this write happened; read before you write again"
         }
         Code::Compacted => "the requested history is gone; start again from the current state",
+        Code::Forbidden => {
+            "no rule allows this caller the operation on this key; `dtkv whoami` shows its rules"
+        }
         Code::IndexAhead => "the group has not reached this index; use one that it has returned",
         Code::InstallSnapshot | Code::RemoveWatch | Code::RemoveAllWatch | Code::TtlIndexMismatch => {
             "an internal code that clients should never see; please report it"

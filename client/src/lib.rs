@@ -225,6 +225,7 @@ mod channel;
 mod check;
 mod client;
 mod connection;
+mod credentials;
 mod dispatch;
 mod error;
 mod group;

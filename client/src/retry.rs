@@ -42,15 +42,19 @@ pub(crate) fn decide(error: &Error, is_repeatable: bool, attempt: u32) -> Next {
         // The connection failed. Look for another leader at once, then with delays.
         Reason::Unspecified if attempt <= 1 => Next::Rediscover(Duration::ZERO),
         Reason::Unspecified | Reason::Timeout => Next::Rediscover(delay),
-        Reason::InvalidArgument | Reason::Internal | Reason::Precondition | Reason::GroupDestroyed => {
-            Next::Fail
-        }
+        // A node may learn of a new token, key or CA later than the client.
+        Reason::Unauthenticated => Next::Rediscover(delay),
+        Reason::Forbidden
+        | Reason::InvalidArgument
+        | Reason::Internal
+        | Reason::Precondition
+        | Reason::GroupDestroyed => Next::Fail,
     }
 }
 
 /// Whether further attempts are useless after all nodes have answered.
 pub(crate) fn is_final(error: &Error) -> bool {
-    matches!(error.reason(), Reason::GroupNotFound | Reason::ClusterMismatch)
+    matches!(error.reason(), Reason::GroupNotFound | Reason::ClusterMismatch | Reason::Forbidden)
 }
 
 fn redirect(error: &Error, attempt: u32, delay: Duration) -> Next {

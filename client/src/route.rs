@@ -188,6 +188,14 @@ impl Discovery {
         Some(Error::did_not_happen(Reason::ClusterMismatch, message))
     }
 
+    /// The error if all known nodes refuse the credentials.
+    pub fn refusal(&self) -> Option<Error> {
+        let is_refusal =
+            |error: &Error| matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden);
+        let is_all = !self.is_partial && self.answered == 0 && self.failures.iter().all(is_refusal);
+        self.failures.first().filter(|_| is_all).cloned()
+    }
+
     fn failed(&mut self, address: Address, error: Error) {
         if error.reason() == Reason::ClusterMismatch {
             self.foreign.push(address);

@@ -7,7 +7,8 @@ use std::path::Path;
 const LAYERS: Layers<'static> = Layers(&[
     &["cluster_id", "limits", "packed", "v1"],
     &["answer", "error", "input", "placement", "text", "token"],
-    &["check", "connection", "retry"],
+    &["check", "credentials", "retry"],
+    &["connection"],
     &["channel"],
     &["route"],
     &["dispatch"],

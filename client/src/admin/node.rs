@@ -60,6 +60,14 @@ impl NodeAdmin {
         self.read(v1::IdentityRequest {}, async |mut admin, request| admin.identity(request).await).await
     }
 
+    /// Returns who the node takes this client for, and what it may do.
+    ///
+    /// # Errors
+    /// See [`admin`](crate::admin#errors).
+    pub async fn who_am_i(&self) -> Result<v1::WhoAmIResponse, Error> {
+        self.read(v1::WhoAmIRequest {}, async |mut admin, request| admin.who_am_i(request).await).await
+    }
+
     /// Returns the limits of requests.
     ///
     /// # Errors

@@ -20,6 +20,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 /// If a node does not answer for this time, the client looks for another one, see [`silence`](super::silence). The
@@ -29,6 +30,8 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(250);
 /// The deadline for the node is earlier than that of the client, so that the answer of a slow node still arrives in
 /// time.
 const ANSWER_DELAY_MAX: Duration = Duration::from_millis(100);
+/// How long new frames wait for the answers on a replaced connection, so that they do not overtake earlier frames.
+const HANDOVER_MAX: Duration = Duration::from_millis(250);
 
 /// The stream of frames to one node.
 pub(crate) struct Pipe {
@@ -211,6 +214,24 @@ impl Pipe {
         self.sender.wake();
     }
 
+    /// Ends the sending half of the current stream. Returns the id of the first frame on the next one.
+    fn leave_stream(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.is_open = false;
+        state.stream += 1;
+        let next_id = state.next_id;
+        drop(state);
+        self.sender.wake();
+        next_id
+    }
+
+    fn take_before(&self, next_id: u64) -> Vec<Sent> {
+        let mut state = self.state.lock();
+        let sent = state.sent.extract_if(|id, _| *id < next_id).map(|(_, sent)| sent).collect();
+        self.sent_frames.store(state.sent.len(), Ordering::Relaxed);
+        sent
+    }
+
     /// Ends the current stream. Returns its unanswered frames and the queued lanes.
     fn end_stream(&self) -> (Vec<Sent>, Vec<Arc<Lane>>) {
         let mut state = self.state.lock();
@@ -259,8 +280,14 @@ pub(crate) async fn drive(shared: Arc<Shared>, pipe: Arc<Pipe>) {
     let mut attempt = 0;
     while pipe.wait_for_work().await {
         let failure = match open(&shared, &pipe).await {
-            Ok(replies) => {
-                let (answered, failure) = run(&shared, &pipe, replies).await;
+            Ok((mut replies, replaced)) => {
+                pipe.open_stream();
+                let Some((answered, failure)) =
+                    replaced.run_until_cancelled(run(&shared, &pipe, &mut replies)).await
+                else {
+                    hand_over(&shared, &pipe, replies).await;
+                    continue;
+                };
                 attempt = if answered { 0 } else { attempt + 1 };
                 failure
             }
@@ -289,15 +316,20 @@ pub(crate) async fn drive(shared: Arc<Shared>, pipe: Arc<Pipe>) {
     }
 }
 
-/// Opens a stream. No frame is sent before the node accepts it, so all failures are definite.
-async fn open(shared: &Arc<Shared>, pipe: &Arc<Pipe>) -> Result<Streaming<v1::FrameReply>, Error> {
+/// Opens a stream. No frame is sent before the node accepts it, so all failures are definite. Also returns the signal
+/// that its connection has been replaced.
+async fn open(
+    shared: &Arc<Shared>,
+    pipe: &Arc<Pipe>,
+) -> Result<(Streaming<v1::FrameReply>, CancellationToken), Error> {
     let stream = pipe.begin_stream();
     let outgoing = Outgoing { shared: shared.clone(), pipe: pipe.clone(), stream };
+    let replaced = shared.channels.get(&pipe.address)?.replaced;
     let mut kv = shared.channels.kv(&pipe.address)?;
     let accepted = tokio::time::timeout(shared.options.connect_timeout, kv.pipe(outgoing));
     let definite = |error: Error| Error::did_not_happen(error.reason(), error.message());
     match accepted.await {
-        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Ok(response)) => Ok((response.into_inner(), replaced)),
         Ok(Err(status)) => Err(definite(call_error(&pipe.address, &status))),
         Err(_) => {
             let waited = shared.options.connect_timeout.as_millis();
@@ -311,9 +343,8 @@ async fn open(shared: &Arc<Shared>, pipe: &Arc<Pipe>) -> Result<Streaming<v1::Fr
 async fn run(
     shared: &Arc<Shared>,
     pipe: &Arc<Pipe>,
-    mut replies: Streaming<v1::FrameReply>,
+    replies: &mut Streaming<v1::FrameReply>,
 ) -> (bool, Error) {
-    pipe.open_stream();
     let mut answered = false;
     loop {
         let reply = tokio::select! {
@@ -324,14 +355,32 @@ async fn run(
         match reply {
             Ok(Some(reply)) => {
                 answered = true;
-                if let Some(Sent { lane, frame, .. }) = pipe.take_answered(reply.id) {
-                    shared.frame_answered(pipe, &lane, frame, reply);
-                }
+                deliver(shared, pipe, reply);
             }
             Ok(None) => return (answered, lost(pipe, "the node closed the stream")),
             Err(status) => return (answered, lost(pipe, status.message())),
         }
     }
+}
+
+fn deliver(shared: &Arc<Shared>, pipe: &Arc<Pipe>, reply: v1::FrameReply) {
+    if let Some(Sent { lane, frame, .. }) = pipe.take_answered(reply.id) {
+        shared.frame_answered(pipe, &lane, frame, reply);
+    }
+}
+
+/// Stops sending on a stream. The node answers its frames and then ends it.
+async fn hand_over(shared: &Arc<Shared>, pipe: &Arc<Pipe>, mut replies: Streaming<v1::FrameReply>) {
+    let (shared, pipe, next_id) = (shared.clone(), pipe.clone(), pipe.leave_stream());
+    let rest = tokio::spawn(async move {
+        while let Ok(Some(reply)) = replies.message().await {
+            deliver(&shared, &pipe, reply);
+        }
+        for Sent { lane, frame, .. } in pipe.take_before(next_id) {
+            shared.frame_failed(&pipe, &lane, frame, lost(&pipe, "it ended while it was being replaced"));
+        }
+    });
+    let _ = tokio::time::timeout(HANDOVER_MAX, rest).await;
 }
 
 /// The failure of frames that were unanswered when their stream ended.

@@ -4,9 +4,10 @@ use super::lane::LaneOptions;
 use super::limiter::Limiter;
 use super::numbering::Identity;
 use super::{Dispatch, Lanes};
-use crate::channel::{Address, Channels};
+use crate::channel::{Address, Channels, Reach};
 use crate::cluster_id;
 use crate::connection::ClusterId;
+use crate::credentials::Source;
 use crate::route::Router;
 use crate::v1::Consistency;
 use parking_lot::Mutex;
@@ -29,6 +30,8 @@ pub(crate) struct Options {
     /// Advertised and reachable addresses.
     pub address_map: Vec<(String, String)>,
     pub cluster_id: Option<String>,
+    pub credentials: Source,
+    pub credentials_interval: Duration,
 }
 
 impl Options {
@@ -54,21 +57,18 @@ pub(crate) struct Shared {
 /// Keeps the client open. Clients and groups hold references; dropping the last one ends the tasks.
 pub(crate) struct Handle {
     shared: Arc<Shared>,
+    renewal: tokio::task::AbortHandle,
     parts: Mutex<FxHashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
 }
 
 impl Handle {
     /// Starts the tasks of a client. Panics outside of a Tokio runtime.
-    pub fn start(
-        options: Options,
-        endpoints: Vec<Address>,
-        address_map: FxHashMap<Address, Address>,
-    ) -> Arc<Handle> {
+    pub fn start(options: Options, endpoints: Vec<Address>, reach: Reach) -> Arc<Handle> {
         let connect_timeout = options.connect_timeout.min(Duration::from_secs(2));
         let cluster = options.cluster_id.as_deref().and_then(cluster_id::to_metadata);
         let cluster = cluster.map(ClusterId::from).unwrap_or_default();
         let shared = Arc::new(Shared {
-            channels: Channels::new(cluster, connect_timeout, address_map),
+            channels: Channels::new(cluster, connect_timeout, reach),
             router: Router::new(endpoints),
             limiter: Limiter::new(options.in_flight_ops_max, options.in_flight_bytes_max),
             dispatch: Dispatch::default(),
@@ -76,7 +76,10 @@ impl Handle {
             options,
         });
         shared.start();
-        Arc::new(Handle { shared, parts: Mutex::default() })
+        let renewing = shared.clone();
+        let renewal =
+            async move { renewing.channels.keep_renewing(renewing.options.credentials_interval).await };
+        Arc::new(Handle { shared, renewal: tokio::spawn(renewal).abort_handle(), parts: Mutex::default() })
     }
 
     pub fn shared(&self) -> &Arc<Shared> {
@@ -98,6 +101,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
+        self.renewal.abort();
         self.shared.close();
     }
 }

@@ -66,7 +66,7 @@ impl Shared {
 
     /// The error if no node for a group was found.
     pub fn no_route(&self, group: u32, discovery: &Discovery) -> Error {
-        if let Some(error) = discovery.mismatch() {
+        if let Some(error) = discovery.mismatch().or_else(|| discovery.refusal()) {
             return error;
         }
         if discovery.is_complete() && !self.router.knows_group(group) {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 /// Maximum number of watches in one request.
@@ -39,8 +40,11 @@ pub(super) struct Incoming {
 pub(super) struct Accepted {
     pub address: Address,
     pub stream: u64,
-    pub responses: Result<Streaming<WatchResponse>, Error>,
+    pub responses: Result<Responses, Error>,
 }
+
+/// The responses on a stream, and the signal that its connection has been replaced.
+type Responses = (Streaming<WatchResponse>, CancellationToken);
 
 pub(super) struct Link {
     address: Address,
@@ -57,6 +61,7 @@ pub(super) struct Link {
     processed: u64,
     acknowledged: u64,
     reader: Option<AbortHandle>,
+    replaced: CancellationToken,
 }
 
 #[derive(Default)]
@@ -110,11 +115,11 @@ impl Links {
     }
 
     /// Starts to read a stream, unless it was closed meanwhile.
-    pub fn opened(&mut self, stream: u64, responses: Streaming<WatchResponse>) {
+    pub fn opened(&mut self, stream: u64, (responses, replaced): Responses) {
         let Some(link) = self.open.get_mut(&stream) else { return };
         link.last_response = Instant::now();
         let (incoming, reader) = abortable(read(link.address.clone(), stream, responses));
-        link.reader = Some(reader);
+        (link.reader, link.replaced) = (Some(reader), replaced);
         self.incoming.push(incoming.boxed());
     }
 
@@ -126,6 +131,11 @@ impl Links {
     pub fn remove(&mut self, address: &Address) {
         self.note_failure(address);
         self.open.retain(|_, link| link.address != *address);
+    }
+
+    /// Closes the streams whose connection has been replaced, and returns them.
+    pub fn take_replaced(&mut self) -> Vec<u64> {
+        self.open.extract_if(|_, link| link.replaced.is_cancelled()).map(|(stream, _)| stream).collect()
     }
 
     /// Nodes that did not respond in time.
@@ -160,6 +170,7 @@ impl Link {
             processed: 0,
             acknowledged: 0,
             reader: None,
+            replaced: CancellationToken::new(),
         }
     }
 
@@ -261,12 +272,13 @@ impl Opening {
         let Opening { address, stream, outgoing } = self;
         let timeout = shared.options.connect_timeout;
         let opened = async {
+            let replaced = shared.channels.get(&address)?.replaced;
             let mut kv = shared.channels.kv(&address)?;
             let call = kv.watch(UnboundedReceiverStream::new(outgoing));
-            call.map_err(|status| call_error(&address, &status)).await
+            Ok((call.map_err(|status| call_error(&address, &status)).await?.into_inner(), replaced))
         };
         let responses = match tokio::time::timeout(timeout, opened).await {
-            Ok(opened) => opened.map(|response| response.into_inner()),
+            Ok(opened) => opened,
             Err(_) => {
                 Err(lost(&address, &format!("the node did not accept it within {} ms", timeout.as_millis())))
             }

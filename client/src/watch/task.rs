@@ -353,7 +353,15 @@ impl Task {
             return;
         }
         tracing::debug!(node = %address, %error, "stream of watches ended");
+        if error.reason() == Reason::Forbidden {
+            self.on_stream(stream).into_iter().for_each(|id| self.fail(id, error));
+        }
         self.move_all(address);
+    }
+
+    fn on_stream(&self, number: u64) -> Vec<u64> {
+        let is_there = |place: &Place| matches!(place, Place::At { stream, .. } if *stream == number);
+        self.registrations.iter().filter(|(_, found)| is_there(&found.place)).map(|(id, _)| *id).collect()
     }
 
     fn response(&mut self, address: &Address, stream: u64, response: WatchResponse) {
@@ -435,7 +443,8 @@ impl Task {
             self.set_place(id, Place::Nowhere);
             match (code, error.reason()) {
                 (Code::Compacted, _) => self.history_is_gone(id, address),
-                (Code::IndexAhead, _) | (_, Reason::InvalidArgument | Reason::Internal) => {
+                (Code::IndexAhead, _)
+                | (_, Reason::InvalidArgument | Reason::Internal | Reason::Forbidden) => {
                     self.fail(id, &error)
                 }
                 _ => self.displace(id, address, error.retry_after().unwrap_or_default()),
@@ -465,6 +474,10 @@ impl Task {
         for address in self.links.silent(now) {
             tracing::debug!(node = %address, "no response on a stream of watches; moving them");
             self.move_all(&address);
+        }
+        // These watches resume on the same node.
+        for stream in self.links.take_replaced() {
+            self.on_stream(stream).into_iter().for_each(|id| self.leave(id));
         }
         self.settle_all();
         self.bring_back(now);

@@ -20,6 +20,8 @@ pub fn code(reason: Reason) -> Code {
         Reason::Timeout => Code::DeadlineExceeded,
         Reason::InvalidArgument => Code::InvalidArgument,
         Reason::Internal => Code::Internal,
+        Reason::Unauthenticated => Code::Unauthenticated,
+        Reason::Forbidden => Code::PermissionDenied,
     }
 }
 
@@ -37,6 +39,8 @@ pub fn label(reason: Reason) -> &'static str {
         Reason::Internal => "internal",
         Reason::Precondition => "precondition",
         Reason::GroupDestroyed => "group_destroyed",
+        Reason::Unauthenticated => "unauthenticated",
+        Reason::Forbidden => "forbidden",
         Reason::ClusterMismatch => "cluster_mismatch",
     }
 }

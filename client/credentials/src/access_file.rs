@@ -1,0 +1,267 @@
+//! The access file, which says who may do what. Nodes read it, and the operator writes it.
+
+use crate::{Problem, token};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// In `who`: every caller, with or without credentials. Also the identity of a caller without any.
+pub const ANYONE: &str = "anyone";
+
+/// The whole file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessFile {
+    /// Required, so that an empty file does not switch the rules off.
+    pub mode: Mode,
+    /// The rules. None forbids anything.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<Rule>,
+    /// Static tokens by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tokens: BTreeMap<String, Hashes>,
+    /// Whose tokens of ServiceAccounts are accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub issuer: Vec<Issuer>,
+}
+
+/// What happens to a call that no rule allows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// The same as without a file. Rules and tokens are ignored.
+    #[default]
+    Off,
+    /// The same as without a file, and it is logged and counted.
+    Log,
+    /// It is refused.
+    Enforce,
+}
+
+/// What a rule allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verb {
+    /// Get, list and watch.
+    Read,
+    /// Put, remove, mkdir, TTLs and locks.
+    Write,
+    /// Change nodes and groups.
+    Operate,
+}
+
+/// How the writes that a rule allows are audited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Audit {
+    /// One line a minute.
+    #[default]
+    Summary,
+    /// One line for each.
+    Each,
+}
+
+/// One `[[allow]]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rule {
+    /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME` or [`ANYONE`].
+    pub who: Vec<String>,
+    /// `None`: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups: Option<Vec<u32>>,
+    /// This key and all below it; empty for the whole group. Required for `read` and `write`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// What they may do.
+    pub verbs: Vec<Verb>,
+    /// How writes are audited.
+    #[serde(default)]
+    pub audit: Audit,
+}
+
+/// The hashes of a static token: two while it is being replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(untagged, expecting = "expected \"sha256:...\" or a list of them")]
+pub enum Hashes {
+    /// One token.
+    One(String),
+    /// Each of them is accepted.
+    Several(Vec<String>),
+}
+
+/// One `[[issuer]]`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Issuer {
+    /// The claim `iss`. It is never contacted.
+    pub url: String,
+    /// What the claim `aud` must contain.
+    pub audience: String,
+    /// The issuer's public keys, as a JSON Web Key Set.
+    pub keys: String,
+}
+
+impl AccessFile {
+    /// Reads and checks a file.
+    ///
+    /// # Errors
+    /// The first thing that is wrong, and where.
+    pub fn parse(text: &str) -> Result<AccessFile, Problem> {
+        // The error itself quotes the line, into which somebody may have pasted a token.
+        let file: AccessFile = toml::from_str(text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            Problem(format!("line {}: {}", before.filter(|byte| *byte == b'\n').count() + 1, error.message()))
+        })?;
+        for (number, rule) in (1..).zip(&file.allow) {
+            rule.check().map_err(|problem| Problem(format!("[[allow]] number {number}: {problem}")))?;
+        }
+        for (name, hashes) in &file.tokens {
+            token::check_name(name)?;
+            let is_hex =
+                |digits: &str| digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if !hashes.all().iter().all(|hash| hash.strip_prefix("sha256:").is_some_and(is_hex)) {
+                return Err(Problem(format!(
+                    "tokens.{name} must be the hash that `dtkv token` prints, not the token"
+                )));
+            }
+        }
+        Ok(file)
+    }
+
+    /// The text of the file.
+    pub fn render(&self) -> String {
+        toml::to_string(self).expect("TOML has all of these types")
+    }
+}
+
+impl Rule {
+    /// Checks the rule.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn check(&self) -> Result<(), Problem> {
+        let problem = |text: &str| Err(Problem(text.to_owned()));
+        if self.who.is_empty() || !self.who.iter().all(|who| is_identity(who)) {
+            return problem(
+                "who must list sa:NAMESPACE/NAME, cert:DNS_NAME, token:NAME or anyone, in lower case",
+            );
+        }
+        if self.verbs.is_empty() {
+            return problem("verbs must list read, write or operate");
+        }
+        if self.groups.as_ref().is_some_and(Vec::is_empty) {
+            return problem("groups is empty; leave it out for all groups");
+        }
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        if self.verbs.contains(&Verb::Operate) && (self.groups.is_some() || !prefix.is_empty()) {
+            return problem("operate is for the whole cluster; give it a rule without groups and prefix");
+        }
+        if self.prefix.is_none() && self.verbs.iter().any(|verb| *verb != Verb::Operate) {
+            return problem("read and write need a prefix; \"\" means every key");
+        }
+        let is_segment =
+            |segment: &str| !matches!(segment, "" | "*") && segment.bytes().all(|byte| byte > b' ');
+        if !prefix.is_empty() && !prefix.split('.').all(is_segment) {
+            return problem("prefix must be a key like \"shop.orders\", without a dot or * at its end");
+        }
+        Ok(())
+    }
+}
+
+fn is_identity(who: &str) -> bool {
+    let is_name = |name: &str| {
+        let is_allowed =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._".contains(&byte);
+        !name.is_empty() && name.bytes().all(is_allowed)
+    };
+    match who.split_once(':') {
+        Some(("sa", account)) => {
+            account.split_once('/').is_some_and(|(space, name)| is_name(space) && is_name(name))
+        }
+        Some(("cert", name)) => is_name(name),
+        Some(("token", name)) => token::check_name(name).is_ok(),
+        _ => who == ANYONE,
+    }
+}
+
+impl Hashes {
+    /// All hashes.
+    pub fn all(&self) -> &[String] {
+        match self {
+            Hashes::One(hash) => std::slice::from_ref(hash),
+            Hashes::Several(hashes) => hashes,
+        }
+    }
+}
+
+impl Mode {
+    /// As in the file.
+    pub fn name(self) -> &'static str {
+        match self {
+            Mode::Off => "off",
+            Mode::Log => "log",
+            Mode::Enforce => "enforce",
+        }
+    }
+}
+
+impl Verb {
+    /// As in the file.
+    pub fn name(self) -> &'static str {
+        match self {
+            Verb::Read => "read",
+            Verb::Write => "write",
+            Verb::Operate => "operate",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rendered_file_reads_the_same_whatever_is_in_its_texts() {
+        let prefix = Some("a\"]]'#ü".to_owned());
+        let file = AccessFile {
+            mode: Mode::Log,
+            allow: vec![Rule {
+                who: vec!["sa:a/b".into()],
+                prefix,
+                verbs: vec![Verb::Read],
+                ..Rule::default()
+            }],
+            tokens: [("a.b".to_owned(), Hashes::Several(vec![token::hash("1"), token::hash("2")]))].into(),
+            issuer: vec![Issuer { url: "u".into(), audience: "a".into(), keys: "{\"keys\":\n[]}".into() }],
+        };
+        assert_eq!(AccessFile::parse(&file.render()), Ok(file));
+    }
+
+    #[test]
+    fn mistakes_are_named_and_never_widen_a_rule() {
+        assert!(AccessFile::parse("").unwrap_err().0.contains("mode"));
+        for (rule, expected) in [
+            ("who = ['anyone'], verbs = ['read']", "need a prefix"),
+            (
+                "who = ['anyone'], verbs = ['read'], prefix = 'a', group = [1]",
+                "line 2: unknown field `group`",
+            ),
+            ("who = ['anyone'], verbs = ['read'], prefix = 'a', groups = []", "groups is empty"),
+            ("who = ['anyone'], verbs = ['read'], prefix = 'a.*'", "without a dot or *"),
+            ("who = ['anyone'], verbs = ['operate'], groups = [1]", "whole cluster"),
+            ("who = ['anyone'], verbs = ['Read'], prefix = ''", "expected one of `read`"),
+            ("who = ['shop/cart'], verbs = ['operate']", "number 1: who must"),
+        ] {
+            let problem = AccessFile::parse(&format!("mode = 'log'\nallow = [{{ {rule} }}]")).unwrap_err();
+            assert!(problem.0.contains(expected), "{rule}: {problem}");
+        }
+    }
+
+    #[test]
+    fn a_token_in_place_of_its_hash_is_not_quoted() {
+        for line in ["a = 'dtkv_a_secret'", "a = dtkv_a_secret"] {
+            let problem = AccessFile::parse(&format!("mode = 'log'\n[tokens]\n{line}")).unwrap_err();
+            assert!(!problem.0.contains("secret"), "{problem}");
+        }
+    }
+}

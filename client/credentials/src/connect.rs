@@ -1,0 +1,119 @@
+//! TLS connections for tonic's channels.
+
+use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, CertificateError, ClientConfig};
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::AsyncBufReadExt;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tower::{BoxError, Service, ServiceExt};
+
+/// Why a node was reached, but no TLS connection was made.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    /// The node has not answered the first message with TLS.
+    #[error(
+        "the node closed the connection instead of speaking TLS; if its tls.mode is off, write http:// before its address"
+    )]
+    NoTls,
+    /// One side has refused the certificate of the other.
+    #[error("{0}")]
+    Certificate(String),
+}
+
+impl Refusal {
+    /// The refusal among the causes of an error.
+    pub fn within<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e Refusal> {
+        std::iter::successors(Some(error), |error| (*error).source()).find_map(|error| error.downcast_ref())
+    }
+}
+
+/// Connects to the address of a channel, and expects a certificate for a name that may differ from it.
+#[derive(Clone)]
+pub struct Connector {
+    name: String,
+    config: Arc<dyn Fn() -> Option<Arc<ClientConfig>> + Send + Sync>,
+}
+
+impl Connector {
+    /// `config` is called for every connection, so that each has the newest certificate.
+    pub fn new(
+        name: &str,
+        config: impl Fn() -> Option<Arc<ClientConfig>> + Send + Sync + 'static,
+    ) -> Connector {
+        Connector { name: name.trim_matches(['[', ']']).to_owned(), config: Arc::new(config) }
+    }
+
+    async fn connect(self, address: Uri) -> Result<TokioIo<TlsStream<TcpStream>>, BoxError> {
+        let config = (self.config)().ok_or("there is no ca.crt to check the node's certificate with")?;
+        let name = ServerName::try_from(self.name)?;
+        let mut tcp = HttpConnector::new();
+        tcp.set_nodelay(true);
+        let socket = tcp.oneshot(address).await?.into_inner();
+        let mut stream = TlsConnector::from(config).connect(name, socket).await.map_err(in_handshake)?;
+        // In TLS 1.3, only the node's first data shows that it has accepted our certificate. Until then no request may
+        // be sent, or a refused write would have an unknown outcome.
+        if stream.fill_buf().await.map_err(explained)?.is_empty() {
+            return Err("the node closed the connection after the handshake".into());
+        }
+        Ok(TokioIo::new(stream))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<TlsStream<TcpStream>>;
+    type Error = BoxError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, address: Uri) -> Self::Future {
+        Box::pin(self.clone().connect(address))
+    }
+}
+
+fn in_handshake(error: io::Error) -> BoxError {
+    let is_closed =
+        matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
+    let is_other = matches!(tls_error(&error), Some(rustls::Error::InvalidMessage(_)));
+    if is_closed || is_other { Refusal::NoTls.into() } else { explained(error) }
+}
+
+/// The TLS error that an error of a stream contains.
+pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+fn explained(error: io::Error) -> BoxError {
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+    let text = match tls_error(&error) {
+        Some(InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
+            "the node's certificate is not signed by a CA in ca.crt; use the ca.crt of this cluster"
+                .to_owned()
+        }
+        Some(InvalidCertificate(why)) => format!("the node's certificate is refused: {why}"),
+        Some(AlertReceived(AlertDescription::CertificateRequired)) => {
+            "this port wants a certificate; is it the one for other nodes?".to_owned()
+        }
+        Some(AlertReceived(alert)) => {
+            format!(
+                "the node refused tls.crt ({alert:?}); use a current certificate from a CA of this cluster"
+            )
+        }
+        _ if error.kind() == ErrorKind::UnexpectedEof => {
+            return "the node closed the connection after the handshake; it may have too many".into();
+        }
+        _ => return error.into(),
+    };
+    Refusal::Certificate(text).into()
+}

@@ -1,0 +1,260 @@
+//! Checked credentials, and every TLS configuration: TLS 1.3 by `ring`, without resumption, because a resumed session
+//! skips the check of the certificate.
+
+use crate::{CA, CERTIFICATE, Files, KEY, Problem, TOKEN, fingerprint, names, token};
+use http::HeaderValue;
+use rustls::client::Resumption;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+use webpki::KeyUsage;
+
+/// Never the default of the process, which panics unless a program has exactly one provider.
+static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    use ring::cipher_suite::{
+        TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
+    };
+    // The fastest first; it is as strong as the keys of the certificates.
+    let cipher_suites =
+        vec![TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256];
+    Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() })
+});
+
+/// Whether a port wants a certificate from its callers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientCertificate {
+    /// It does not ask.
+    Ignored,
+    /// It asks, and checks one that is shown.
+    Optional,
+    /// It refuses callers without a good one.
+    Required,
+}
+
+/// One version of a directory of credentials. The default has none, and means plaintext.
+#[derive(Default)]
+pub struct Credentials {
+    files: Files,
+    trust: Option<Trust>,
+    own: Option<Arc<CertifiedKey>>,
+    names: Vec<String>,
+    authorization: Option<HeaderValue>,
+}
+
+struct Trust {
+    roots: Arc<RootCertStore>,
+    /// In the order of the roots.
+    fingerprints: Vec<String>,
+    client: Arc<ClientConfig>,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Credentials({:?})", self.files)
+    }
+}
+
+impl Credentials {
+    /// Checks that key and certificate fit, that the certificate leads to a trusted CA, and that it is valid now.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn new(files: Files) -> Result<Credentials, Problem> {
+        let own = match (&files.certificate, &files.key) {
+            (Some(certificate), Some(key)) => Some(Arc::new(certified_key(certificate, key)?)),
+            (Some(_), None) => return Err(missing(KEY)),
+            (None, Some(_)) => return Err(missing(CERTIFICATE)),
+            (None, None) => None,
+        };
+        let credentials = Credentials {
+            trust: files.ca.as_deref().map(|ca| Trust::new(ca, own.clone())).transpose()?,
+            names: own.iter().flat_map(|own| names::of_certificate(&own.cert[0])).collect(),
+            authorization: files.token.as_deref().map(authorization).transpose()?,
+            own,
+            files,
+        };
+        if credentials.own.is_some() {
+            credentials.issuer_of(credentials.chain())?;
+        }
+        Ok(credentials)
+    }
+
+    /// What these credentials were made from.
+    pub fn files(&self) -> &Files {
+        &self.files
+    }
+
+    /// The own certificate and its intermediate CAs; empty without one.
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        self.own.as_ref().map_or(&[], |own| &own.cert)
+    }
+
+    /// The DNS names of the own certificate.
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// Fingerprints of the trusted CAs.
+    pub fn authorities(&self) -> &[String] {
+        self.trust.as_ref().map_or(&[], |trust| &trust.fingerprints)
+    }
+
+    /// The metadata `authorization`, if there is a token.
+    pub fn authorization(&self) -> Option<&HeaderValue> {
+        self.authorization.as_ref()
+    }
+
+    /// Who nodes will take the holder for. A token wins over a certificate.
+    pub fn identity(&self) -> Option<String> {
+        match &self.files.token {
+            Some(text) => token::claimed_identity(text.trim()),
+            None => names::identity(&self.names),
+        }
+    }
+
+    /// The fingerprint of the trusted CA to which the chain of a client leads.
+    ///
+    /// # Errors
+    /// If there is none, or the chain is not valid now.
+    pub fn issuer_of(&self, chain: &[CertificateDer<'_>]) -> Result<&str, Problem> {
+        self.verify(chain, KeyUsage::client_auth())
+    }
+
+    fn verify(&self, chain: &[CertificateDer<'_>], usage: KeyUsage) -> Result<&str, Problem> {
+        let trust = self.trust.as_ref().ok_or_else(|| missing(CA))?;
+        let (leaf, intermediates) = chain.split_first().ok_or_else(|| missing(CERTIFICATE))?;
+        let leaf = webpki::EndEntityCert::try_from(leaf).map_err(unusable)?;
+        let (algorithms, roots) = (PROVIDER.signature_verification_algorithms.all, &trust.roots.roots);
+        let path =
+            leaf.verify_for_usage(algorithms, roots, intermediates, UnixTime::now(), usage, None, None);
+        let path = path.map_err(unusable)?;
+        let found = roots.iter().position(|root| root == path.anchor());
+        found.map(|at| trust.fingerprints[at].as_str()).ok_or_else(|| unusable(webpki::Error::UnknownIssuer))
+    }
+
+    /// The configuration for connecting; `None` without a CA.
+    pub fn client_config(&self) -> Option<Arc<ClientConfig>> {
+        self.trust.as_ref().map(|trust| trust.client.clone())
+    }
+
+    /// The configuration for a port that speaks this protocol.
+    ///
+    /// # Errors
+    /// Without a certificate that is valid for servers.
+    pub fn server_config(
+        &self,
+        wanted: ClientCertificate,
+        protocol: &str,
+    ) -> Result<Arc<ServerConfig>, Problem> {
+        let own = self.own.clone().ok_or_else(|| missing(CERTIFICATE))?;
+        let trust = self.trust.as_ref().ok_or_else(|| missing(CA))?;
+        self.verify(&own.cert, KeyUsage::server_auth())?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), PROVIDER.clone());
+        let verifier = match wanted {
+            ClientCertificate::Ignored => Ok(WebPkiClientVerifier::no_client_auth()),
+            ClientCertificate::Optional => verifier.allow_unauthenticated().build(),
+            ClientCertificate::Required => verifier.build(),
+        };
+        let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
+            .with_protocol_versions(&[&TLS13])
+            .expect("ring has TLS 1.3")
+            .with_client_cert_verifier(
+                verifier.map_err(|error| Problem(format!("{CA} cannot be used: {error}")))?,
+            )
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+        config.alpn_protocols = vec![protocol.into()];
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    }
+}
+
+impl Trust {
+    fn new(pem: &str, own: Option<Arc<CertifiedKey>>) -> Result<Trust, Problem> {
+        let (mut roots, mut fingerprints) = (RootCertStore::empty(), Vec::new());
+        for certificate in certificates(CA, pem)? {
+            fingerprints.push(fingerprint(&certificate));
+            roots.add(certificate).map_err(|error| Problem(format!("{CA} cannot be used: {error}")))?;
+        }
+        let roots = Arc::new(roots);
+        let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
+            .with_protocol_versions(&[&TLS13])
+            .expect("ring has TLS 1.3")
+            .with_root_certificates(roots.clone());
+        let mut client = match own {
+            Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+            None => builder.with_no_client_auth(),
+        };
+        client.alpn_protocols = vec!["h2".into()];
+        client.resumption = Resumption::disabled();
+        Ok(Trust { roots, fingerprints, client: Arc::new(client) })
+    }
+}
+
+/// At least one certificate.
+pub(crate) fn certificates(file: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Problem> {
+    match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(all) if !all.is_empty() => Ok(all),
+        Ok(_) => Err(Problem(format!("{file} has no certificate; it must be PEM, with BEGIN CERTIFICATE"))),
+        Err(_) => Err(Problem(format!("{file} is incomplete or damaged; write it again"))),
+    }
+}
+
+pub(crate) fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Problem> {
+    // The parser's error may quote the file.
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+        Problem(format!("{KEY} has no complete private key; it must be PEM, without a passphrase"))
+    })
+}
+
+pub(crate) fn certified_key(certificate: &str, key: &str) -> Result<CertifiedKey, Problem> {
+    let chain = certificates(CERTIFICATE, certificate)?;
+    CertifiedKey::from_der(chain, private_key(key)?, &PROVIDER).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => {
+            Problem(format!("{KEY} is not the key of {CERTIFICATE}; replace both"))
+        }
+        error => Problem(format!("{CERTIFICATE} and {KEY} cannot be used: {error}")),
+    })
+}
+
+fn authorization(text: &str) -> Result<HeaderValue, Problem> {
+    let text = text.trim();
+    let is_fit =
+        (1..=token::BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    let value = HeaderValue::from_str(&format!("Bearer {text}")).ok().filter(|_| is_fit);
+    let problem = || {
+        Problem(format!("{TOKEN} must hold one token of 1 to {} bytes and nothing else", token::BYTES_MAX))
+    };
+    let mut value = value.ok_or_else(problem)?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+fn missing(file: &str) -> Problem {
+    Problem(format!("{file} is missing"))
+}
+
+fn unusable(error: webpki::Error) -> Problem {
+    use webpki::Error::{
+        CertExpired, CertNotValidYet, InvalidSignatureForPublicKey, RequiredEkuNotFoundContext, UnknownIssuer,
+    };
+    Problem(match error {
+        CertExpired { .. } => format!("{CERTIFICATE} has expired; renew it"),
+        CertNotValidYet { .. } => format!("{CERTIFICATE} is not valid yet; check the clock of this machine"),
+        UnknownIssuer | InvalidSignatureForPublicKey => {
+            format!("{CERTIFICATE} is not signed by a CA in {CA}; add its CA there, or renew it")
+        }
+        RequiredEkuNotFoundContext(_) => {
+            format!(
+                "{CERTIFICATE} lacks a key usage; clients need `client auth`, and nodes `server auth` as well"
+            )
+        }
+        error => format!("{CERTIFICATE} cannot be used: {error}"),
+    })
+}

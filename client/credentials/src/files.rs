@@ -1,0 +1,112 @@
+//! A directory of credentials.
+
+use crate::Problem;
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::{fmt, fs};
+
+/// File with every trusted CA.
+pub const CA: &str = "ca.crt";
+/// File with the own certificate, followed by intermediate CAs.
+pub const CERTIFICATE: &str = "tls.crt";
+/// File with the certificate's private key.
+pub const KEY: &str = "tls.key";
+/// File with a bearer token.
+pub const TOKEN: &str = "token";
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The link that Kubernetes switches to replace all files of a volume at once.
+const VOLUME_VERSION: &str = "..data";
+
+/// The content of the files that exist.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Files {
+    /// See [`CA`].
+    pub ca: Option<String>,
+    /// See [`CERTIFICATE`].
+    pub certificate: Option<String>,
+    /// See [`KEY`].
+    pub key: Option<String>,
+    /// See [`TOKEN`].
+    pub token: Option<String>,
+}
+
+impl fmt::Debug for Files {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.present().map(|(name, _)| name)).finish()
+    }
+}
+
+impl Files {
+    /// Reads a directory. If it is replaced by switching a link, all files are of one version.
+    ///
+    /// # Errors
+    /// If the directory or a file in it cannot be read.
+    pub fn read(directory: &Path) -> Result<Files, Problem> {
+        let resolve = || {
+            let version =
+                fs::canonicalize(directory.join(VOLUME_VERSION)).or_else(|_| fs::canonicalize(directory));
+            version.map_err(|error| Problem(format!("the directory cannot be read: {error}")))
+        };
+        loop {
+            let version = resolve()?;
+            let read = |name: &str| {
+                read_text(&version.join(name))
+                    .map_err(|error| Problem(format!("{name} cannot be read: {error}")))
+            };
+            let files = Files {
+                ca: read(CA)?,
+                certificate: read(CERTIFICATE)?,
+                key: read(KEY)?,
+                token: read(TOKEN)?,
+            };
+            // The files of a replaced version disappear one by one.
+            if resolve()? == version {
+                return Ok(files);
+            }
+        }
+    }
+
+    /// Creates the directory and replaces these files in it.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn write(&self, directory: &Path) -> io::Result<()> {
+        fs::create_dir_all(directory)?;
+        self.present()
+            .try_for_each(|(name, text)| write_file(&directory.join(name), text, matches!(name, KEY | TOKEN)))
+    }
+
+    /// Name and content of each file.
+    pub fn present(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [(CA, &self.ca), (KEY, &self.key), (CERTIFICATE, &self.certificate), (TOKEN, &self.token)];
+        all.into_iter().filter_map(|(name, text)| Some((name, text.as_deref()?)))
+    }
+}
+
+/// Replaces a file in one step. Only its owner can read a secret.
+///
+/// # Errors
+/// If it cannot be written.
+pub fn write_file(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
+    let draft = path.with_extension(format!("{:x}", rand::random::<u64>()));
+    let mut options = fs::OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o644 });
+    let mut file = options.write(true).create_new(true).open(&draft)?;
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+    written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
+fn read_text(path: &Path) -> io::Result<Option<String>> {
+    let mut bytes = Vec::new();
+    match fs::File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?,
+    };
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("it is larger than the limit of {FILE_BYTES_MAX} bytes")));
+    }
+    // PEM and tokens are ASCII, so this reads them in UTF-16 and with a byte-order mark as well.
+    Ok(Some(bytes.into_iter().filter(|byte| byte.is_ascii() && *byte != 0).map(char::from).collect()))
+}

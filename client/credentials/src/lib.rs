@@ -1,0 +1,43 @@
+//! Certificates, tokens and TLS connections, shared by the nodes, clients and operator of DtKV.
+//!
+//! This crate is internal and may change with any release. Programs use `dtkv_client::ClientBuilder::credentials`.
+
+#[cfg(feature = "manage")]
+pub mod access_file;
+pub mod connect;
+mod credentials;
+mod files;
+#[cfg(feature = "manage")]
+pub mod inspect;
+#[cfg(feature = "manage")]
+pub mod issue;
+pub mod names;
+pub mod owner;
+#[cfg(test)]
+#[cfg(feature = "manage")]
+mod tests;
+pub mod token;
+
+pub use credentials::{ClientCertificate, Credentials};
+pub use files::{CA, CERTIFICATE, Files, KEY, TOKEN, write_file};
+
+/// What is wrong with credentials, and what to do. It never contains a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Problem(pub String);
+
+/// The SHA-256 hash.
+pub fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref());
+    hash
+}
+
+/// The SHA-256 hash as 64 hex digits.
+pub fn fingerprint(bytes: &[u8]) -> String {
+    hex(&sha256(bytes))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

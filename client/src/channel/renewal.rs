@@ -1,0 +1,56 @@
+//! Replaces connections when the credentials have changed. The new one is open before the old one is left, and the old
+//! one closes after its last answer.
+
+use super::{Address, Channels, Open};
+use futures::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// A connection is replaced at this age as well, so that the node's certificate is checked again.
+const AGE_MAX: Duration = Duration::from_secs(3_600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Channels {
+    /// Runs until it is dropped, unless the credentials cannot change.
+    pub async fn keep_renewing(&self, interval: Duration) {
+        let mut warned = None::<Instant>;
+        while self.reach.keyring.can_change() {
+            sleep(interval).await;
+            let keyring = self.reach.keyring.clone();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keyring.reload()).await
+                && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+            {
+                warned = Some(Instant::now());
+                tracing::warn!("keeping the previous credentials: {}", error.message());
+            }
+            join_all(self.outdated().into_iter().map(|address| self.renew(address))).await;
+        }
+    }
+
+    fn outdated(&self) -> Vec<Address> {
+        let current = self.reach.keyring.current();
+        let is_outdated =
+            |open: &Open| !Arc::ptr_eq(&open.credentials, &current) || open.since.elapsed() >= AGE_MAX;
+        self.open
+            .lock()
+            .iter()
+            .filter(|(_, open)| is_outdated(open))
+            .map(|(address, _)| address.clone())
+            .collect()
+    }
+
+    /// If the node does not accept a new connection, the old one stays until the next round.
+    async fn renew(&self, address: Address) {
+        let Ok(endpoint) = self.endpoint(&address) else { return };
+        let connected = match self.connector(&address) {
+            Some(connector) => endpoint.connect_with_connector(connector).await,
+            None => endpoint.connect().await,
+        };
+        if let Ok(channel) = connected
+            && let Some(old) = self.open.lock().insert(address, self.opened(channel))
+        {
+            old.connection.replaced.cancel();
+        }
+    }
+}
