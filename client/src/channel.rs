@@ -9,7 +9,7 @@ use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use dtkv_credentials::Credentials;
-use dtkv_credentials::connect::{Connector, Refusal};
+use dtkv_credentials::connect::{Connector, Refusal, WANTS_TLS};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
@@ -176,6 +176,9 @@ pub(crate) fn call_error(address: &str, status: &tonic::Status) -> Error {
             if is_refused { Reason::Unauthenticated } else { Reason::Unspecified },
             message,
         );
+    }
+    if deepest(status).contains(WANTS_TLS) {
+        return Error::did_not_happen(Reason::Unauthenticated, format!("{address}: {WANTS_TLS}"));
     }
     Error::from(status).context(address)
 }

@@ -1,21 +1,29 @@
 //! Accepts the connections of a port. Their number is bounded, and each connection has to begin its protocol
 //! within a deadline. So a client that connects and sends nothing takes up a place for a few seconds only.
+//!
+//! `entrance` makes the handshake, in TLS or plaintext. Its result is a `connection` with an `origin`, and the `census`
+//! keeps track of all of them.
 
+mod census;
+mod connection;
+mod entrance;
+mod origin;
+
+pub use connection::Connection;
+pub use entrance::Entrance;
+pub use origin::{EXPIRY_GRACE_SECONDS, Origin, Shown};
+
+use crate::tls::PortKind;
 use futures::Stream;
 use prometheus::{IntCounter, IntGauge};
 use std::io;
-use std::pin::Pin;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// The first bytes of every HTTP/2 connection.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Pause after a connection could not be accepted, usually because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -41,51 +49,45 @@ pub struct AcceptMetrics {
     pub refused: IntCounter,
 }
 
-/// The connections of a gRPC port. The stream never ends; dropping it also ends all handshakes.
-pub fn incoming(
-    listener: TcpListener,
-    limits: AcceptLimits,
-    metrics: AcceptMetrics,
-) -> impl Stream<Item = io::Result<Connection>> {
-    let port = Port::new(listener, PREFACE, limits, metrics);
-    futures::stream::unfold(port, async |mut port| Some((Ok(port.next().await), port)))
-}
-
 /// A listener and the connections in their handshake.
 pub struct Port {
     listener: TcpListener,
-    preface: &'static [u8],
+    kind: PortKind,
+    entrance: Arc<Entrance>,
     limits: AcceptLimits,
     metrics: AcceptMetrics,
     late: Arc<Semaphore>,
-    handshakes: JoinSet<Option<Connection>>,
+    /// An error is the reason of a refusal.
+    handshakes: JoinSet<Result<Connection, &'static str>>,
 }
 
 impl Port {
-    /// For HTTP/1, where any first byte counts as a beginning.
-    pub fn http1(listener: TcpListener, limits: AcceptLimits, metrics: AcceptMetrics) -> Port {
-        Port::new(listener, b"", limits, metrics)
-    }
-
-    fn new(
+    /// Accepts nothing before it is asked for a connection.
+    pub fn new(
         listener: TcpListener,
-        preface: &'static [u8],
+        kind: PortKind,
+        entrance: Arc<Entrance>,
         limits: AcceptLimits,
         metrics: AcceptMetrics,
     ) -> Port {
         let late = Arc::new(Semaphore::new(limits.late_max as usize));
-        Port { listener, preface, limits, metrics, late, handshakes: JoinSet::new() }
+        Port { listener, kind, entrance, limits, metrics, late, handshakes: JoinSet::new() }
+    }
+
+    /// The connections. The stream never ends; dropping it also ends all handshakes.
+    pub fn incoming(self) -> impl Stream<Item = io::Result<Connection>> {
+        futures::stream::unfold(self, async |mut port| Some((Ok(port.next().await), port)))
     }
 
     async fn next(&mut self) -> Connection {
         loop {
             tokio::select! {
-                Some(done) = self.handshakes.join_next() => match done {
-                    Ok(Some(connection)) => return connection,
-                    _ => self.metrics.refused.inc(),
+                Some(done) = self.handshakes.join_next() => match done.unwrap_or(Err("protocol")) {
+                    Ok(connection) => return connection,
+                    Err(reason) => self.refused(reason),
                 },
                 accepted = self.listener.accept() => match accepted {
-                    Ok((stream, _)) => self.begin(stream),
+                    Ok((stream, remote)) => self.begin(stream, remote),
                     // The client may have disconnected already; the next connection may succeed.
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection");
@@ -96,14 +98,19 @@ impl Port {
         }
     }
 
-    fn begin(&mut self, stream: TcpStream) {
+    fn begin(&mut self, stream: TcpStream, remote: SocketAddr) {
         let has_room = self.handshakes.len() < self.limits.handshakes_max as usize;
-        let Some(place) = self.place().filter(|_| has_room) else { return self.metrics.refused.inc() };
-        let (preface, timeout) = (self.preface, self.limits.handshake_timeout);
+        let Some(place) = self.place().filter(|_| has_room) else { return self.refused("limit") };
+        let (entrance, kind, timeout) = (self.entrance.clone(), self.kind, self.limits.handshake_timeout);
         self.handshakes.spawn(async move {
-            let handshake = tokio::time::timeout(timeout, Connection::begin(stream, preface, place));
-            handshake.await.ok()?.ok()
+            let handshake = entrance.handshake(stream, kind, remote.ip().to_canonical(), place, timeout);
+            tokio::time::timeout(timeout, handshake).await.unwrap_or(Err("timeout"))
         });
+    }
+
+    fn refused(&self, reason: &str) {
+        self.metrics.refused.inc();
+        self.entrance.count_refusal(self.kind, reason);
     }
 
     fn place(&self) -> Option<Place> {
@@ -146,94 +153,12 @@ impl Drop for Place {
     }
 }
 
-/// A connection that has completed its handshake.
-pub struct Connection {
-    stream: TcpStream,
-    /// The part of the preface that the protocol has yet to read: the handshake has taken it off the stream.
-    replay: &'static [u8],
-    /// Declared after the stream, so that the place becomes free only when the stream is closed.
-    place: Place,
-}
-
-impl Connection {
-    async fn begin(mut stream: TcpStream, preface: &'static [u8], place: Place) -> io::Result<Connection> {
-        stream.set_nodelay(true)?;
-        if stream.peek(&mut [0]).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        let mut received = vec![0; preface.len()];
-        stream.read_exact(&mut received).await?;
-        if received != preface {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "this is not HTTP/2"));
-        }
-        Ok(Connection { stream, replay: preface, place })
-    }
-
-    /// Whether the connection was accepted beyond `connections_max`.
-    pub fn is_late(&self) -> bool {
-        self.place.late.is_some()
-    }
-}
-
-impl Connected for Connection {
-    type ConnectInfo = TcpConnectInfo;
-
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.replay.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
-        }
-        let (now, later) = self.replay.split_at(self.replay.len().min(buffer.remaining()));
-        buffer.put_slice(now);
-        self.replay = later;
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::entrance::PREFACE;
     use super::*;
     use futures::StreamExt;
-    use tokio::io::AsyncWriteExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     /// A port, what it counts, and the connections that it let through.
     async fn port(
@@ -251,7 +176,8 @@ mod tests {
         let (send, receive) = tokio::sync::mpsc::unbounded_channel();
         let counted = metrics.clone();
         tokio::spawn(async move {
-            let mut incoming = std::pin::pin!(incoming(listener, limits, counted));
+            let port = Port::new(listener, PortKind::Client, Arc::default(), limits, counted);
+            let mut incoming = std::pin::pin!(port.incoming());
             while let Some(Ok(connection)) = incoming.next().await {
                 if send.send(connection).is_err() {
                     return;

@@ -3,7 +3,7 @@
 use crate::config::{Config, Faults, Sources};
 use crate::wiring::notices;
 use crate::wiring::open_files::raise_limit;
-use crate::{Node, config, dev, telemetry};
+use crate::{Node, access, config, dev, telemetry};
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use rustix::process::{Signal, getpid, kill_process};
@@ -45,7 +45,7 @@ enum Command {
     /// The cluster uses real sockets on loopback and keeps its data. Run the command again on the same
     /// directory to continue.
     Dev(dev::DevArgs),
-    /// Check a configuration file and report all errors in it
+    /// Check a configuration file and its access file, and report all errors
     CheckConfig {
         /// Configuration file (TOML)
         file: PathBuf,
@@ -125,6 +125,10 @@ impl Cli {
             Command::Dev(args) => dev::run(args),
             Command::CheckConfig { file, overrides } => {
                 let config = load(Some(&file), &overrides)?;
+                // The file may exist only where the node runs.
+                if let Some(rules) = config.access.file.as_ref().filter(|path| path.exists()) {
+                    access::check_file(rules).map_err(anyhow::Error::msg)?;
+                }
                 notices(&config).iter().for_each(|notice| eprintln!("warning: {notice}"));
                 println!("{} is valid", file.display());
                 Ok(())

@@ -10,7 +10,7 @@ mod value;
 pub use address::is_host_and_port;
 pub use log_filter::LogFilter;
 pub use sources::{Fault, Faults, Sources};
-pub use value::{ByteSize, Durability, LogFormat};
+pub use value::{ByteSize, Durability, LogFormat, TlsMode};
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -126,9 +126,40 @@ settings! {
         /// host:port that this node advertises to clients. Default: listen.client. Required if that is
         /// 0.0.0.0 or `[::]`.
         advertised_client: Option<String> = None,
-        /// Allow addresses beyond loopback without encryption or authentication. Anyone who can reach the
-        /// ports can then read and write everything.
+        /// Allow addresses beyond loopback although tls.mode is not "required".
         insecure_plaintext: bool = false,
+    }
+    /// Encryption, and the identity of this node.
+    tls: TlsConfig {
+        /// "off": plaintext only. "optional": all ports take both, and this node falls back to plaintext for
+        /// nodes without TLS; this is the step between "off" and the others. "peers": TLS only between nodes,
+        /// both for clients. "required": TLS only. listen.http takes both unless this is "off".
+        mode: TlsMode = TlsMode::Off,
+        /// Directory with tls.crt, tls.key and ca.crt; `dtkv cert node` makes one. Required unless tls.mode
+        /// is "off".
+        dir: Option<PathBuf> = None,
+        /// How often the directory is read again, in ms.
+        reload_interval_ms: u64 = 10_000,
+    }
+    /// Who may do what.
+    access: AccessConfig {
+        /// File with the rules. Not set: everybody may read and write every key.
+        file: Option<PathBuf> = None,
+        /// How often the file is read again, in ms.
+        reload_interval_ms: u64 = 10_000,
+        /// Everybody may operate the cluster (create and destroy groups, change members), unless the file's
+        /// mode is "enforce". Not set: true if tls.mode is "off", otherwise false.
+        open_operate: Option<bool> = None,
+        /// Callers from 127.0.0.1 and ::1 may operate the cluster. Turn this off if a proxy on this machine
+        /// passes on the calls of others.
+        loopback_operates: bool = true,
+    }
+    /// The record of changes and refusals.
+    audit: AuditConfig {
+        /// File for its JSON lines. Not set: they go to the log, with the target `audit` at level info.
+        file: Option<PathBuf> = None,
+        /// At this size the file is renamed to FILE.1, which replaces the one before.
+        file_bytes_max: ByteSize = ByteSize::mib(64),
     }
     /// Other nodes of the cluster.
     cluster: ClusterConfig {
@@ -211,6 +242,9 @@ settings! {
         streams_per_connection_max: u32 = 1_000,
         /// Maximum client connections. Fewer if the process may not open that many files (ulimit -n).
         connections_max: u32 = 10_000,
+        /// Maximum client connections of one identity, or without credentials from one IP address, while
+        /// access is enforced. Not set: half of all client connections.
+        connections_per_identity_max: Option<u32> = None,
         /// Maximum client connections that are still in their handshake.
         handshakes_max: u32 = 1_000,
         /// Timeout for this handshake, in ms.
@@ -263,6 +297,11 @@ impl Config {
     /// The address that this node advertises to clients.
     pub fn client_address(&self) -> String {
         self.listen.advertised_client.clone().unwrap_or_else(|| self.listen.client.to_string())
+    }
+
+    /// Whether everybody may operate the cluster while access is not enforced.
+    pub fn is_operate_open(&self) -> bool {
+        self.access.open_operate.unwrap_or(self.tls.mode == TlsMode::Off)
     }
 
     /// Id, peer address and client address of each node in `cluster.nodes`.
@@ -388,6 +427,14 @@ mod tests {
         ] {
             assert!(text.contains(expected), "no {expected:?} in\n{text}");
         }
+    }
+
+    #[test]
+    fn only_required_tls_replaces_insecure_plaintext() {
+        let file = "[node]\nid = 1\n[listen]\nhttp = \"0.0.0.0:9333\"\n";
+        load(file, &[], &["tls.mode=required", "tls.dir=tls"]).expect("valid");
+        assert!(faults(file, &[], &["tls.mode=peers", "tls.dir=tls"]).contains("insecure_plaintext"));
+        assert!(faults(file, &[], &["tls.mode=required"]).contains("tls.dir"));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! A whole cluster in one process, to try things out. The nodes are real: each has its own sockets on
 //! loopback and its own directory, and the cluster is created by the same administrative calls as any other.
 
+mod certificates;
+
 use crate::cli::{runtime, shutdown_signal};
 use crate::config::{Config, LogFilter, Sources};
 use crate::engine::foreign_files;
@@ -42,6 +44,9 @@ pub struct DevArgs {
     /// Log filter; only errors by default, because nodes that do not reach each other yet are normal here
     #[arg(long, default_value = "error", value_name = "FILTER")]
     log: LogFilter,
+    /// Require TLS, with certificates made in DIR/tls
+    #[arg(long)]
+    tls: bool,
     /// Any setting, for all nodes; can be repeated
     #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
     settings: Vec<String>,
@@ -63,6 +68,7 @@ pub fn run(args: DevArgs) -> Result<()> {
     args.log.notice().iter().for_each(|notice| eprintln!("dtkv-node: {notice}"));
     let shape = shape(&args)?;
     let configs: Vec<Config> = (1..=shape.nodes).map(|id| config(&args, id)).collect::<Result<_>>()?;
+    let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
     runtime(0)?.block_on(async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
         println!(
@@ -73,7 +79,7 @@ pub fn run(args: DevArgs) -> Result<()> {
         );
         let mut cluster = Cluster::start(&configs).await?;
         let formed = tokio::select! {
-            formed = form(&configs, shape.groups) => formed,
+            formed = form(&configs, shape.groups, credentials.as_deref()) => formed,
             ended = cluster.ended() => ended,
             () = &mut shutdown => return cluster.stop().await,
         };
@@ -81,7 +87,7 @@ pub fn run(args: DevArgs) -> Result<()> {
             cluster.stop().await?;
             return Err(error);
         }
-        announce(&configs);
+        announce(&configs, credentials.as_deref());
         let ended = tokio::select! { ended = cluster.ended() => ended, () = &mut shutdown => Ok(()) };
         println!("\nStopping");
         cluster.stop().await.and(ended)
@@ -133,6 +139,10 @@ fn config(args: &DevArgs, id: u16) -> Result<Config> {
     let mut sources = Sources::default();
     // All nodes stop together, so no node could take over leadership.
     sources.flag("node.handover_timeout_ms=0");
+    if args.tls {
+        sources.flag("tls.mode=required");
+        sources.flag(&format!("tls.dir={}", certificates::of_node(&args.data, id).display()));
+    }
     args.settings.iter().for_each(|setting| sources.flag(setting));
     sources.flag(&format!("node.id={id}"));
     sources.flag(&format!("node.data_dir={}", args.data.join(format!("n{id}")).display()));
@@ -186,9 +196,13 @@ impl Cluster {
 
 /// Creates the cluster, or waits until all groups of an existing one have a leader. Then moves the leaders to
 /// their preferred nodes.
-async fn form(configs: &[Config], groups: u32) -> Result<()> {
+async fn form(configs: &[Config], groups: u32, credentials: Option<&Path>) -> Result<()> {
     let endpoints: Vec<String> = configs.iter().map(Config::client_address).collect();
-    let client = Client::connect(endpoints).await?;
+    let builder = match credentials {
+        Some(directory) => Client::builder().credentials(directory),
+        None => Client::builder().without_credentials(),
+    };
+    let client = builder.connect(endpoints).await?;
     // Two replicas survive no more failures than one.
     let replicas = if configs.len() < 3 { 1 } else { 3 };
     let init = ClusterInit { ready_timeout: READY_TIMEOUT, ..ClusterInit::new(groups, replicas) };
@@ -215,7 +229,7 @@ async fn spread_leaders(admin: &Admin, layout: &placement::Layout) {
     }
 }
 
-fn announce(configs: &[Config]) {
+fn announce(configs: &[Config], credentials: Option<&Path>) {
     println!();
     for config in configs {
         let id = config.node.id.unwrap_or_default();
@@ -227,6 +241,7 @@ fn announce(configs: &[Config]) {
     }
     let first = configs.first().map(Config::client_address).unwrap_or_default();
     println!("\nIn another terminal, run:\n");
+    credentials.iter().for_each(|directory| println!("  export DTKV_CREDENTIALS={}", directory.display()));
     println!("  dtkv -e {first} put hello world");
     println!("  dtkv -e {first} get hello\n");
     println!(
@@ -253,6 +268,7 @@ mod tests {
             data: directory.path().to_owned(),
             port: 9331,
             log: "error".parse().expect("a filter"),
+            tls: false,
             settings: Vec::new(),
         };
         let theirs = directory.path().join("passwd");

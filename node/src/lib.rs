@@ -3,6 +3,8 @@
 //! [`Node::build`] wires it together, and [`Node::run`] serves until shutdown.
 
 pub mod accept;
+pub mod access;
+pub mod audit;
 pub mod cli;
 pub mod clock;
 pub mod config;
@@ -16,10 +18,12 @@ pub mod machine;
 pub mod memory;
 pub mod peer_codec;
 mod planted;
+mod reload;
 pub mod service;
 pub mod session;
 pub mod store;
 pub mod telemetry;
+pub mod tls;
 pub mod transport;
 pub mod tree;
 pub mod watch;

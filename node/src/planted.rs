@@ -96,6 +96,8 @@ pub enum Fault {
     DetachedNodeSaved,
     /// openraft is started again while the one before still applies entries.
     StartedTooEarly,
+    /// A watch goes on although the rules no longer allow it.
+    WatchNotJudgedAgain,
 }
 
 /// A place where a thread may lose the processor for long.

@@ -5,8 +5,8 @@
 //! `forward` takes a call to the node that can answer it. `admission` checks requests against the `rules`, and `scope`
 //! reads which client sent them. `status` converts failures into gRPC statuses. `admin`, `health` and `reflection` are
 //! for operators, `http` and `page` for people and metrics collectors. `server` owns the client ports; there, `gate`
-//! reads what the `caller` wants, `cluster` refuses clients of other clusters, and `audience` chooses the node
-//! addresses that the port's clients can reach.
+//! reads what the `caller` wants and checks its `rights`, `cluster` refuses clients of other clusters, and `audience`
+//! chooses the node addresses that the port's clients can reach.
 
 pub mod admin;
 pub mod admission;
@@ -26,6 +26,7 @@ pub mod pipe;
 mod plain_watch;
 mod reflection;
 mod request;
+mod rights;
 pub mod rules;
 pub mod scope;
 pub mod server;
@@ -34,6 +35,7 @@ mod txn;
 mod unary;
 pub mod watch;
 
+use crate::access::{AccessControl, Pass, Writes};
 use crate::clock;
 use crate::engine::Engine;
 use crate::failure::Failure;
@@ -89,6 +91,7 @@ struct Inner {
     store: Store,
     engine: Engine,
     transport: Transport,
+    access: Arc<AccessControl>,
     directory: Directory,
     options: ServiceOptions,
     budget: Arc<Budget>,
@@ -125,6 +128,7 @@ impl Service {
         store: Store,
         engine: Engine,
         transport: Transport,
+        access: Arc<AccessControl>,
         options: ServiceOptions,
         metrics: ServiceMetrics,
     ) -> Service {
@@ -132,8 +136,19 @@ impl Service {
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
         let memory = MemoryShare::take();
         let directory = Directory::default();
-        let inner =
-            Inner { store, engine, transport, directory, options, budget, metrics, memory, stopping, stop };
+        let inner = Inner {
+            store,
+            engine,
+            transport,
+            access,
+            directory,
+            options,
+            budget,
+            metrics,
+            memory,
+            stopping,
+            stop,
+        };
         let service = Service(Arc::new(inner), Audience::Inner);
         service.answer_peers();
         service
@@ -150,35 +165,75 @@ impl Service {
         self.0.stop.cancel();
     }
 
-    /// Whether every group of this node serves and the node is not stopping.
+    /// Whether every group of this node serves, it has its certificate and rules, and it is not stopping.
     pub fn is_ready(&self) -> bool {
-        !self.0.stopping.is_cancelled() && self.0.store.is_ready()
+        !self.0.stopping.is_cancelled() && self.0.store.is_ready() && self.awaited_file().is_none()
+    }
+
+    /// The certificate or rules that the node lacks, and why.
+    fn awaited_file(&self) -> Option<String> {
+        let (access, tls) = (&self.0.access, &self.0.access.entrance.tls);
+        if !tls.is_ready() {
+            return Some(format!(
+                "a certificate: {}",
+                tls.problem().unwrap_or_else(|| "its own has expired".to_owned())
+            ));
+        }
+        (!access.is_ready()).then(|| format!("rules: {}", access.problem().unwrap_or_default()))
+    }
+
+    /// Files that the node cannot use.
+    fn file_problems(&self) -> impl Iterator<Item = String> {
+        self.0.access.entrance.tls.problem().into_iter().chain(self.0.access.problem())
     }
 
     /// Passes operations to their group. `reply` is called exactly once, with the memory reserved for the
-    /// answer.
-    fn submit<F>(&self, submission: Submission, reply: F)
+    /// answer. Without a pass, the caller's rights have already been checked.
+    fn submit<F>(&self, submission: Submission, pass: Option<&Pass>, reply: F)
     where
         F: FnOnce(Result<Answer, Failure>, Option<Hold>) + Send + 'static,
     {
-        match self.admit(&submission) {
-            Ok((_, group, _)) if is_of_another_group(&submission, &group) => {
+        match self.admit(&submission, pass) {
+            Ok((_, group, _, writes)) if is_of_another_group(&submission, &group) => {
+                writes.discard();
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(Answer { results, ..Answer::default() }), None);
             }
-            Ok((checked, group, hold)) => pass_to_group(submission, checked, &group, hold, reply),
+            Ok((checked, group, hold, writes)) => {
+                let ops = if writes.needs_codes() { submission.ops.clone() } else { Bytes::new() };
+                pass_to_group(submission, checked, &group, hold, move |answer, hold| {
+                    let codes =
+                        || answer.iter().flat_map(|answer| admission::codes(&ops, &answer.results)).collect();
+                    writes.record(answer.as_ref().map(|answer| answer.index), codes);
+                    reply(answer, hold);
+                });
+            }
             Err(failure) => reply(Err(failure), None),
         }
     }
 
-    fn admit(&self, submission: &Submission) -> Result<(Checked, Group, Hold), Failure> {
+    fn admit(
+        &self,
+        submission: &Submission,
+        pass: Option<&Pass>,
+    ) -> Result<(Checked, Group, Hold, Writes), Failure> {
+        let Submission { ref ops, count, access, .. } = *submission;
         let group = self.0.store.group(submission.group)?;
-        let checked = admission::check(&submission.ops, submission.count, submission.access)?;
-        if submission.access == Access::Write {
-            self.check_disk(&submission.ops)?;
+        let (mut checked, mut writes) = (admission::check(ops, count, access)?, Writes::default());
+        if access == Access::Write {
+            self.check_disk(ops)?;
         }
-        let hold = self.0.budget.take(submission.ops.len() + REQUEST_OVERHEAD_BYTES)?;
-        Ok((checked, group, hold))
+        let hold = self.0.budget.take(ops.len() + REQUEST_OVERHEAD_BYTES)?;
+        if let Some(pass) = pass {
+            let (scope, covered) = scope::take(ops, count)?;
+            let forbidden;
+            (writes, forbidden) =
+                pass.check_frame(submission.group.0, scope, covered, count, access == Access::Read)?;
+            if !forbidden.is_empty() {
+                checked = Checked::Partly(admission::split(covered, scope, access, &forbidden));
+            }
+        }
+        Ok((checked, group, hold, writes))
     }
 
     /// Refuses writes while too much data waits for the disk, and writes that grow the data while the disk or
@@ -198,7 +253,7 @@ impl Service {
     /// Like `submit`, for callers that wait.
     async fn ask(&self, submission: Submission) -> Result<(Answer, Option<Hold>), Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
-        self.submit(submission, move |answer, hold| {
+        self.submit(submission, None, move |answer, hold| {
             // The caller may be gone.
             let _ = send.send(answer.map(|answer| (answer, hold)));
         });

@@ -43,6 +43,13 @@ pub fn register(registry: &Registry, collector: Box<dyn Collector>) {
     }
 }
 
+/// Registers a metric with a fixed name, and returns it.
+pub fn registered<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
+    let metric = metric.expect("a valid name");
+    register(registry, Box::new(metric.clone()));
+    metric
+}
+
 /// Renders all metrics in Prometheus' text format.
 pub fn render(registry: &Registry) -> Vec<u8> {
     let mut text = Vec::new();

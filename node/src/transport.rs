@@ -4,6 +4,7 @@
 
 pub mod book;
 mod call;
+mod dial;
 mod forward;
 mod hello;
 mod liveness;
@@ -25,11 +26,12 @@ pub use options::TransportOptions;
 pub use server::{PeerServer, PeerService, ReplySender};
 pub use snapshot_stream::{Records, unpack_records};
 
-use crate::accept;
+use crate::accept::Port;
 use crate::clock;
 use crate::failure::Failure;
 use crate::ids::{GroupId, NodeId};
 use crate::peer_v1 as pb;
+use crate::tls::PortKind;
 use bytes::Bytes;
 use forward::ForwardLane;
 use futures::future::BoxFuture;
@@ -273,7 +275,8 @@ impl Transport {
     /// When the listener fails.
     pub async fn serve(&self, listener: TcpListener) -> Result<(), tonic::transport::Error> {
         let options = &self.0.options;
-        let incoming = accept::incoming(listener, options.accept, self.0.metrics.accept.clone());
+        let (entrance, metrics) = (options.entrance.clone(), self.0.metrics.accept.clone());
+        let incoming = Port::new(listener, PortKind::Peer, entrance, options.accept, metrics).incoming();
         tonic::transport::Server::builder()
             .initial_connection_window_size(options.connection_window_bytes)
             .initial_stream_window_size(options.stream_window_bytes)

@@ -3,7 +3,9 @@
 mod listeners;
 mod memory;
 pub(crate) mod open_files;
+mod security;
 
+use crate::access::AccessControl;
 use crate::config::{Config, Durability};
 use crate::engine::{Engine, EngineError, EngineMetrics, EngineOptions};
 use crate::group::GroupOptions;
@@ -91,6 +93,7 @@ pub struct Node {
     engine: Engine,
     transport: Transport,
     store: Store,
+    access: Arc<AccessControl>,
     service: Service,
     http: Http,
     listeners: Listeners,
@@ -125,6 +128,7 @@ impl Node {
         let identity = identity::load(&engine, NodeId(config.node.id.unwrap_or_default())).await?;
         let book = AddressBook::new(records::addresses(&engine).map_err(StoreError::Io)?);
         learn_addresses(&config, &book);
+        let access = security::open(&config, &identity.cluster_id, &registry);
         let transport = Transport::new(
             Identity {
                 cluster_id: identity.cluster_id.clone(),
@@ -133,11 +137,12 @@ impl Node {
                 peer_address: config.peer_address(),
                 client_address: config.client_address(),
             },
-            TransportOptions::of(&config),
+            TransportOptions::of(&config, access.entrance.clone()),
             book,
             TransportMetrics::register(&registry),
         );
-        let listeners = Listeners::<Reserved>::bind(&config, files.http, &registry).await?;
+        let listeners =
+            Listeners::<Reserved>::bind(&config, files.http, access.entrance.clone(), &registry).await?;
         let watch_metrics = WatchMetrics::register(&registry);
         let store = Store::open(
             StoreOptions { memory, ..store_options(&config, plan, watch_metrics.clone()) },
@@ -150,11 +155,12 @@ impl Node {
 
         let metrics = ServiceMetrics::register(&registry);
         let options = service_options(&config, watch_metrics);
-        let service = Service::new(store.clone(), engine.clone(), transport.clone(), options, metrics);
+        let service =
+            Service::new(store.clone(), engine.clone(), transport.clone(), access.clone(), options, metrics);
         let groups = group_gauges::GroupGauges::register(&registry, config.metrics.per_group);
         let http = Http::new(service.clone(), registry, groups, notices);
         let listeners = listeners.listen()?;
-        Ok(Node { config, engine, transport, store, service, http, listeners })
+        Ok(Node { config, engine, transport, store, access, service, http, listeners })
     }
 
     /// Serves until `shutdown` completes. Then hands over leadership, answers requests in flight and closes
@@ -167,7 +173,7 @@ impl Node {
     }
 
     async fn serve(self, shutdown: BoxFuture<'static, ()>) -> Result<(), NodeError> {
-        let Node { config, engine, transport, store, service, http, listeners } = self;
+        let Node { config, engine, transport, store, access, service, http, listeners } = self;
         let mut ports = JoinSet::new();
         let peers = transport.clone();
         ports.spawn(async move { stopped("peer", peers.serve(listeners.peer).await) });
@@ -184,6 +190,7 @@ impl Node {
 
         let failed = tokio::select! {
             () = shutdown => Ok(()),
+            never = security::keep_reading(&config, access.clone(), store.clone()) => match never {},
             Some(ended) = ports.join_next() => ended.unwrap_or_else(|e| stopped("unknown", Err(e))),
             broken = store.broken_replica(STEADY_AFTER) => Err(NodeError::Replica(broken)),
         };
@@ -197,6 +204,7 @@ impl Node {
         }
         transport.shutdown().await;
         ports.shutdown().await;
+        let _ = tokio::task::spawn_blocking(move || access.entrance.audit.flush()).await;
         // The shutdown waits for the engine's threads and must not block the runtime.
         let _ = tokio::task::spawn_blocking(move || engine.shutdown()).await;
         tracing::info!("stopped");
@@ -218,13 +226,7 @@ pub(crate) fn notices(config: &Config) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if config.listen.insecure_plaintext {
-        notices.push(
-            "listen.insecure_plaintext = true: traffic is neither encrypted nor authenticated; anyone who can \
-             reach the ports can read and write everything"
-                .to_owned(),
-        );
-    }
+    notices.extend(security::notices(config));
     notices.extend(config.log.level.notice());
     notices
 }

@@ -5,9 +5,10 @@ use std::path::Path;
 
 const LAYERS: Layers<'static> = Layers(&[
     &["ids", "clock", "planted", "work", "peer_v1", "storage_v1"],
-    &["accept", "failure", "config", "memory", "telemetry", "peer_codec"],
-    &["keyspace", "tree", "session"],
-    &["machine", "engine", "transport", "watch"],
+    &["failure", "config", "memory", "reload", "telemetry", "peer_codec"],
+    &["audit", "tls"],
+    &["accept", "keyspace", "tree", "session"],
+    &["access", "machine", "engine", "transport", "watch"],
     &["group"],
     &["store"],
     &["service"],

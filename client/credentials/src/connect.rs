@@ -16,6 +16,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tower::{BoxError, Service, ServiceExt};
 
+/// What a node that requires TLS tells callers in plaintext, in its GOAWAY.
+pub const WANTS_TLS: &str =
+    "this port wants TLS: give --credentials, a directory with the ca.crt of the cluster";
+
 /// Why a node was reached, but no TLS connection was made.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {

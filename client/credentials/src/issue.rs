@@ -11,12 +11,14 @@ use rcgen::{
 use rustls::SignatureScheme;
 use rustls::pki_types::ServerName;
 use rustls::sign::Signer;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 /// One day.
 pub const DAY: Duration = Duration::from_secs(86_400);
 /// Certificates are valid from this long before they are made, for clocks that are behind.
 pub const BACKDATED: Duration = Duration::from_secs(3_600);
+const SUBJECT: &str = "DtKV CA";
 
 /// A certificate and its private key, in PEM.
 #[derive(Clone, PartialEq, Eq)]
@@ -54,8 +56,12 @@ impl Authority {
     /// If no key can be made.
     pub fn create(cluster_id: &str, now: SystemTime, lifetime: Duration) -> Result<Authority, Problem> {
         // Verifiers tell the CAs of one cluster apart by their subjects.
-        let mut params =
-            params(&format!("DtKV CA {}", hex(&rand::random::<[u8; 4]>())), Vec::new(), now, now + lifetime)?;
+        let mut params = params(
+            &format!("{SUBJECT} {}", hex(&rand::random::<[u8; 4]>())),
+            Vec::new(),
+            now,
+            now + lifetime,
+        )?;
         params.distinguished_name.push(DnType::OrganizationalUnitName, cluster_label(cluster_id));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -76,6 +82,26 @@ impl Authority {
         }
         let issuer = Issuer::from_ca_cert_pem(&chain[0].pem(), AnyKey::new(&pair.key)?).map_err(failed)?;
         Ok(Authority { pair, chain, issuer })
+    }
+
+    /// Reads a CA from `tls.crt` and `tls.key` in a directory.
+    ///
+    /// # Errors
+    /// If they are missing, or as [`Authority::load`].
+    pub fn read(directory: &Path) -> Result<Authority, Problem> {
+        let Files { certificate: Some(certificate), key: Some(key), .. } = Files::read(directory)? else {
+            return Err(Problem(format!("{CERTIFICATE} or {KEY} is missing; `dtkv cert ca` makes them")));
+        };
+        Authority::load(Pair { certificate, key })
+    }
+
+    /// The cluster of a CA that [`Authority::create`] has made.
+    pub fn cluster(&self) -> Option<String> {
+        let (_, pem) = x509_parser::pem::parse_x509_pem(self.certificate().pem().as_bytes()).ok()?;
+        let parsed = pem.parse_x509().ok()?;
+        let is_ours = parsed.subject().iter_common_name().next()?.as_str().ok()?.starts_with(SUBJECT);
+        let cluster = parsed.subject().iter_organizational_unit().next()?.as_str().ok()?;
+        is_ours.then(|| cluster.to_owned())
     }
 
     /// Certificate and key, to be stored.

@@ -24,7 +24,8 @@ pub struct ClusterInit {
     pub groups: u32,
     /// Replicas of each group: 1, or 3 to tolerate the loss of one node.
     pub replicas: usize,
-    /// Id of the cluster. By default, the id that some of the nodes already have, or a new one.
+    /// Id of the cluster. By default, the id that some of the nodes already have, the one in their certificates, or a
+    /// new one.
     pub cluster_id: Option<String>,
     /// How long to wait for the leaders of all groups.
     pub ready_timeout: Duration,
@@ -375,7 +376,10 @@ fn choose_cluster_id(members: &[Member], wanted: Option<&str>) -> Result<(String
         }
     }
     let is_new = members.iter().all(|member| member.identity.cluster_id.is_empty());
-    Ok((chosen.map_or_else(|| uuid::Uuid::new_v4().to_string(), |(id, _)| id.to_string()), is_new))
+    let mut certified =
+        members.iter().filter_map(|member| Some(member.identity.tls.as_ref()?.cluster.as_str()));
+    let chosen = chosen.map(|(id, _)| id).or_else(|| certified.find(|id| !id.is_empty()));
+    Ok((chosen.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned), is_new))
 }
 
 /// Prevents a second group with the same id, which could replace the first.

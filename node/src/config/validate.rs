@@ -1,7 +1,7 @@
 //! Rules for single settings and between settings.
 
 use super::address::{HOST_AND_PORT, is_host_and_port, parse_node};
-use super::{ByteSize, Config};
+use super::{ByteSize, Config, TlsMode};
 use std::fmt::Display;
 use std::net::SocketAddr;
 
@@ -14,6 +14,7 @@ impl Config {
         let mut problems = Problems::new();
         self.validate_node(&mut problems);
         self.validate_addresses(&mut problems);
+        self.validate_security(&mut problems);
         self.validate_raft(&mut problems);
         self.validate_peers(&mut problems);
         self.validate_sizes(&mut problems);
@@ -56,8 +57,9 @@ impl Config {
                 problems
                     .push((name, "needs a port above 0, because others must know it in advance".to_owned()));
             }
-            if !address.ip().is_loopback() && !listen.insecure_plaintext {
-                let problem = "is not a loopback address, and traffic is neither encrypted nor authenticated: \
+            if !address.ip().is_loopback() && !listen.insecure_plaintext && self.tls.mode != TlsMode::Required
+            {
+                let problem = "is not a loopback address, and plaintext is accepted: set tls.mode = \"required\", \
                                use 127.0.0.1, or accept that with listen.insecure_plaintext = true";
                 problems.push((name, problem.to_owned()));
             }
@@ -82,6 +84,25 @@ impl Config {
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn validate_security(&self, problems: &mut Problems) {
+        if self.tls.mode != TlsMode::Off && self.tls.dir.is_none() {
+            let problem = "is required unless tls.mode is \"off\"; `dtkv cert node` makes such a directory";
+            problems.push(("tls.dir", problem.to_owned()));
+        }
+        within(problems, "tls.reload_interval_ms", self.tls.reload_interval_ms, 10, 600_000);
+        within(problems, "access.reload_interval_ms", self.access.reload_interval_ms, 10, 600_000);
+        within(
+            problems,
+            "audit.file_bytes_max",
+            self.audit.file_bytes_max,
+            ByteSize(64 << 10),
+            ByteSize(64 << 30),
+        );
+        if let Some(limit) = self.limits.connections_per_identity_max {
+            within(problems, "limits.connections_per_identity_max", limit, 1, 1_000_000);
         }
     }
 

@@ -35,6 +35,31 @@ impl Durability {
     }
 }
 
+/// Where a node speaks TLS, from the weakest to the strictest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TlsMode {
+    /// Nowhere.
+    Off,
+    /// Wherever the other side does.
+    Optional,
+    /// Always between nodes, and with clients that do.
+    Peers,
+    /// Always.
+    Required,
+}
+
+impl TlsMode {
+    /// The name in a file.
+    pub fn name(self) -> &'static str {
+        match self {
+            TlsMode::Off => "off",
+            TlsMode::Optional => "optional",
+            TlsMode::Peers => "peers",
+            TlsMode::Required => "required",
+        }
+    }
+}
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
@@ -178,6 +203,16 @@ impl SettingValue for ByteSize {
     }
     fn show(&self) -> Option<String> {
         quoted(self)
+    }
+}
+
+impl SettingValue for TlsMode {
+    fn read(value: &Value) -> Result<TlsMode, String> {
+        let all = [TlsMode::Off, TlsMode::Optional, TlsMode::Peers, TlsMode::Required];
+        choice(value, &all.map(|mode| (mode.name(), mode)))
+    }
+    fn show(&self) -> Option<String> {
+        quoted(self.name())
     }
 }
 

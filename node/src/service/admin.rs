@@ -1,14 +1,19 @@
 //! Administration, which the store carries out.
 
+use crate::access::{Need, Pass};
+use crate::audit::{Line, shortened};
 use crate::failure::Failure;
 use crate::ids::GroupId;
 use crate::service::caller::Caller;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use crate::service::rights::Row;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
 use crate::store::Store;
 use dtkv_contract::limits;
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
-use futures::TryFutureExt;
+use dtkv_credentials::names::cluster_label;
+use futures::{FutureExt, TryFutureExt};
+use std::fmt::Debug;
 use std::future::Future;
 use tonic::{Request, Response, Status};
 
@@ -17,11 +22,20 @@ type Answer<A> = Result<Response<A>, Status>;
 
 #[tonic::async_trait]
 impl Admin for Service {
-    async fn identity(&self, _: Request<v1::IdentityRequest>) -> Answer<v1::IdentityResponse> {
+    async fn identity(&self, request: Request<v1::IdentityRequest>) -> Answer<v1::IdentityResponse> {
         let (memory_bytes, problems) = (self.0.memory.bytes(), self.problems());
         let identity = self.0.store.identity();
         let address = identity.address.map(|address| self.as_reached(address));
-        Ok(Response::new(v1::IdentityResponse { memory_bytes, problems, address, ..identity }))
+        let (entrance, may_operate) = (&self.0.access.entrance, Pass::of(&request).may_operate());
+        let [plaintext, encrypted] =
+            [false, true].map(|is_tls| Some(entrance.census.clients(is_tls, may_operate)));
+        let tls = Some(v1::TlsState { plaintext, encrypted, ..entrance.tls.state() });
+        let access = Some(self.0.access.state());
+        Ok(Response::new(v1::IdentityResponse { memory_bytes, problems, address, tls, access, ..identity }))
+    }
+
+    async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> Answer<v1::WhoAmIResponse> {
+        Ok(Response::new(Pass::of(&request).describe()))
     }
 
     async fn limits(&self, _: Request<v1::LimitsRequest>) -> Answer<v1::LimitsResponse> {
@@ -80,11 +94,11 @@ impl Admin for Service {
         mut request: Request<v1::JoinClusterRequest>,
     ) -> Answer<v1::JoinClusterResponse> {
         self.keep_inner_addresses(&mut request.get_mut().nodes);
-        self.ask_store(
-            "JoinCluster",
-            request,
-            |store, request| async move { store.join_cluster(request).await },
-        )
+        let certified = self.check_certified(&request.get_ref().cluster_id);
+        self.ask_store("JoinCluster", request, |store, request| async move {
+            certified?;
+            store.join_cluster(request).await
+        })
         .await
     }
 
@@ -177,19 +191,19 @@ impl Admin for Service {
     }
 
     async fn tree_digest(&self, request: Request<v1::TreeDigestRequest>) -> Answer<v1::TreeDigestResponse> {
-        self.ask_store(
-            "TreeDigest",
-            request,
-            |store, request| async move { store.tree_digest(request).await },
-        )
+        let allowed = Pass::of(&request).require(request.get_ref().group_id, Need::Read(b""));
+        self.ask_store("TreeDigest", request, |store, request| async move {
+            allowed?;
+            store.tree_digest(request).await
+        })
         .await
     }
 }
 
 impl Service {
     /// Runs an administrative step on a task of its own, so that a caller that disconnects does not leave it
-    /// half done.
-    async fn ask_store<Q, A, F>(
+    /// half done, or out of the audit.
+    async fn ask_store<Q: Debug, A, F>(
         &self,
         method: &'static str,
         request: Request<Q>,
@@ -200,7 +214,17 @@ impl Service {
         F: Future<Output = Result<A, Failure>> + Send + 'static,
     {
         let (mut call, caller) = (self.0.metrics.call(method), Caller::of(&request));
-        let result = tokio::spawn(work(self.0.store.clone(), request.into_inner())).await;
+        let change = (request.extensions().get() == Some(&Row::Operate)).then(|| {
+            let detail = Some(shortened(format!("{:?}", request.get_ref()).as_bytes()));
+            Line { detail, ..Pass::of(&request).line("operate") }
+        });
+        let entrance = self.0.access.entrance.clone();
+        let step = work(self.0.store.clone(), request.into_inner()).inspect(move |result| {
+            change
+                .into_iter()
+                .for_each(|line| entrance.audit.write(Line { outcome: outcome(result), ..line }));
+        });
+        let result = tokio::spawn(step).await;
         let result = result.unwrap_or_else(|error| Err(Failure::internal(error.to_string()).unknown()));
         call.ended(&result);
         result.map(Response::new).map_err(|failure| self.status(caller, failure))
@@ -208,7 +232,7 @@ impl Service {
 
     /// Like `ask_store`, for a step that only the leader of a group takes. Other nodes name the leader and do not
     /// forward the call, because each node fences operators by its own epoch.
-    async fn ask_leader<Q, A, F>(
+    async fn ask_leader<Q: Debug, A, F>(
         &self,
         method: &'static str,
         group_id: u32,
@@ -228,10 +252,24 @@ impl Service {
         .await
     }
 
+    /// In another cluster than that of its certificate, the node could reach no peer.
+    fn check_certified(&self, cluster_id: &str) -> Result<(), Failure> {
+        match self.0.access.entrance.tls.loaded() {
+            Some(loaded) if !cluster_id.is_empty() && loaded.cluster != cluster_label(cluster_id) => {
+                let own = &loaded.cluster;
+                Err(Failure::precondition(format!(
+                    "by its certificate this node belongs to cluster {own}, not {cluster_id}; use that id, or another \
+                     certificate"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Problems that keep the node as a whole from accepting writes or from being ready. A nearly full disk
     /// and replicas that are not ready have fields of their own.
     fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
+        let mut problems: Vec<String> = self.file_problems().collect();
         if self.0.stopping.is_cancelled() {
             problems
                 .push("is stopping: other nodes take over its groups until it is started again".to_owned());
@@ -282,6 +320,14 @@ impl Service {
             watch_window_bytes: options.watch.window_bytes,
             watch_history_bytes_max: options.watch.history_group_bytes_max,
         }
+    }
+}
+
+fn outcome<A>(result: &Result<A, Failure>) -> &'static str {
+    match result {
+        Ok(_) => "ok",
+        Err(failure) if failure.outcome_unknown => "unknown",
+        Err(failure) => status::label(failure.reason),
     }
 }
 

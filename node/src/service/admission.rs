@@ -11,7 +11,7 @@ use dtkv_contract::limits::FRAME_OPS_MAX;
 use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
-use dtkv_contract::packed::{self, Kind, Malformed};
+use dtkv_contract::packed::{self, Kind, Malformed, Op};
 use dtkv_contract::v1::Code;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -40,6 +40,8 @@ enum Verdict {
     Accepted(Kind),
     /// The packed result.
     Answered(Vec<u8>),
+    /// The caller has no right to it. True if a placeholder proceeds instead.
+    Forbidden(Kind, bool),
 }
 
 impl Partly {
@@ -58,6 +60,12 @@ impl Partly {
         for verdict in &self.verdicts {
             match verdict {
                 Verdict::Answered(result) => all.extend_from_slice(result),
+                Verdict::Forbidden(kind, has_placeholder) => {
+                    if *has_placeholder && self.count > 0 {
+                        reader.next(*kind)?;
+                    }
+                    packed::pack_refusal(*kind, Code::Forbidden, &mut all);
+                }
                 Verdict::Accepted(kind) => {
                     let from = reader.offset();
                     reader.next(*kind)?;
@@ -118,12 +126,15 @@ pub fn check(ops: &[u8], count: u32, access: Access) -> Result<Checked, Failure>
     if found != count {
         return Err(Failure::invalid(format!("the frame says {count} operations and holds {found}")));
     }
-    if all_go_on { Ok(Checked::All) } else { Ok(Checked::Partly(split(covered, scope, access))) }
+    if all_go_on { Ok(Checked::All) } else { Ok(Checked::Partly(split(covered, scope, access, &[]))) }
 }
 
 /// Separates well-formed operations that proceed from those that get their results here. The same frame is
 /// always split in the same way, so its scope covers the same operations each time.
-fn split(ops: &[u8], scope: Option<Scope>, access: Access) -> Partly {
+///
+/// Rights may change between two attempts, so in a scope a placeholder stands in for each operation at a `forbidden`
+/// position. The results that the group remembers then fit a retry as well.
+pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usize]) -> Partly {
     let mut going_on = Vec::with_capacity(ops.len() + Scope::PACKED_BYTES);
     if let Some(scope) = scope {
         scope.pack(&mut going_on);
@@ -136,12 +147,22 @@ fn split(ops: &[u8], scope: Option<Scope>, access: Access) -> Partly {
         let Some(Ok(mut op)) = reader.next() else { break };
         match check_op(&mut op, scope.as_ref(), access) {
             Ok(Some(result)) => verdicts.push(Verdict::Answered(result)),
+            _ if forbidden.contains(&verdicts.len()) => {
+                verdicts.push(Verdict::Forbidden(op.kind, scope.is_some()));
+                if scope.is_some() {
+                    placeholder(op.kind).pack(&mut going_on);
+                    count += 1;
+                }
+            }
             _ => {
                 going_on.extend_from_slice(&ops[from..reader.offset()]);
                 verdicts.push(Verdict::Accepted(op.kind));
                 count += 1;
             }
         }
+    }
+    if !verdicts.iter().any(|verdict| matches!(verdict, Verdict::Accepted(_))) {
+        count = 0;
     }
     match scope {
         _ if count == 0 => going_on.clear(),
@@ -153,6 +174,21 @@ fn split(ops: &[u8], scope: Option<Scope>, access: Access) -> Partly {
         None => {}
     }
     Partly { ops: going_on.into(), count: count.into(), verdicts }
+}
+
+/// An operation without a key that the tree refuses, because no lock has its guard.
+fn placeholder(kind: Kind) -> Op<'static> {
+    Op { guard: Some((0, b"")), ..Op::new(kind, b"", b"") }
+}
+
+/// The codes in the results of well-formed operations.
+pub fn codes(ops: &[u8], results: &[u8]) -> Vec<Code> {
+    let mut reader = packed::results(results);
+    let code = |op: Op<'_>| {
+        let first = *results.get(reader.offset())?;
+        reader.next(op.kind).ok().and(Code::try_from(i32::from(first)).ok())
+    };
+    packed::ops(ops).flatten().filter(|op| op.kind != Kind::Scope).map_while(code).collect()
 }
 
 /// Packs the results of well-formed operations that are all refused with this code.

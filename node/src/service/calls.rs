@@ -1,10 +1,12 @@
 //! The unary calls of the Kv service: which replica can answer each, and how. Clients and forwarding nodes reach the
 //! same code.
 
+use crate::access::{Pass, Writes};
 use crate::failure::Failure;
 use crate::ids::GroupId;
 use crate::service::Service;
 use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::service::rights::{Audited, Guarded};
 use crate::service::unary::{items, owned, put_item};
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
@@ -34,11 +36,16 @@ impl Needs {
 pub(super) trait Call {
     /// Its name in the contract.
     const METHOD: &str;
-    type Request: Message + Default;
-    type Response: Message + Default;
+    type Request: Message + Default + Guarded;
+    type Response: Message + Default + Audited;
 
     /// The group of a request, and which of its replicas can answer.
     fn destination(request: &Self::Request) -> (GroupId, Needs);
+
+    /// Checks the rights of the caller.
+    fn check(pass: &Pass, request: &Self::Request) -> Result<Writes, Failure> {
+        pass.check_call(Self::destination(request).0.0, |need| request.needs(need))
+    }
 
     fn run(
         service: &Service,
@@ -101,16 +108,19 @@ macro_rules! calls {
             }
         )*
 
-        /// Answers an encoded request from this node's replica.
+        /// Answers an encoded request of this identity from this node's replica.
         pub(super) async fn answer_encoded(
             service: &Service,
             method: &str,
+            identity: &str,
             request: Bytes,
             deadline: Instant,
         ) -> Result<Vec<u8>, Failure> {
             match method {
                 $($method::METHOD => {
-                    Ok(service.answer_here::<$method>(&decode(request)?, deadline).await?.encode_to_vec())
+                    let request = decode(request)?;
+                    $method::check(&service.0.access.vouched($method::METHOD, identity), &request)?.discard();
+                    Ok(service.answer_here::<$method>(&request, deadline).await?.encode_to_vec())
                 })*
                 _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
             }

@@ -23,9 +23,11 @@ use prost::Message;
 use std::time::{Duration, Instant};
 
 /// One attempt to have a peer answer a call.
-pub(super) struct Hop {
+pub(super) struct Hop<'a> {
     pub to: NodeId,
     pub method: &'static str,
+    /// Of the caller.
+    pub identity: &'a str,
     pub group: GroupId,
     /// How long the peer may take.
     pub timeout: Duration,
@@ -38,6 +40,7 @@ impl Service {
     pub(super) async fn answer<C: Call>(
         &self,
         caller: Caller,
+        identity: &str,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
@@ -49,7 +52,14 @@ impl Service {
                 Target::Peer(to) => {
                     let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
                     let left = deadline.saturating_duration_since(clock::now());
-                    let hop = Hop { to, method: C::METHOD, group, timeout: left - margin(left), deadline };
+                    let hop = Hop {
+                        to,
+                        method: C::METHOD,
+                        identity,
+                        group,
+                        timeout: left - margin(left),
+                        deadline,
+                    };
                     self.forward(hop, request).await
                 }
             };
@@ -63,13 +73,14 @@ impl Service {
     /// Forwards a request once.
     pub(super) async fn forward<A: Message + Default>(
         &self,
-        hop: Hop,
+        hop: Hop<'_>,
         request: &impl Message,
     ) -> Result<A, Failure> {
         let _hold = self.0.budget.take(request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
         let call = pb::ForwardedCall {
             method: hop.method.to_owned(),
             request: request.encode_to_vec().into(),
+            identity: hop.identity.to_owned(),
             timeout_us: hop.timeout.as_micros() as u64,
         };
         let answer = self.ask_peer(hop.to, hop.group, Body::Forwarded(call), hop.deadline).await;

@@ -1,14 +1,19 @@
-//! Every call passes the gate. It attaches the [`Caller`], and replaces the errors that tonic would return by itself, so
-//! that all errors come from the table in `status`.
+//! Every call passes the gate. It attaches the [`Caller`] and its pass, refuses what the call's row does not allow, and
+//! replaces the errors that tonic would return by itself, so that all errors come from the table in `status`.
 
+use crate::accept::Origin;
+use crate::access::Need;
 use crate::clock;
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::caller::Caller;
+use crate::service::rights::{self, Row};
+use axum::http::header::AUTHORIZATION;
 use axum::http::{Request, Response};
 use dtkv_contract::v1::failure::Reason;
 use futures::future::BoxFuture;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 use tonic::body::Body;
@@ -38,7 +43,13 @@ where
         // Health and reflection have the errors that their standards prescribe.
         let is_ours = request.uri().path().starts_with("/dtkv.");
         request.extensions_mut().insert(caller);
-        let call = invalid.map_or_else(|| Ok(self.routes.call(request)), Err);
+        let Some((name, row)) = rights::row(request.uri().path()) else {
+            let unknown =
+                self.service.name_cluster(Status::unimplemented("this node has no such call").into_http());
+            return Box::pin(async { Ok(unknown) });
+        };
+        let admitted = invalid.map_or_else(|| self.service.let_in(name, row, &mut request), Err);
+        let call = admitted.map(|()| self.routes.call(request));
         let service = self.service.clone();
         Box::pin(async move {
             let result = match call {
@@ -71,6 +82,24 @@ fn late() -> Failure {
 }
 
 impl Service {
+    fn let_in(&self, call: &'static str, row: Row, request: &mut Request<Body>) -> Result<(), Failure> {
+        let need = match row {
+            Row::Public => return Ok(()),
+            Row::AnyRule => Need::AnyRule,
+            Row::Operate => Need::Operate,
+        };
+        let origin = request.extensions_mut().remove::<Arc<Origin>>();
+        let origin =
+            origin.ok_or_else(|| Failure::internal("the call has not come through a client port"))?;
+        let pass = self.0.access.pass(call, origin, request.headers_mut().remove(AUTHORIZATION))?;
+        pass.require(0, need)?;
+        request.extensions_mut().insert(pass);
+        if row == Row::Operate {
+            request.extensions_mut().insert(row);
+        }
+        Ok(())
+    }
+
     /// Our own errors have details. One without comes from tonic, before the call has begun.
     fn check_response(&self, response: Response<Body>) -> Result<Response<Body>, Failure> {
         match response.extensions().get::<Status>() {

@@ -58,6 +58,7 @@ impl Http {
         let store = &self.service.0.store;
         let nodes = store.list_nodes().nodes;
         let mut notices = self.notices.clone();
+        notices.extend(self.service.file_problems());
         notices.extend(store.check_space().err().map(|failure| failure.message));
         Page::new(&store.identity(), &nodes, &statuses(store), self.service.is_ready(), notices)
     }
@@ -95,7 +96,9 @@ async fn ready(State(http): Shared) -> impl IntoResponse {
     }
     let waiting = statuses(&http.service.0.store).into_iter().filter(|status| !status.ready);
     let waiting: Vec<String> = waiting.map(|status| format!("g{}", status.group_id)).take(20).collect();
-    let why = if http.service.0.store.is_disk_stalled() {
+    let why = if let Some(file) = http.service.awaited_file() {
+        format!("waiting for {file}")
+    } else if http.service.0.store.is_disk_stalled() {
         "the disk is stalled".to_owned()
     } else if waiting.is_empty() {
         "stopping".to_owned()

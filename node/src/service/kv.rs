@@ -1,9 +1,12 @@
 //! The Kv service as gRPC sees it; `calls` and the modules of the streams do the work.
 
+use crate::access::Pass;
+use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::calls::{self, Call};
 use crate::service::plain_watch::StateWatch;
+use crate::service::rights::Audited;
 use dtkv_contract::v1;
 use dtkv_contract::v1::kv_server::Kv;
 use futures::stream::BoxStream;
@@ -16,9 +19,23 @@ impl Service {
     /// Measures a call, and converts its failure into a status.
     async fn unary<C: Call>(&self, request: Request<C::Request>) -> Answer<C::Response> {
         let (mut call, caller) = (self.0.metrics.call(C::METHOD), Caller::of(&request));
-        let result = self.answer::<C>(caller, &request.into_inner()).await;
+        let result = self.answer_allowed::<C>(caller, &Pass::of(&request), &request.into_inner()).await;
         call.ended(&result);
         result.map(Response::new).map_err(|failure| self.status(caller, failure))
+    }
+
+    /// Rights are checked, and writes audited, where the call enters.
+    async fn answer_allowed<C: Call>(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        request: &C::Request,
+    ) -> Result<C::Response, Failure> {
+        let writes = C::check(pass, request)?;
+        let result = self.answer::<C>(caller, pass.identity(), request).await;
+        let written = result.as_ref().map(Audited::written);
+        writes.record(written.map(|(index, _)| index), || written.iter().map(|(_, code)| *code).collect());
+        result
     }
 }
 
@@ -108,10 +125,18 @@ impl Kv for Service {
     }
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Answers<v1::WatchResponse> {
-        Ok(Response::new(Box::pin(self.open_watches(Caller::of(&request), request.into_inner()))))
+        Ok(Response::new(Box::pin(self.open_watches(
+            Caller::of(&request),
+            Pass::of(&request),
+            request.into_inner(),
+        ))))
     }
 
     async fn pipe(&self, request: Request<Streaming<v1::Frame>>) -> Answers<v1::FrameReply> {
-        Ok(Response::new(Box::pin(self.open_pipe(Caller::of(&request), request.into_inner()))))
+        Ok(Response::new(Box::pin(self.open_pipe(
+            Caller::of(&request),
+            Pass::of(&request),
+            request.into_inner(),
+        ))))
     }
 }

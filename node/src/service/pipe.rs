@@ -3,6 +3,7 @@
 //! needs no limit of its own: until the connection takes a reply, the reply keeps its frame's place among the
 //! frames in flight, and its bytes in the node's budget.
 
+use crate::access::Pass;
 use crate::clock;
 use crate::failure::Failure;
 use crate::group::reply::Answer;
@@ -31,8 +32,9 @@ struct Outgoing {
 /// The replies of one stream.
 pub struct Replies {
     queue: UnboundedReceiver<Outgoing>,
-    /// The error for a frame that could not be read. It follows the replies to all earlier frames.
-    unreadable: oneshot::Receiver<Status>,
+    /// The error for a frame that could not be read, or for a token that is no longer accepted. It follows the replies
+    /// to all earlier frames.
+    error: oneshot::Receiver<Status>,
     _open: Gauged,
 }
 
@@ -42,7 +44,7 @@ impl Stream for Replies {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.queue.poll_recv(context).map(|next| match next {
             Some(outgoing) => Some(Ok(outgoing.reply)),
-            None => self.unreadable.try_recv().ok().map(Err),
+            None => self.error.try_recv().ok().map(Err),
         })
     }
 }
@@ -50,23 +52,24 @@ impl Stream for Replies {
 impl Service {
     /// Starts reading a stream. It ends when the client has sent its last frame, when the client is gone, and
     /// when the node stops. Frames in flight are answered first.
-    pub(super) fn open_pipe(&self, caller: Caller, frames: Streaming<Frame>) -> Replies {
+    pub(super) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Streaming<Frame>) -> Replies {
         let (send, queue) = unbounded_channel();
-        let (service, (report, unreadable)) = (self.clone(), oneshot::channel());
+        let (service, (report, error)) = (self.clone(), oneshot::channel());
         tokio::spawn(async move {
-            if let Err(status) = service.read_frames(frames, &send).await {
+            if let Err(failure) = service.read_frames(pass, frames, &send).await {
                 // The client may be gone.
-                let _ = report.send(service.status(caller, service.unreadable(&status)));
+                let _ = report.send(service.status(caller, failure));
             }
         });
-        Replies { queue, unreadable, _open: self.0.metrics.stream() }
+        Replies { queue, error, _open: self.0.metrics.stream() }
     }
 
     async fn read_frames(
         &self,
+        mut pass: Pass,
         mut frames: Streaming<Frame>,
         replies: &UnboundedSender<Outgoing>,
-    ) -> Result<(), Status> {
+    ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
         loop {
             // Not reading slows down a client that has too many frames in flight.
@@ -82,11 +85,19 @@ impl Service {
                 () = self.0.stop.cancelled() => None,
             };
             let Some((place, frame)) = next else { return Ok(()) };
-            self.take_frame(frame?, place, replies.clone());
+            let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
+            self.take_frame(frame, renewed.clone().map(|_| &pass), place, replies.clone());
+            renewed?;
         }
     }
 
-    fn take_frame(&self, frame: Frame, place: OwnedSemaphorePermit, replies: UnboundedSender<Outgoing>) {
+    fn take_frame(
+        &self,
+        frame: Frame,
+        pass: Result<&Pass, Failure>,
+        place: OwnedSemaphorePermit,
+        replies: UnboundedSender<Outgoing>,
+    ) {
         let (id, count, access) = (frame.id, frame.count, Access::of(frame.read));
         let (service, started) = (self.clone(), clock::now());
         let generation = self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.generation());
@@ -109,8 +120,8 @@ impl Service {
             // If the client is gone, the reply is dropped and releases what it occupies.
             let _ = replies.send(Outgoing { reply, _hold: hold, _place: place });
         };
-        match self.read_frame(frame) {
-            Ok(submission) => self.submit(submission, answer),
+        match pass.and_then(|pass| Ok((pass, self.read_frame(frame)?))) {
+            Ok((pass, submission)) => self.submit(submission, Some(pass), answer),
             Err(failure) => answer(Err(failure), None),
         }
     }

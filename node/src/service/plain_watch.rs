@@ -7,10 +7,12 @@
 
 mod events;
 mod feed;
+mod permit;
 mod state;
 
 pub(super) use state::StateWatch;
 
+use crate::access::Pass;
 use crate::failure::Failure;
 use crate::group::Group;
 use crate::ids::{GroupId, NodeId};
@@ -24,6 +26,7 @@ use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_r
 use dtkv_contract::v1::{self, Code};
 use feed::{Changes, Feed};
 use futures::{StreamExt, stream};
+use permit::Permit;
 use prost::Message;
 use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
@@ -35,6 +38,7 @@ pub(super) trait Plain: Message + Default + 'static {
     type Response: Message + Default;
 
     fn group(&self) -> GroupId;
+    fn keys(&self) -> Vec<Bytes>;
     /// Checks the keys, and arranges them as the other methods expect.
     fn prepare(&mut self) -> Result<(), Failure>;
     /// The packed watches that serve it on this replica, and where their events begin.
@@ -59,6 +63,7 @@ enum Source {
 struct Watcher<W> {
     service: Service,
     caller: Caller,
+    identity: String,
     request: W,
     /// None before the first response.
     source: Option<Source>,
@@ -68,12 +73,14 @@ struct Watcher<W> {
 impl Service {
     /// Opens a stream. It ends when the client is gone, when the node stops, and when no replica can serve it.
     pub(super) async fn open_plain_watch<W: Plain>(&self, request: Request<W>) -> Answers<W::Response> {
-        let (caller, mut request) = (Caller::of(&request), request.into_inner());
-        request.prepare().map_err(|failure| self.status(caller, failure))?;
-        let mut watcher = Watcher { service: self.clone(), caller, request, source: None, is_over: false };
-        let first = watcher.next().await?;
-        let rest = stream::unfold(watcher, |mut watcher| async move {
-            if watcher.is_over { None } else { Some((watcher.next().await, watcher)) }
+        let (caller, pass, mut request) = (Caller::of(&request), Pass::of(&request), request.into_inner());
+        let permit = request.prepare().and_then(|()| Permit::new(pass, &request));
+        let mut permit = permit.map_err(|failure| self.status(caller, failure))?;
+        let (service, identity) = (self.clone(), String::new());
+        let mut watcher = Watcher { service, caller, identity, request, source: None, is_over: false };
+        let first = watcher.next(&mut permit).await?;
+        let rest = stream::unfold((watcher, permit), |(mut watcher, mut permit)| async move {
+            if watcher.is_over { None } else { Some((watcher.next(&mut permit).await, (watcher, permit))) }
         });
         Ok(Response::new(stream::iter([Ok(first)]).chain(rest).boxed()))
     }
@@ -81,16 +88,19 @@ impl Service {
     /// The next response to a request that a peer has forwarded.
     pub(super) async fn watch_once<W: Plain>(
         &self,
+        identity: &str,
         request: Bytes,
         wait: Duration,
     ) -> Result<Vec<u8>, Failure> {
         let _hold = self.0.budget.take(request.len() + REQUEST_OVERHEAD_BYTES)?;
         let mut request: W = calls::decode(request)?;
         request.prepare()?;
+        let mut permit = Permit::new(self.0.access.vouched(W::METHOD, identity), &request)?;
         let mut feed = Feed::open(self, &mut request)?;
         let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
         if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
-            response = W::join(response, self.unless_stopping(feed.next(&request, wait)).await?);
+            response =
+                W::join(response, self.unless_stopping(permit.during(feed.next(&request, wait))).await?);
         }
         Ok(response.encode_to_vec())
     }
@@ -101,9 +111,10 @@ impl Service {
 }
 
 impl<W: Plain> Watcher<W> {
-    async fn next(&mut self) -> Result<W::Response, Status> {
+    async fn next(&mut self, permit: &mut Permit) -> Result<W::Response, Status> {
         let service = self.service.clone();
-        let result = service.unless_stopping(self.find_next()).await;
+        permit.identity().clone_into(&mut self.identity);
+        let result = service.unless_stopping(permit.during(self.find_next())).await;
         self.is_over = !result.as_ref().is_ok_and(|response| W::end(response).is_none());
         result.map_err(|failure| service.status(self.caller, Failure { outcome_unknown: false, ..failure }))
     }
@@ -182,6 +193,7 @@ impl<W: Plain> Watcher<W> {
                 let hop = Hop {
                     to: *peer,
                     method: W::METHOD,
+                    identity: &self.identity,
                     group: self.request.group(),
                     timeout: wait,
                     deadline,

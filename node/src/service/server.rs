@@ -1,14 +1,15 @@
 //! The client ports: their services and limits.
 
-use crate::accept::{self, AcceptLimits, Connection};
+use crate::accept::{AcceptLimits, Connection, Port};
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::gate::Gate;
 use crate::service::reflection;
+use crate::tls::PortKind;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::kv_server::KvServer;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -18,7 +19,7 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
-use tonic::transport::server::Router;
+use tonic::transport::server::{Connected, Router};
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::layer::layer_fn;
@@ -27,6 +28,8 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
+/// Health checks are the only requests that are read before the caller is known.
+const HEALTH_BYTES_MAX: usize = 1 << 10;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that resets this many streams without waiting is treated as an attacker: its connection is
@@ -55,7 +58,11 @@ impl Service {
             handshakes_max: options.handshakes_max,
             handshake_timeout: options.handshake_timeout,
         };
-        let incoming = accept::incoming(listener, limits, self.0.metrics.accept.clone());
+        let (access, metrics) = (&self.0.access, self.0.metrics.accept.clone());
+        let port = Port::new(listener, PortKind::Client, access.entrance.clone(), limits, metrics);
+        // A connection counts for its certificate or address even if it never makes a call.
+        let has_room = |connection: &Connection| access.pass("", connection.connect_info(), None).is_ok();
+        let incoming = port.incoming().try_filter(|connection| std::future::ready(has_room(connection)));
         let (in_time, late) = apart(incoming);
         // Responses may be larger than requests, for example for a batch of gets.
         let kv = KvServer::new(self.clone())
@@ -112,9 +119,10 @@ impl Service {
             .max_decoding_message_size(self.0.options.request_bytes_max);
         let service = self.clone();
         let admin = InterceptedService::new(admin, move |request| service.check_cluster(request, true));
+        let health = HealthServer::new(self.clone()).accept_compressed(Gzip);
         router
             .add_service(admin)
-            .add_service(HealthServer::new(self.clone()).accept_compressed(Gzip))
+            .add_service(health.max_decoding_message_size(HEALTH_BYTES_MAX))
             .add_optional_service(reflection::v1())
             .add_optional_service(reflection::v1alpha())
     }

@@ -142,7 +142,7 @@ fn read_ops<'a>(branch: &str, group_id: u32, ops: &'a [v1::TxnOp]) -> Result<Vec
 }
 
 /// The operation, its group, and whether it has neither session nor guard.
-fn read_op(op: &txn_op::Op) -> (Op<'_>, u32, bool) {
+pub(super) fn read_op(op: &txn_op::Op) -> (Op<'_>, u32, bool) {
     match op {
         txn_op::Op::Put(r) => (put_op(r), r.group_id, r.session.is_none() && r.guard.is_none()),
         txn_op::Op::Remove(r) => (remove_op(r), r.group_id, r.session.is_none() && r.guard.is_none()),

@@ -1,15 +1,18 @@
 //! Watch streams: requests in, changes out. One task reads the requests of a stream. Deliveries are packed
 //! when the connection asks for them.
 
+use crate::access::{Need, Pass};
 use crate::failure::Failure;
 use crate::group::Group;
 use crate::ids::GroupId;
+use crate::planted::{self, Fault};
 use crate::service::caller::Caller;
-use crate::service::{Service, admission};
+use crate::service::{Service, admission, status};
 use crate::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -41,12 +44,15 @@ const QUEUED_WINDOWS: u64 = 1;
 /// The deliveries of one stream.
 pub struct Deliveries {
     service: Service,
+    caller: Caller,
+    /// Locked while a watch is judged and added, so that none escapes a change of the rules.
+    pass: Arc<Mutex<Pass>>,
     outbox: Arc<Outbox>,
     progress: Interval,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     is_over: bool,
-    /// The error for a request that could not be read.
-    unreadable: oneshot::Receiver<Status>,
+    /// The error for a request that could not be read, or for a token that is no longer accepted.
+    error: oneshot::Receiver<Status>,
     /// Ends the task that reads the requests.
     _reader: DropGuard,
 }
@@ -62,12 +68,17 @@ impl Stream for Deliveries {
             self.is_over = true;
             return Poll::Ready(Some(Ok(self.farewell())));
         }
+        let judged = self.service.judge_again(&mut self.pass.lock(), &self.outbox);
+        if let Err(failure) = judged {
+            self.is_over = true;
+            return Poll::Ready(Some(Err(self.service.status(self.caller, failure))));
+        }
         while self.progress.poll_tick(context).is_ready() {
             self.outbox.progress_due();
         }
         self.outbox
             .poll(context)
-            .map(|response| response.map(Ok).or_else(|| self.unreadable.try_recv().ok().map(Err)))
+            .map(|response| response.map(Ok).or_else(|| self.error.try_recv().ok().map(Err)))
     }
 }
 
@@ -89,29 +100,41 @@ impl Drop for Deliveries {
 
 impl Service {
     /// Starts reading a stream. It ends when the client has finished or is gone, and when the node stops.
-    pub(super) fn open_watches(&self, caller: Caller, requests: Streaming<v1::WatchRequest>) -> Deliveries {
+    pub(super) fn open_watches(
+        &self,
+        caller: Caller,
+        pass: Pass,
+        requests: Streaming<v1::WatchRequest>,
+    ) -> Deliveries {
         let limits = &self.0.options.watch;
         let outbox = self.new_outbox();
         let mut progress = tokio::time::interval(limits.progress_interval);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let gone = CancellationToken::new();
-        let (report, unreadable) = oneshot::channel();
-        let (service, read_into) = (self.clone(), outbox.clone());
+        let (report, error) = oneshot::channel();
+        let pass = Arc::new(Mutex::new(pass));
+        let (service, read_as, read_into) = (self.clone(), pass.clone(), outbox.clone());
         tokio::spawn(gone.clone().run_until_cancelled_owned(async move {
-            if let Err(status) = service.read_watch_requests(requests, &read_into).await {
+            let ended = tokio::select! {
+                read = service.read_watch_requests(&read_as, requests, &read_into) => read,
+                followed = service.follow_rules(&read_as, &read_into) => followed,
+            };
+            if let Err(failure) = ended {
                 // The client may be gone.
-                let _ = report.send(service.status(caller, service.unreadable(&status)));
+                let _ = report.send(service.status(caller, failure));
             }
             read_into.finish();
         }));
         self.0.options.watch_metrics.streams.inc();
         Deliveries {
             service: self.clone(),
+            caller,
+            pass,
             outbox,
             progress,
             stopping: Box::pin(self.0.stopping.clone().cancelled_owned()),
             is_over: false,
-            unreadable,
+            error,
             _reader: gone.drop_guard(),
         }
     }
@@ -126,21 +149,44 @@ impl Service {
         })
     }
 
+    /// Ends the watches that the rules no longer allow.
+    fn judge_again(&self, pass: &mut Pass, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+        if pass.renew()? && !planted::has(Fault::WatchNotJudgedAgain) {
+            outbox.forbid(|group, key| {
+                Some(status::to_v1(pass.require(group.0, Need::Read(key)).err()?, |_| None))
+            });
+        }
+        Ok(())
+    }
+
+    /// Does that even while the stream has nothing to send, or its client reads nothing.
+    async fn follow_rules(&self, pass: &Mutex<Pass>, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+        loop {
+            let current = pass.lock().clone();
+            current.outdated().await;
+            self.judge_again(&mut pass.lock(), outbox)?;
+        }
+    }
+
     async fn read_watch_requests(
         &self,
+        pass: &Mutex<Pass>,
         mut requests: Streaming<v1::WatchRequest>,
         outbox: &Arc<Outbox>,
-    ) -> Result<(), Status> {
+    ) -> Result<(), Failure> {
         loop {
             outbox.room_for_news().await;
-            let Some(request) = requests.message().await? else { return Ok(()) };
+            let request = requests.message().await.map_err(|status| self.unreadable(&status))?;
+            let Some(request) = request else { return Ok(()) };
+            self.judge_again(&mut pass.lock(), outbox)?;
             if request.acknowledged_bytes > 0 {
                 outbox.acknowledge(request.acknowledged_bytes);
             }
             request.cancel.iter().for_each(|id| outbox.cancel(*id));
             for create in request.create {
-                let id = create.watch_id;
-                let group = self.0.store.group(GroupId(create.group_id));
+                let (id, pass) = (create.watch_id, pass.lock());
+                let allowed = pass.require(create.group_id, Need::Read(&create.key));
+                let group = allowed.and_then(|()| self.0.store.group(GroupId(create.group_id)));
                 if let Err(failure) = group.and_then(|group| self.create_watch(&group, &create, outbox)) {
                     outbox.refuse(id, self.failure(failure));
                 }

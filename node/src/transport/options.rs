@@ -1,8 +1,9 @@
 //! Options of the transport.
 
 use super::queue::QueueLimits;
-use crate::accept::AcceptLimits;
+use crate::accept::{AcceptLimits, Entrance};
 use crate::config::Config;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Limits and intervals of the transport.
@@ -48,17 +49,19 @@ pub struct TransportOptions {
     pub keep_alive_interval: Duration,
     /// Limits for connections to the peer port.
     pub accept: AcceptLimits,
+    /// The certificate, and the handshake of the peer port.
+    pub entrance: Arc<Entrance>,
 }
 
 impl Default for TransportOptions {
     fn default() -> Self {
-        TransportOptions::of(&Config::default())
+        TransportOptions::of(&Config::default(), Arc::default())
     }
 }
 
 impl TransportOptions {
     /// Options from the configuration. All others have fixed values.
-    pub fn of(config: &Config) -> TransportOptions {
+    pub fn of(config: &Config, entrance: Arc<Entrance>) -> TransportOptions {
         let peers = &config.peers;
         TransportOptions {
             ping_interval: Duration::from_millis(peers.ping_interval_ms),
@@ -80,6 +83,7 @@ impl TransportOptions {
             stream_window_bytes: 8 << 20,
             frame_bytes_max: 1 << 20,
             keep_alive_interval: Duration::from_secs(5),
+            entrance,
             accept: AcceptLimits {
                 connections_max: peers.connections_max,
                 late_max: 0,
@@ -116,7 +120,7 @@ mod tests {
         config.peers.handshakes_max = 15;
         config.peers.handshake_timeout_ms = 16;
         config.raft.snapshot_bytes_per_second = ByteSize::mib(17);
-        let options = TransportOptions::of(&config);
+        let options = TransportOptions::of(&config, Arc::default());
         assert_eq!(options.ping_interval, Duration::from_millis(70));
         assert_eq!((options.silent_pings_max, options.connect_timeout), (9, Duration::from_millis(80)));
         assert_eq!((options.queue_bytes_max, options.append_bytes_max), (11 << 20, 12 << 20));

@@ -1,25 +1,28 @@
 //! One lane to one peer: keeps a stream open, sends queued messages, and passes answers to their callers.
 
+mod renewal;
+
+use super::Shared;
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
+use super::dial::{Obstacle, describe, dial};
 use super::hello::{Identity, Refusal, hello, other_release};
 use super::metrics::LaneMetrics;
 use super::queue::{BatchStream, Budget, Outbound, QueueLimits};
-use super::{Shared, TransportOptions};
 use crate::clock;
 use crate::failure::Failure;
 use crate::ids::NodeId;
 use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
-use crate::peer_v1::peer_client::PeerClient;
+use crate::tls::Loaded;
 use parking_lot::Mutex;
 use prost::Message;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
-use tonic::transport::{Channel, Endpoint};
 
 /// A stream that was open for this long is considered stable. The link reconnects immediately when it closes.
 const GOOD_STREAM: Duration = Duration::from_secs(1);
@@ -64,6 +67,15 @@ enum Phase {
 struct Basis {
     identity: Identity,
     address: Option<String>,
+}
+
+/// A stream on which the peer has answered the hello.
+struct Opened {
+    answers: Streaming<pb::Batch>,
+    outbound: Arc<Outbound>,
+    is_tls: bool,
+    /// Reports a certificate that is newer than the connection.
+    certificates: watch::Receiver<Option<Arc<Loaded>>>,
 }
 
 impl Link {
@@ -157,13 +169,13 @@ impl Link {
     }
 
     /// Connects once and serves until the stream ends. Returns how long to wait before the next attempt.
-    async fn round(&self, shared: &Shared, delays: &mut Delays) -> Duration {
-        let basis = self.basis(shared);
+    async fn round(self: &Arc<Self>, shared: &Shared, delays: &mut Delays) -> Duration {
+        let (basis, outbound) = (self.basis(shared), self.state.lock().outbound.clone());
         let connected = tokio::select! {
             () = shared.stop.cancelled() => return Duration::ZERO,
-            connected = self.connect(shared, &basis) => connected,
+            connected = self.connect(shared, &basis, outbound) => connected,
         };
-        let stream = match connected {
+        let mut stream = match connected {
             Ok(stream) => stream,
             Err(failure) => {
                 if shared.log_limit.allows(self.peer) {
@@ -175,7 +187,15 @@ impl Link {
         };
         let cut = self.connected(shared);
         let since = clock::now();
-        let why = self.serve(stream, shared, &basis, &cut).await;
+        let why = loop {
+            tokio::select! {
+                why = self.serve(&mut stream.answers, shared, &basis, &cut) => break why,
+                next = self.successor(shared, &basis, stream.is_tls, &mut stream.certificates) => {
+                    self.switch(shared, std::mem::replace(&mut stream, next), &stream.outbound);
+                }
+            }
+        };
+        drop(stream);
         shared.metrics.link_down(self.peer, self.lane);
         tracing::info!(peer = %self.peer, lane = ?self.lane, "stream ended: {why}");
         self.fail(|_| Phase::Connecting, unreachable(self.peer, why).unknown());
@@ -190,7 +210,12 @@ impl Link {
         Basis { identity: shared.identity(), address: shared.book.peer_address(self.peer) }
     }
 
-    async fn connect(&self, shared: &Shared, basis: &Basis) -> Result<Streaming<pb::Batch>, Failure> {
+    async fn connect(
+        &self,
+        shared: &Shared,
+        basis: &Basis,
+        outbound: Arc<Outbound>,
+    ) -> Result<Opened, Failure> {
         let Some(address) = &basis.address else {
             let why = if shared.book.is_tombstone(self.peer) {
                 "it was removed from the cluster"
@@ -206,7 +231,7 @@ impl Link {
             return Err(unreachable(self.peer, "it was downgraded to a release without forwarding"));
         }
         let patience = shared.options.connect_timeout;
-        match tokio::time::timeout(patience, self.open(shared, &basis.identity, address)).await {
+        match tokio::time::timeout(patience, self.open(shared, &basis.identity, address, outbound)).await {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(Obstacle { text, is_refused })) => {
                 if is_refused {
@@ -223,11 +248,12 @@ impl Link {
         shared: &Shared,
         identity: &Identity,
         address: &str,
-    ) -> Result<Streaming<pb::Batch>, Obstacle> {
-        let mut client = dial(&shared.options, address).await?;
-        let outbound = self.state.lock().outbound.clone();
+        outbound: Arc<Outbound>,
+    ) -> Result<Opened, Obstacle> {
+        let certificates = shared.options.entrance.tls.changes();
+        let (mut client, is_tls) = dial(&shared.options, self.peer, address).await?;
         outbound.greet(hello(identity, self.peer, self.lane));
-        let answer = client.exchange(BatchStream(outbound)).await.map_err(|s| describe(&s))?;
+        let answer = client.exchange(BatchStream(outbound.clone())).await.map_err(|s| describe(&s))?;
         let mut stream = answer.into_inner();
         let first = stream.message().await.map_err(|s| describe(&s))?;
         let Some(pb::Batch { hello: Some(theirs), .. }) = first else {
@@ -242,7 +268,7 @@ impl Link {
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }
-        Ok(stream)
+        Ok(Opened { answers: stream, outbound, is_tls, certificates })
     }
 
     fn connected(&self, shared: &Shared) -> CancellationToken {
@@ -258,7 +284,7 @@ impl Link {
     /// Receives answers. Returns why the stream ended.
     async fn serve(
         &self,
-        mut stream: Streaming<pb::Batch>,
+        stream: &mut Streaming<pb::Batch>,
         shared: &Shared,
         basis: &Basis,
         cut: &CancellationToken,
@@ -318,66 +344,6 @@ impl Link {
 /// A ping. The transport of the peer answers it.
 pub(super) fn ping(nonce: u64) -> pb::Message {
     pb::Message { body: Some(Body::Ping(nonce)), ..pb::Message::default() }
-}
-
-/// Why a peer cannot be reached.
-#[derive(Debug)]
-pub(super) struct Obstacle {
-    pub text: String,
-    /// Nobody listens at the address, so the process of the peer has ended.
-    is_refused: bool,
-}
-
-impl From<String> for Obstacle {
-    fn from(text: String) -> Obstacle {
-        Obstacle { text, is_refused: false }
-    }
-}
-
-impl Obstacle {
-    fn of(error: &(dyn std::error::Error + 'static)) -> Obstacle {
-        let causes = std::iter::successors(Some(error), |error| error.source());
-        let mut io = causes.filter_map(|error| error.downcast_ref::<std::io::Error>());
-        let is_refused = io.any(|error| error.kind() == std::io::ErrorKind::ConnectionRefused);
-        Obstacle { text: chain(error), is_refused }
-    }
-}
-
-/// Opens a new connection to a peer.
-pub(super) async fn dial(options: &TransportOptions, address: &str) -> Result<PeerClient<Channel>, Obstacle> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| e.to_string())?;
-    let channel = endpoint
-        .connect_timeout(options.connect_timeout)
-        .tcp_nodelay(true)
-        .initial_connection_window_size(options.connection_window_bytes)
-        .initial_stream_window_size(options.stream_window_bytes)
-        .max_frame_size(options.frame_bytes_max)
-        .http2_keep_alive_interval(options.keep_alive_interval)
-        .keep_alive_timeout(options.keep_alive_interval)
-        .keep_alive_while_idle(true)
-        .connect()
-        .await
-        .map_err(|e| Obstacle::of(&e))?;
-    Ok(PeerClient::new(channel)
-        .max_decoding_message_size(options.message_bytes_max)
-        .max_encoding_message_size(options.message_bytes_max))
-}
-
-pub(super) fn describe(status: &tonic::Status) -> String {
-    match std::error::Error::source(status) {
-        Some(source) => format!("{}: {}", status.message(), chain(source)),
-        None => status.message().to_owned(),
-    }
-}
-
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
 }
 
 /// Delays between attempts: short at first, then doubled up to the maximum, with jitter.

@@ -3,10 +3,12 @@
 use super::hello::{Refusal, hello, judge};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
 use super::{Shared, snapshot_stream};
+use crate::accept::Origin;
 use crate::ids::NodeId;
 use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
 use crate::peer_v1::peer_server::{Peer, PeerServer as Generated};
+use crate::tls::PortKind;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,14 +100,14 @@ impl Peer for PeerService {
     type ExchangeStream = Replies;
 
     async fn exchange(&self, request: Request<Streaming<pb::Batch>>) -> Result<Response<Replies>, Status> {
-        let mut stream = request.into_inner();
+        let (origin, mut stream) = (origin(&request)?, request.into_inner());
         let first = tokio::time::timeout(self.0.options.accept.handshake_timeout, stream.message())
             .await
             .map_err(|_| Status::deadline_exceeded("a stream must begin with a hello"))??;
         let Some(pb::Batch { hello: Some(theirs), .. }) = first else {
             return Err(Status::invalid_argument("a stream must begin with a hello"));
         };
-        let connection = self.admit(&theirs)?;
+        let connection = self.admit(&origin, &theirs)?;
         let replies = Replies(BatchStream(connection.outbound.clone()));
         self.0.spawn(read(self.0.clone(), connection, theirs, stream));
         Ok(Response::new(replies))
@@ -115,16 +117,24 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotReply>, Status> {
-        let shared = self.0.clone();
-        snapshot_stream::receive(&shared, request.into_inner()).await.map(Response::new)
+        let origin = origin(&request)?;
+        snapshot_stream::receive(&self.0, &origin, request.into_inner()).await.map(Response::new)
     }
+}
+
+fn origin<T>(request: &Request<T>) -> Result<Arc<Origin>, Status> {
+    request
+        .extensions()
+        .get()
+        .cloned()
+        .ok_or_else(|| Status::internal("the request has not come through the peer port"))
 }
 
 impl PeerService {
     /// Checks the hello and introduces this node.
-    fn admit(&self, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
+    fn admit(&self, origin: &Origin, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
         let shared = &self.0;
-        shared.admit(theirs)?;
+        shared.admit(origin, theirs)?;
         let from = NodeId(theirs.node_id);
         let lane = pb::Lane::try_from(theirs.lane)
             .map_err(|_| Status::invalid_argument(format!("there is no lane {}", theirs.lane)))?;
@@ -139,14 +149,27 @@ impl PeerService {
 
 impl Shared {
     /// Checks the hello of a peer that opens a stream. Refusals are counted, and logged at a limited rate.
-    pub(super) fn admit(&self, theirs: &pb::Hello) -> Result<(), Status> {
-        self.meet(theirs).map_err(|Refusal { reason, message }| {
+    pub(super) fn admit(&self, origin: &Origin, theirs: &pb::Hello) -> Result<(), Status> {
+        let met = self.check_certificate(origin, theirs).and_then(|()| self.meet(theirs));
+        met.map_err(|Refusal { reason, message }| {
             self.metrics.refused_hello(reason);
             if self.log_limit.allows(NodeId(theirs.node_id)) {
                 tracing::warn!(peer = theirs.node_id, reason, "refused a peer: {message}");
             }
             Status::failed_precondition(message)
         })
+    }
+
+    /// A node speaks only for the id in its certificate. The port has decided whether it may have none.
+    fn check_certificate(&self, origin: &Origin, theirs: &pb::Hello) -> Result<(), Refusal> {
+        let Some(shown) = origin.certificate.as_ref().filter(|shown| !shown.nodes.contains(&theirs.node_id))
+        else {
+            return Ok(());
+        };
+        let message =
+            format!("n{} has the certificate of another node; give each node its own", theirs.node_id);
+        self.options.entrance.failed_login(shown.identity.clone(), PortKind::Peer, origin.address, &message);
+        Err(Refusal { reason: "certificate", message })
     }
 }
 

@@ -1,9 +1,10 @@
 //! Snapshots between nodes: each on its own connection, rate limited, and protected by a CRC-32C.
 
 use super::call::unreachable;
+use super::dial::{describe, dial};
 use super::hello::hello;
-use super::peer_stream::{describe, dial};
 use super::{Shared, SnapshotSink};
+use crate::accept::Origin;
 use crate::clock;
 use crate::failure::Failure;
 use crate::ids::{GroupId, NodeId};
@@ -215,7 +216,8 @@ pub(super) async fn send(
     let identity = shared.identity();
     header.hello = Some(hello(&identity, to, pb::Lane::Control));
     let group = GroupId(header.group_id);
-    let mut client = dial(&shared.options, &address).await.map_err(|why| unreachable(to, why.text))?;
+    let (mut client, _) =
+        dial(&shared.options, to, &address).await.map_err(|why| unreachable(to, why.text))?;
     let _marked = Marked::new(&shared, (to, group));
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
     tokio::task::spawn_blocking(move || pack(records, &sender));
@@ -268,13 +270,14 @@ fn failure(to: NodeId, group: GroupId, status: &Status) -> Failure {
 /// Receives one snapshot.
 pub(super) async fn receive(
     shared: &Arc<Shared>,
+    origin: &Origin,
     mut stream: Streaming<pb::SnapshotChunk>,
 ) -> Result<pb::SnapshotReply, Status> {
     let Some(pb::SnapshotChunk { part: Some(Part::Header(mut header)) }) = stream.message().await? else {
         return Err(Status::invalid_argument("a snapshot must begin with its header"));
     };
     let theirs = header.hello.take().unwrap_or_default();
-    shared.admit(&theirs)?;
+    shared.admit(origin, &theirs)?;
     let Ok(_permit) = shared.snapshots_incoming.try_acquire() else {
         shared.metrics.snapshots_refused.inc();
         let max = shared.options.snapshots_incoming_max;

@@ -276,6 +276,27 @@ impl Outbox {
         self.waker.wake();
     }
 
+    /// Ends the watches for whose group and key `judge` returns a failure.
+    pub fn forbid(self: &Arc<Self>, judge: impl Fn(GroupId, &[u8]) -> Option<v1::Failure>) {
+        let mut state = self.state.lock();
+        let verdict = |(id, watch): (&u32, &Watch)| Some((*id, judge(watch.hub.group(), &watch.key)?));
+        let forbidden: FxHashMap<u32, v1::Failure> = state.watches.iter().filter_map(verdict).collect();
+        // Otherwise a new watch with the same id would get them.
+        state.queue.retain(|id| !forbidden.contains_key(&id));
+        let mut ended = Vec::new();
+        for (id, failure) in forbidden {
+            ended.extend(state.remove(id).map(|watch| (id, watch)));
+            state.ended.push_back(v1::WatchEnded {
+                watch_ids: vec![id],
+                failure: Some(failure),
+                ..Default::default()
+            });
+        }
+        drop(state);
+        ended.iter().for_each(|(id, watch)| self.forget(*id, watch));
+        self.waker.wake();
+    }
+
     /// Ends a watch without reporting it.
     pub fn cancel(self: &Arc<Self>, id: u32) {
         let watch = self.state.lock().remove(id);

@@ -1,10 +1,12 @@
 //! The ports of a node: taken before its replicas start, so that an address in use is noticed at once.
 
 use super::NodeError;
-use crate::accept::{AcceptLimits, AcceptMetrics, Port};
+use crate::accept::{AcceptLimits, AcceptMetrics, Entrance, Port};
 use crate::config::Config;
+use crate::tls::PortKind;
 use prometheus::{IntCounter, IntGauge, Registry};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -20,7 +22,12 @@ pub(super) struct Listeners<Client = TcpListener> {
 }
 
 impl Listeners<Reserved> {
-    pub async fn bind(config: &Config, http_max: u32, registry: &Registry) -> Result<Self, NodeError> {
+    pub async fn bind(
+        config: &Config,
+        http_max: u32,
+        entrance: Arc<Entrance>,
+        registry: &Registry,
+    ) -> Result<Self, NodeError> {
         let listen = &config.listen;
         let limits = AcceptLimits {
             connections_max: http_max,
@@ -35,7 +42,13 @@ impl Listeners<Reserved> {
                 .external
                 .map(|address| Reserved::bind("listen.external", address))
                 .transpose()?,
-            http: Port::http1(bind("listen.http", listen.http).await?, limits, http_metrics(registry)?),
+            http: Port::new(
+                bind("listen.http", listen.http).await?,
+                PortKind::Http,
+                entrance,
+                limits,
+                http_metrics(registry)?,
+            ),
         })
     }
 

@@ -161,3 +161,25 @@ proptest! {
         let _ = check(&bytes, count, Access::of(read));
     }
 }
+
+#[test]
+fn placeholders_of_every_kind_change_nothing() {
+    use crate::tree::{ApplyContext, Tree};
+    let (mut tree, session) = (Tree::new(), Some(([7; 16], 0)));
+    let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1 };
+    tree.apply_op(
+        at,
+        &Op { session, ttl_ms: Some(9), ..Op::new(Kind::Put, b"owned", b"1") },
+        &mut Vec::new(),
+    );
+    let before = tree.digest();
+    for row in
+        dtkv_contract::operation::OPERATIONS.iter().filter(|row| row.is_for_clients() && !row.is_read())
+    {
+        let (mut ops, mut results, mut expected) = (Vec::new(), Vec::new(), Vec::new());
+        placeholder(row.kind).pack(&mut ops);
+        tree.apply_op(at, &Op { session, ..packed::ops(&ops).next().unwrap().unwrap() }, &mut results);
+        packed::pack_refusal(row.kind, Code::Fenced, &mut expected);
+        assert_eq!((results, tree.digest()), (expected, before), "{:?}", row.kind);
+    }
+}

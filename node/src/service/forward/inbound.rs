@@ -46,9 +46,14 @@ impl Service {
     async fn answer_call(&self, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
         let response = match call.method.as_str() {
-            StateWatch::METHOD => self.watch_once::<StateWatch>(request, timeout).await,
-            WatchEventsRequest::METHOD => self.watch_once::<WatchEventsRequest>(request, timeout).await,
-            method => calls::answer_encoded(self, method, request, self.deadline(Some(timeout))).await,
+            StateWatch::METHOD => self.watch_once::<StateWatch>(&call.identity, request, timeout).await,
+            WatchEventsRequest::METHOD => {
+                self.watch_once::<WatchEventsRequest>(&call.identity, request, timeout).await
+            }
+            method => {
+                calls::answer_encoded(self, method, &call.identity, request, self.deadline(Some(timeout)))
+                    .await
+            }
         };
         Ok(Body::ForwardedResponse(response?.into()))
     }

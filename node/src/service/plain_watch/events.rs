@@ -16,6 +16,10 @@ impl Plain for WatchEventsRequest {
         GroupId(self.group_id)
     }
 
+    fn keys(&self) -> Vec<Bytes> {
+        self.keys.clone()
+    }
+
     /// Drops the keys that others cover, so that each event is delivered once.
     fn prepare(&mut self) -> Result<(), Failure> {
         check_keys(self.keys.iter())?;

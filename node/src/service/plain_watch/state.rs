@@ -35,6 +35,10 @@ impl Plain for StateWatch {
         GroupId(self.request.group_id)
     }
 
+    fn keys(&self) -> Vec<bytes::Bytes> {
+        self.request.keys.iter().map(|watched| watched.key.clone()).collect()
+    }
+
     /// Sorts the keys, so that `position` finds them.
     fn prepare(&mut self) -> Result<(), Failure> {
         check_keys(self.request.keys.iter().map(|watched| &watched.key))?;

@@ -41,6 +41,15 @@ impl Queue {
         if is_same { self.pop().map(|next| next.id) } else { None }
     }
 
+    /// Keeps the events of the watches with these ids.
+    pub fn retain(&mut self, keep: impl Fn(u32) -> bool) {
+        std::mem::take(self)
+            .events
+            .into_iter()
+            .filter(|event| keep(event.id))
+            .for_each(|event| self.push(event));
+    }
+
     pub fn push(&mut self, event: Queued) {
         self.bytes += PLACE_BYTES;
         if !is_of(self.events.back(), &event.batch) {

@@ -1,0 +1,132 @@
+//! The open connections of all ports.
+
+use super::Origin;
+use crate::clock;
+use crate::telemetry::registered;
+use crate::tls::PortKind;
+use dtkv_contract::v1;
+use parking_lot::Mutex;
+use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
+use rustc_hash::FxHashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+const ADDRESSES_SHOWN: usize = 8;
+
+/// The open connections.
+#[derive(Debug)]
+pub struct Census {
+    state: Mutex<State>,
+    gauges: IntGaugeVec,
+}
+
+#[derive(Debug)]
+struct State {
+    open: FxHashMap<u64, Arc<Origin>>,
+    by_identity: HashMap<String, u32>,
+    /// The last client that has left: in plaintext, and with TLS.
+    left: [(Instant, Option<IpAddr>); 2],
+}
+
+/// Counts as an open connection until it is dropped.
+pub(super) struct Member {
+    census: Arc<Census>,
+    pub origin: Arc<Origin>,
+}
+
+impl Census {
+    pub(super) fn new(registry: &Registry) -> Census {
+        let gauges = IntGaugeVec::new(
+            Opts::new("dtkv_connections", "Open connections after their handshake."),
+            &["port", "tls"],
+        );
+        let state = State {
+            open: FxHashMap::default(),
+            by_identity: HashMap::new(),
+            left: [(clock::now(), None); 2],
+        };
+        let census = Census { state: Mutex::new(state), gauges: registered(registry, gauges) };
+        for port in [PortKind::Peer, PortKind::Client, PortKind::Http] {
+            [false, true].into_iter().for_each(|is_tls| census.gauge(port, is_tls).set(0));
+        }
+        census
+    }
+
+    fn gauge(&self, port: PortKind, is_tls: bool) -> IntGauge {
+        self.gauges.with_label_values(&[port.name(), if is_tls { "true" } else { "false" }])
+    }
+
+    pub(super) fn enter(self: &Arc<Census>, origin: Origin) -> Member {
+        let origin = Arc::new(origin);
+        self.gauge(origin.port, origin.is_tls).inc();
+        self.state.lock().open.insert(origin.id, origin.clone());
+        Member { census: self.clone(), origin }
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Origin>> {
+        self.state.lock().open.values().cloned().collect()
+    }
+
+    /// Counts a connection for this identity instead of its previous one. False if the identity has `limit` others.
+    pub fn count_for(&self, origin: &Origin, identity: &str, limit: u32) -> bool {
+        let mut counted = origin.counted.lock();
+        if counted.as_deref() == Some(identity) {
+            return true;
+        }
+        let mut state = self.state.lock();
+        if state.by_identity.get(identity).is_some_and(|count| *count >= limit) {
+            return false;
+        }
+        // A call may outlive its connection.
+        if state.open.contains_key(&origin.id) {
+            state.uncount(counted.replace(identity.to_owned()));
+            *state.by_identity.entry(identity.to_owned()).or_default() += 1;
+        }
+        true
+    }
+
+    /// The clients that would notice if the node no longer spoke TLS, or plaintext.
+    pub fn clients(&self, is_tls: bool, with_addresses: bool) -> v1::ClientConnections {
+        let state = self.state.lock();
+        let open = || state.open.values().filter(|origin| origin.is_tls == is_tls && is_client(origin));
+        let (count, (left, last)) = (open().count() as u32, state.left[usize::from(is_tls)]);
+        let addresses = open().map(|origin| origin.address).chain(last.filter(|_| count == 0));
+        let addresses: BTreeSet<IpAddr> = addresses.filter(|_| with_addresses).collect();
+        v1::ClientConnections {
+            open: count,
+            idle_ms: if count == 0 { left.elapsed().as_millis() as u64 } else { 0 },
+            addresses: addresses.iter().take(ADDRESSES_SHOWN).map(IpAddr::to_string).collect(),
+        }
+    }
+}
+
+fn is_client(origin: &Origin) -> bool {
+    let is_insider = origin.certificate.as_ref().is_some_and(|shown| shown.is_insider);
+    origin.port == PortKind::Client && !origin.is_local() && !is_insider
+}
+
+impl State {
+    fn uncount(&mut self, identity: Option<String>) {
+        if let Some((identity, count @ 2..)) =
+            identity.and_then(|identity| self.by_identity.remove_entry(&identity))
+        {
+            self.by_identity.insert(identity, count - 1);
+        }
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let Member { census, origin } = self;
+        let mut counted = origin.counted.lock();
+        let mut state = census.state.lock();
+        state.open.remove(&origin.id);
+        state.uncount(counted.take());
+        if is_client(origin) {
+            state.left[usize::from(origin.is_tls)] = (clock::now(), Some(origin.address));
+        }
+        census.gauge(origin.port, origin.is_tls).dec();
+    }
+}

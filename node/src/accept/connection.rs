@@ -1,0 +1,104 @@
+//! An accepted connection, in TLS or plaintext.
+
+use super::census::Member;
+use super::{Origin, Place};
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
+use tonic::transport::server::Connected;
+
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+/// A connection that has completed its handshake.
+pub struct Connection {
+    pub(super) stream: Box<dyn Duplex>,
+    /// The part of the preface that the protocol has yet to read: the handshake has taken it off the stream.
+    pub(super) replay: &'static [u8],
+    /// With TLS, the node speaks first. The caller must then send this many bytes before the timer fires.
+    pub(super) awaited: Option<(usize, Pin<Box<Sleep>>)>,
+    pub(super) member: Member,
+    /// Declared after the stream, so that the place becomes free only when the stream is closed.
+    pub(super) place: Place,
+}
+
+impl Connection {
+    /// Whether the connection was accepted beyond `connections_max`.
+    pub fn is_late(&self) -> bool {
+        self.place.late.is_some()
+    }
+
+    fn poll_stream(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        let Some((bytes, timer)) = &mut self.awaited else { return read };
+        *bytes = bytes.saturating_sub(buffer.filled().len() - before);
+        if *bytes == 0 {
+            self.awaited = None;
+        } else if read.is_pending() && timer.as_mut().poll(context).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        read
+    }
+}
+
+impl Connected for Connection {
+    type ConnectInfo = Arc<Origin>;
+
+    fn connect_info(&self) -> Arc<Origin> {
+        self.member.origin.clone()
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.member.origin.is_cut(context) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        if self.replay.is_empty() {
+            return self.poll_stream(context, buffer);
+        }
+        let (now, later) = self.replay.split_at(self.replay.len().min(buffer.remaining()));
+        buffer.put_slice(now);
+        self.replay = later;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

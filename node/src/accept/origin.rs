@@ -1,0 +1,119 @@
+//! Who is at the other end of a connection.
+
+use crate::tls::{self, Loaded, PortKind};
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::names::{self, Role};
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Context;
+
+/// How long what is open outlives its certificate or token.
+pub const EXPIRY_GRACE_SECONDS: u64 = 300;
+/// How long a connection outlives the trust in its CA.
+const DISTRUST_GRACE_SECONDS: u64 = 3_600;
+
+/// The other end of a connection. Every request has it as an extension.
+#[derive(Debug)]
+pub struct Origin {
+    /// Its address.
+    pub address: IpAddr,
+    /// Whether the connection is encrypted.
+    pub is_tls: bool,
+    /// Its verified certificate.
+    pub certificate: Option<Shown>,
+    pub(super) port: PortKind,
+    pub(super) id: u64,
+    /// The identity among whose connections it counts.
+    pub(super) counted: Mutex<Option<String>>,
+    is_unwanted: AtomicBool,
+    is_cut: AtomicBool,
+    reader: AtomicWaker,
+}
+
+/// The certificate of a caller.
+#[derive(Debug)]
+pub struct Shown {
+    /// `None` if it has no DNS name.
+    pub identity: Option<String>,
+    /// The nodes of this cluster that it names.
+    pub nodes: Vec<u64>,
+    /// When it expires, in seconds since the Unix epoch.
+    pub not_after: u64,
+    pub(super) is_insider: bool,
+    chain: Vec<CertificateDer<'static>>,
+    /// The files with which it was last checked, and since when they do not trust it.
+    trust: Mutex<(Arc<Loaded>, Option<u64>)>,
+}
+
+impl Origin {
+    /// The origin of a new connection.
+    pub fn new(port: PortKind, address: IpAddr, is_tls: bool, certificate: Option<Shown>) -> Origin {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let (counted, is_unwanted, is_cut, reader) = Default::default();
+        Origin { address, is_tls, certificate, port, id, counted, is_unwanted, is_cut, reader }
+    }
+
+    /// Not all of 127.0.0.0/8: service meshes pass on the calls of others from such addresses.
+    pub fn is_local(&self) -> bool {
+        self.address == Ipv4Addr::LOCALHOST || self.address == Ipv6Addr::LOCALHOST
+    }
+
+    /// Has the connection closed at the next check, which leaves time for an answer.
+    pub fn close_soon(&self) {
+        self.is_unwanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Closes the connection if it is unwanted or has outlived its certificate.
+    pub(super) fn check(&self, loaded: Option<&Arc<Loaded>>, now_seconds: u64) {
+        let is_over = self
+            .certificate
+            .as_ref()
+            .zip(loaded)
+            .is_some_and(|(shown, loaded)| shown.is_over(loaded, now_seconds));
+        if is_over || self.is_unwanted.load(Ordering::Relaxed) {
+            self.is_cut.store(true, Ordering::Release);
+            self.reader.wake();
+        }
+    }
+
+    pub(super) fn is_cut(&self, context: &Context<'_>) -> bool {
+        self.reader.register(context.waker());
+        self.is_cut.load(Ordering::Acquire)
+    }
+}
+
+impl Shown {
+    /// For a chain that a handshake has verified with these files.
+    pub(super) fn new(chain: &[CertificateDer<'static>], loaded: Arc<Loaded>) -> Option<Shown> {
+        let names = names::of_certificate(chain.first()?);
+        let node = |name: &String| match loaded.role(name)? {
+            Role::Node(id) => Some(id),
+            Role::Operator | Role::Client(_) => None,
+        };
+        let identity = names::identity(&names);
+        Some(Shown {
+            nodes: names.iter().filter_map(node).collect(),
+            not_after: tls::not_after(&Certificate::from_der(chain.first()?).ok()?),
+            is_insider: identity.as_ref().is_some_and(|identity| loaded.is_insider(identity)),
+            identity,
+            chain: chain.to_vec(),
+            trust: Mutex::new((loaded, None)),
+        })
+    }
+
+    fn is_over(&self, loaded: &Arc<Loaded>, now_seconds: u64) -> bool {
+        let (checked, distrusted) = &mut *self.trust.lock();
+        if checked.credentials.authorities() != loaded.credentials.authorities() {
+            let is_distrusted = loaded.credentials.issuer_of(&self.chain).is_err();
+            *distrusted = is_distrusted.then(|| distrusted.unwrap_or(now_seconds));
+        }
+        *checked = loaded.clone();
+        now_seconds > self.not_after + EXPIRY_GRACE_SECONDS
+            || distrusted.is_some_and(|since| now_seconds > since + DISTRUST_GRACE_SECONDS)
+    }
+}

@@ -1,0 +1,167 @@
+//! Holds what a call needs against the rules of its caller.
+
+use super::grants::Grant;
+use super::{Need, Pass, Writes};
+use crate::audit::{Line, shortened};
+use crate::failure::Failure;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_credentials::access_file::{Mode, Verb};
+use dtkv_credentials::owner;
+use std::sync::Arc;
+
+/// The check of one call or frame.
+pub(super) struct Check<'p> {
+    pass: &'p Pass,
+    group: u32,
+    /// The first need that no rule meets.
+    denial: Option<Denial>,
+    /// Operations with such a need.
+    denied: u64,
+    /// Whether the current operation has one.
+    is_denied: bool,
+    /// Position of the current operation.
+    at: usize,
+    /// The rules that allow its writes, with the keys for those that audit each.
+    allowed: Vec<(&'p Arc<Grant>, Option<String>)>,
+    writes: Writes,
+}
+
+struct Denial {
+    line: Line,
+    message: String,
+    is_refused: bool,
+}
+
+impl Pass {
+    /// Checks a call that needs one thing. The group matters only for needs of keys.
+    ///
+    /// # Errors
+    /// `FORBIDDEN`.
+    pub fn require(&self, group: u32, need: Need<'_>) -> Result<(), Failure> {
+        if self.mode == Mode::Off && (need != Need::Operate || self.may_operate()) {
+            return Ok(());
+        }
+        let mut check = Check::new(self, group);
+        check.need(need);
+        check.end_operation();
+        check.finish().1.map_or(Ok(()), Err)
+    }
+
+    /// Checks a call on keys, which `needs` describes.
+    ///
+    /// # Errors
+    /// `FORBIDDEN`.
+    pub fn check_call(
+        &self,
+        group: u32,
+        needs: impl FnOnce(&mut dyn FnMut(Need<'_>)),
+    ) -> Result<Writes, Failure> {
+        if self.mode == Mode::Off {
+            return Ok(Writes::default());
+        }
+        let mut check = Check::new(self, group);
+        needs(&mut |need| check.need(need));
+        check.end_operation();
+        let (writes, refusal) = check.finish();
+        refusal.map_or(Ok(writes), Err)
+    }
+
+    pub(super) fn may_act_as(&self, client: &[u8]) -> bool {
+        let is_own =
+            self.holder.owner_prefix.map_or(!owner::is_bound(client), |prefix| client.starts_with(&prefix));
+        is_own || self.holder.grants.may_operate()
+    }
+}
+
+impl<'p> Check<'p> {
+    pub fn new(pass: &'p Pass, group: u32) -> Check<'p> {
+        let (denial, denied, is_denied, at, allowed, writes) = Default::default();
+        Check { pass, group, denial, denied, is_denied, at, allowed, writes }
+    }
+
+    /// Notes a need of the current operation.
+    #[inline]
+    pub fn need(&mut self, need: Need<'_>) {
+        let (pass, group, grants) = (self.pass, self.group, &self.pass.holder.grants);
+        let is_met = match need {
+            Need::Read(key) => grants.find(Verb::Read, group, key).is_some(),
+            Need::Write(key) => {
+                let found = grants.find(Verb::Write, group, key);
+                self.allowed.extend(found.map(|grant| (grant, grant.audits_each.then(|| shortened(key)))));
+                found.is_some()
+            }
+            Need::AnyRule => !grants.all().is_empty() || pass.has_right_to_operate(),
+            Need::Group => grants.any_in(group).is_some() || grants.may_operate(),
+            Need::Owner(client) => pass.may_act_as(client),
+            Need::Owned(client) => {
+                let is_own = pass.holder.owner_prefix.is_some_and(|prefix| client.starts_with(&prefix));
+                (is_own && grants.any_in(group).is_some()) || grants.find(Verb::Read, group, b"").is_some()
+            }
+            Need::Operate => pass.has_right_to_operate(),
+        };
+        if !is_met {
+            self.is_denied = true;
+            self.denial.get_or_insert_with(|| Denial::new(pass, group, need));
+        }
+    }
+
+    /// Ends the current operation. Returns whether it is refused.
+    #[inline]
+    pub fn end_operation(&mut self) -> bool {
+        self.denied += u64::from(self.is_denied);
+        let is_refused = std::mem::take(&mut self.is_denied) && self.pass.mode == Mode::Enforce;
+        for (grant, key) in self.allowed.drain(..).filter(|_| !is_refused) {
+            self.writes.add(grant, 1, key.map(|key| (self.at, key)));
+        }
+        self.at += 1;
+        is_refused
+    }
+
+    /// Records a denial. Returns the writes that were allowed, and the failure for the first refused operation.
+    pub fn finish(self) -> (Writes, Option<Failure>) {
+        let writes = self.writes.by(self.pass, self.group);
+        let Some(Denial { line, message, is_refused }) = self.denial else { return (writes, None) };
+        self.pass.record_refusal(Line { count: self.denied, ..line });
+        (writes, is_refused.then(|| Failure::new(Reason::Forbidden, message)))
+    }
+}
+
+impl Denial {
+    #[cold]
+    fn new(pass: &Pass, group: u32, need: Need<'_>) -> Denial {
+        let has_credentials = pass.holder.owner_prefix.is_some();
+        let (verb, key) = match need {
+            Need::Read(key) => ("read", Some(shortened(key))),
+            Need::Write(key) => ("write", Some(shortened(key))),
+            Need::Owned(_) => ("read", Some(String::new())),
+            Need::AnyRule | Need::Group => ("use", None),
+            Need::Owner(_) => ("own", None),
+            Need::Operate => ("operate", None),
+        };
+        let rules = format!("rules for it: {}", shortened(pass.holder.grants.text().as_bytes()));
+        let what = match (need, key.as_deref()) {
+            (_, Some("")) => format!("{verb} every key of g{group}; {rules}"),
+            (_, Some(key)) => format!("{verb} {key:.200} in g{group}; {rules}"),
+            (Need::Group, _) => format!("use g{group}; {rules}"),
+            (Need::Owner(_), _) if has_credentials => {
+                "use this client id; begin it with the owner_prefix of WhoAmI".to_owned()
+            }
+            (Need::Owner(_), _) => "use this client id; take a random UUID of version 4".to_owned(),
+            (Need::Operate, _) => format!(
+                "call {}, which operates the cluster; use the certificate of a node or of the operator, or credentials \
+                 with a rule for operate",
+                pass.call
+            ),
+            _ => "use this cluster, because no rule names it; give --credentials that have one".to_owned(),
+        };
+        let who = if has_credentials { pass.identity() } else { "a caller without credentials" };
+        let is_refused = pass.mode == Mode::Enforce || (need == Need::Operate && !pass.may_operate());
+        let group = (!matches!(need, Need::AnyRule | Need::Operate)).then_some(group);
+        let outcome = if is_refused { "forbidden" } else { "logged" };
+        Denial {
+            line: Line { group, key, outcome, ..pass.line(verb) },
+            message: format!("{who} may not {what}"),
+            is_refused,
+        }
+    }
+}

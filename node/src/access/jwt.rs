@@ -1,0 +1,114 @@
+//! Verifies the tokens of ServiceAccounts offline. The key decides the algorithm, never the token.
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use dtkv_credentials::{Problem, access_file, token};
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
+use serde::Deserialize;
+
+/// How far the issuer's clock may be ahead.
+const CLOCK_SKEW_SECONDS: u64 = 60;
+
+pub(super) struct Issuer {
+    url: String,
+    audience: String,
+    keys: Vec<Key>,
+}
+
+enum Key {
+    Rs256(RsaPublicKeyComponents<Vec<u8>>),
+    Es256(UnparsedPublicKey<Vec<u8>>),
+}
+
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<serde_json::Value>,
+}
+
+#[derive(Deserialize)]
+struct Claims {
+    iss: String,
+    sub: String,
+    aud: Audience,
+    exp: u64,
+    #[serde(default)]
+    nbf: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Audience {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl Issuer {
+    /// Skips keys of other kinds, so that they do not hold up the rest of the file.
+    pub fn new(issuer: &access_file::Issuer) -> Result<Issuer, Problem> {
+        let set: KeySet = serde_json::from_str(&issuer.keys).map_err(|error| {
+            Problem(format!("the keys of {} are not a JSON Web Key Set: {error}", issuer.url))
+        })?;
+        let keys = set.keys.iter().filter_map(Key::new).collect();
+        Ok(Issuer { url: issuer.url.clone(), audience: issuer.audience.clone(), keys })
+    }
+}
+
+impl Key {
+    fn new(key: &serde_json::Value) -> Option<Key> {
+        let bytes = |name: &str| decode(key[name].as_str()?);
+        match key["kty"].as_str()? {
+            "RSA" => {
+                let n = bytes("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
+                Some(Key::Rs256(RsaPublicKeyComponents { n, e: bytes("e")? }))
+            }
+            "EC" if key["crv"] == "P-256" => {
+                let uncompressed = [vec![4], bytes("x")?, bytes("y")?].concat();
+                Some(Key::Es256(UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, uncompressed)))
+            }
+            _ => None,
+        }
+    }
+
+    fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
+        match self {
+            Key::Rs256(key) => key.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature).is_ok(),
+            Key::Es256(key) => key.verify(message, signature).is_ok(),
+        }
+    }
+}
+
+/// Returns the identity and the time of expiry, which the caller has to check.
+pub(super) fn verify(issuers: &[Issuer], text: &str, now_seconds: u64) -> Result<(String, u64), String> {
+    let (signed, claims, signature) =
+        split(text).ok_or("it is neither one of `dtkv token` nor a projected token of a ServiceAccount")?;
+    let has_signed = |issuer: &&Issuer| {
+        issuer.url == claims.iss
+            && issuer.keys.iter().any(|key| key.has_signed(signed.as_bytes(), &signature))
+    };
+    let signers: Vec<&Issuer> = issuers.iter().filter(has_signed).collect();
+    let first =
+        signers.first().ok_or("it is not signed by an RS256 or ES256 key of an issuer in the access file")?;
+    let audiences = match &claims.aud {
+        Audience::One(audience) => std::slice::from_ref(audience),
+        Audience::Several(audiences) => audiences,
+    };
+    if !signers.iter().any(|issuer| audiences.contains(&issuer.audience)) {
+        return Err(format!("it is for another audience; ask for one for {}", first.audience));
+    }
+    if claims.nbf > now_seconds + CLOCK_SKEW_SECONDS {
+        return Err("it is not valid yet; check the clock of this node".to_owned());
+    }
+    Ok((token::service_account(&claims.sub).ok_or("its subject is not a ServiceAccount")?, claims.exp))
+}
+
+fn split(text: &str) -> Option<(&str, Claims, Vec<u8>)> {
+    let (signed, signature) = text.rsplit_once('.')?;
+    let claims = serde_json::from_slice(&decode(signed.split_once('.')?.1)?).ok()?;
+    Some((signed, claims, decode(signature)?))
+}
+
+fn decode(text: &str) -> Option<Vec<u8>> {
+    BASE64_URL_SAFE_NO_PAD.decode(text).ok()
+}

@@ -1,0 +1,235 @@
+//! Who a caller is. That is settled when its call begins, and again for a stream when the rules change.
+
+use super::AccessControl;
+use super::policy::{Holder, Login, Policy};
+use crate::accept::{EXPIRY_GRACE_SECONDS, Origin};
+use crate::audit::{Line, shortened};
+use crate::clock;
+use crate::failure::Failure;
+use axum::http::HeaderValue;
+use dtkv_contract::v1;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_credentials::access_file::{ANYONE, Mode};
+use dtkv_credentials::token;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The wall clock may jump, so a stream looks at it at least this often.
+const EXPIRY_INTERVAL_SECONDS: u64 = 60;
+const CONNECTIONS_RETRY_AFTER_MS: u32 = 1_000;
+
+/// The caller of one call, under one version of the rules.
+#[derive(Clone)]
+pub struct Pass {
+    pub(super) control: Arc<AccessControl>,
+    pub(super) call: &'static str,
+    pub(super) mode: Mode,
+    pub(super) holder: Arc<Holder>,
+    /// None for a call that a peer has forwarded.
+    pub(super) origin: Option<Arc<Origin>>,
+    authorization: Option<HeaderValue>,
+    /// When the token expires, in seconds since the Unix epoch.
+    not_after: Option<u64>,
+    policies: watch::Receiver<Arc<Policy>>,
+}
+
+impl AccessControl {
+    /// Identifies the caller of a call.
+    ///
+    /// # Errors
+    /// If access is enforced, and its token is not accepted or its identity has too many connections.
+    pub fn pass(
+        self: &Arc<Self>,
+        call: &'static str,
+        origin: Arc<Origin>,
+        authorization: Option<HeaderValue>,
+    ) -> Result<Pass, Failure> {
+        let pass = self.identify(call, origin, authorization, 0)?;
+        pass.count_connection()?;
+        Ok(pass)
+    }
+
+    /// The caller for whom a peer vouches. It gets the rights of this identity, not those of the peer.
+    pub fn vouched(self: &Arc<Self>, call: &'static str, identity: &str) -> Pass {
+        self.unchecked(call, if identity.is_empty() { ANYONE } else { identity }).0
+    }
+
+    fn unchecked(self: &Arc<Self>, call: &'static str, identity: &str) -> (Pass, Arc<Policy>) {
+        let mut policies = self.policy.subscribe();
+        let policy = policies.borrow_and_update().clone();
+        let is_insider =
+            identity != ANYONE && self.entrance.tls.loaded().is_some_and(|tls| tls.is_insider(identity));
+        let holder = if is_insider { policy.insider(identity) } else { policy.holder(identity) };
+        let (control, mode) = (self.clone(), policy.mode);
+        (
+            Pass {
+                control,
+                call,
+                mode,
+                holder,
+                origin: None,
+                authorization: None,
+                not_after: None,
+                policies,
+            },
+            policy,
+        )
+    }
+
+    fn identify(
+        self: &Arc<Self>,
+        call: &'static str,
+        origin: Arc<Origin>,
+        authorization: Option<HeaderValue>,
+        grace_seconds: u64,
+    ) -> Result<Pass, Failure> {
+        let certified = origin.certificate.as_ref().and_then(|shown| shown.identity.as_deref());
+        let (pass, policy) = self.unchecked(call, certified.unwrap_or(ANYONE));
+        let token = authorization.as_ref().filter(|_| policy.mode != Mode::Off);
+        let login = token.map(|token| log_in(&policy, &origin, token, grace_seconds));
+        let pass = Pass { origin: Some(origin), authorization, ..pass };
+        match login {
+            None => Ok(pass),
+            Some(Ok((holder, not_after))) => Ok(Pass { holder, not_after, ..pass }),
+            Some(Err(why)) => pass.failed_login(&why).map(|()| pass),
+        }
+    }
+}
+
+fn bearer(authorization: &HeaderValue) -> Option<&str> {
+    let (scheme, text) = authorization.to_str().ok()?.split_once(' ')?;
+    (scheme.eq_ignore_ascii_case("bearer") && text.len() <= token::BYTES_MAX).then(|| text.trim())
+}
+
+fn log_in(
+    policy: &Policy,
+    origin: &Origin,
+    authorization: &HeaderValue,
+    grace_seconds: u64,
+) -> Result<Login, String> {
+    if !origin.is_tls && !origin.is_local() {
+        return Err("it was sent in plaintext, where others can read it; replace it, and use TLS".to_owned());
+    }
+    let malformed =
+        || format!("the metadata authorization must be `Bearer` and at most {} bytes", token::BYTES_MAX);
+    let login = policy.log_in(bearer(authorization).ok_or_else(malformed)?, clock::wall_seconds())?;
+    match seconds_left(login.1, grace_seconds) {
+        Some(0) => Err("it has expired; read it again from its file".to_owned()),
+        _ => Ok(login),
+    }
+}
+
+fn seconds_left(not_after: Option<u64>, grace_seconds: u64) -> Option<u64> {
+    not_after.map(|end| end.saturating_add(grace_seconds).saturating_sub(clock::wall_seconds()))
+}
+
+impl Pass {
+    /// The pass that the gate has attached to a request.
+    pub fn of<T>(request: &tonic::Request<T>) -> Pass {
+        request.extensions().get().cloned().expect("the gate lets no call of the contract in without a pass")
+    }
+
+    /// Like `token:legacy`.
+    pub fn identity(&self) -> &str {
+        &self.holder.identity
+    }
+
+    /// Whether the caller may operate the cluster while the rules are as they are.
+    pub fn may_operate(&self) -> bool {
+        self.has_right_to_operate() || (self.mode != Mode::Enforce && self.control.is_operate_open)
+    }
+
+    pub(super) fn has_right_to_operate(&self) -> bool {
+        let is_local = self.origin.as_ref().is_some_and(|origin| origin.is_local());
+        self.holder.grants.may_operate() || (is_local && self.control.loopback_operates)
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.policies.has_changed().unwrap_or(false)
+            || seconds_left(self.not_after, EXPIRY_GRACE_SECONDS) == Some(0)
+    }
+
+    /// Waits until [`Pass::renew`] has something to do.
+    pub async fn outdated(&self) {
+        while !self.is_outdated() {
+            let left = seconds_left(self.not_after, EXPIRY_GRACE_SECONDS).unwrap_or(u64::MAX);
+            let wait = Duration::from_secs(left.min(EXPIRY_INTERVAL_SECONDS));
+            let _ = tokio::time::timeout(wait, self.policies.clone().changed()).await;
+        }
+    }
+
+    /// Identifies the caller of a stream again if the rules have changed or its token has expired. Returns whether it
+    /// did.
+    ///
+    /// # Errors
+    /// If the token is no longer accepted.
+    #[inline]
+    pub fn renew(&mut self) -> Result<bool, Failure> {
+        if !self.is_outdated() {
+            return Ok(false);
+        }
+        *self = match self.origin.clone() {
+            Some(origin) => {
+                self.control.identify(self.call, origin, self.authorization.clone(), EXPIRY_GRACE_SECONDS)?
+            }
+            None => self.control.vouched(self.call, self.identity()),
+        };
+        Ok(true)
+    }
+
+    /// The answer to `WhoAmI`.
+    pub fn describe(&self) -> v1::WhoAmIResponse {
+        let certificate = self.origin.as_ref().and_then(|origin| origin.certificate.as_ref());
+        let certificate = certificate.filter(|shown| shown.identity.as_deref() == Some(self.identity()));
+        v1::WhoAmIResponse {
+            identity: self.identity().to_owned(),
+            mode: self.mode.name().to_owned(),
+            rules: self.holder.grants.all().iter().map(|grant| grant.text.clone()).collect(),
+            may_operate: self.may_operate(),
+            owner_prefix: self.holder.owner_prefix.into_iter().flatten().collect(),
+            not_after: self.not_after.or(certificate.map(|shown| shown.not_after)).unwrap_or(0),
+        }
+    }
+
+    /// A line of the audit about this caller.
+    pub fn line(&self, verb: &'static str) -> Line {
+        let from = self.origin.as_ref().map(|origin| origin.address);
+        Line { who: self.identity().to_owned(), from, verb, call: self.call, count: 1, ..Line::default() }
+    }
+
+    pub(super) fn record_refusal(&self, line: Line) {
+        self.control.refused.with_label_values(&[line.outcome]).inc_by(line.count);
+        self.control.entrance.audit.refusal(line);
+    }
+
+    fn failed_login(&self, why: &str) -> Result<(), Failure> {
+        let claimed = self.authorization.as_ref().and_then(bearer).and_then(token::claimed_identity);
+        let claimed = claimed.map_or_else(String::new, |who| format!(" of {}", shortened(who.as_bytes())));
+        let message = format!("the token{claimed} is not accepted: {why}");
+        let is_enforced = self.mode == Mode::Enforce;
+        let outcome = if is_enforced { "unauthenticated" } else { "logged" };
+        self.record_refusal(Line { outcome, detail: Some(message.clone()), ..self.line("login") });
+        if is_enforced { Err(Failure::new(Reason::Unauthenticated, message)) } else { Ok(()) }
+    }
+
+    fn count_connection(&self) -> Result<(), Failure> {
+        let Some(origin) =
+            self.origin.as_ref().filter(|_| self.mode == Mode::Enforce && !self.holder.is_insider)
+        else {
+            return Ok(());
+        };
+        let by_address = self.holder.owner_prefix.is_none().then(|| origin.address.to_string());
+        let (who, limit) = (by_address.as_deref().unwrap_or(self.identity()), self.control.connections_max);
+        if self.control.entrance.census.count_for(origin, who, limit) {
+            return Ok(());
+        }
+        origin.close_soon();
+        self.record_refusal(Line { outcome: "connections", ..self.line("connect") });
+        let message = format!(
+            "{who} has {limit} connections to this node, which is the limit (limits.connections_per_identity_max); \
+             share one client in each process"
+        );
+        Err(Failure::overloaded(message, CONNECTIONS_RETRY_AFTER_MS))
+    }
+}

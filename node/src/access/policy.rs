@@ -1,0 +1,133 @@
+//! One version of the access file, arranged for lookups.
+
+use super::grants::{Grant, Grants};
+use super::jwt::{self, Issuer};
+use dtkv_credentials::access_file::{ANYONE, AccessFile, Hashes, Mode, Rule, Verb};
+use dtkv_credentials::{Problem, owner, sha256, token};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+const VERIFIED_MAX: usize = 10_000;
+
+/// An identity and what it may do.
+#[derive(Debug)]
+pub(super) struct Holder {
+    pub identity: String,
+    /// None without credentials.
+    pub owner_prefix: Option<[u8; 8]>,
+    pub grants: Grants,
+    /// A node or the operator.
+    pub is_insider: bool,
+}
+
+/// The holder of a token, and when the token expires, in seconds since the Unix epoch.
+pub(super) type Login = (Arc<Holder>, Option<u64>);
+
+pub(super) struct Policy {
+    pub mode: Mode,
+    /// Of the file; empty without one.
+    pub hash: String,
+    /// The identities that rules name.
+    holders: HashMap<String, Arc<Holder>>,
+    anyone: Arc<Holder>,
+    tokens: BTreeMap<String, Hashes>,
+    issuers: Vec<Issuer>,
+    /// By the hash of the token.
+    verified: Mutex<HashMap<[u8; 32], Login>>,
+}
+
+impl Holder {
+    fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Holder {
+        let owner_prefix = (identity != ANYONE).then(|| owner::prefix(identity));
+        Holder { identity: identity.to_owned(), owner_prefix, grants: Grants::new(grants), is_insider: false }
+    }
+}
+
+impl Policy {
+    pub fn without_rules(mode: Mode) -> Policy {
+        let (hash, holders, tokens, issuers, verified) = Default::default();
+        Policy {
+            mode,
+            hash,
+            holders,
+            anyone: Arc::new(Holder::new(ANYONE, Vec::new())),
+            tokens,
+            issuers,
+            verified,
+        }
+    }
+
+    pub fn new(file: AccessFile, hash: String) -> Result<Policy, Problem> {
+        let issuers = file.issuer.iter().map(Issuer::new).collect::<Result<_, _>>()?;
+        let mut named: HashMap<&str, Vec<Arc<Grant>>> = HashMap::new();
+        for rule in file.allow.iter().filter(|_| file.mode != Mode::Off) {
+            let grant = Arc::new(Grant::new(rule));
+            rule.who.iter().for_each(|who| named.entry(who).or_default().push(grant.clone()));
+        }
+        let public = named.remove(ANYONE).unwrap_or_default();
+        let holder = |(who, own): (&str, Vec<_>)| {
+            (who.to_owned(), Arc::new(Holder::new(who, [own, public.clone()].concat())))
+        };
+        let holders = named.into_iter().map(holder).collect();
+        let anyone = Arc::new(Holder::new(ANYONE, public));
+        Ok(Policy {
+            mode: file.mode,
+            hash,
+            holders,
+            anyone,
+            tokens: file.tokens,
+            issuers,
+            verified: Mutex::default(),
+        })
+    }
+
+    pub fn holder(&self, identity: &str) -> Arc<Holder> {
+        match self.holders.get(identity) {
+            Some(holder) => holder.clone(),
+            None if identity == ANYONE => self.anyone.clone(),
+            None => Arc::new(Holder::new(identity, self.anyone.grants.all().to_vec())),
+        }
+    }
+
+    /// Whoever has the key of a node has its data, so no rule could keep anything from it.
+    pub fn insider(&self, identity: &str) -> Arc<Holder> {
+        let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
+        let everything =
+            Arc::new(Grant::new(&Rule { verbs, prefix: Some(String::new()), ..Rule::default() }));
+        let grants = [&[everything], self.holder(identity).grants.all()].concat();
+        Arc::new(Holder { is_insider: true, ..Holder::new(identity, grants) })
+    }
+
+    /// Checks everything about a token except its expiry.
+    pub fn log_in(&self, text: &str, now_seconds: u64) -> Result<Login, String> {
+        let key = sha256(text.as_bytes());
+        if let Some(login) = self.verified.lock().get(&key) {
+            return Ok(login.clone());
+        }
+        let login = match token::static_name(text) {
+            Some(name) => (self.static_holder(name, text)?, None),
+            None => {
+                let (identity, not_after) = jwt::verify(&self.issuers, text, now_seconds)?;
+                (self.holder(&identity), Some(not_after))
+            }
+        };
+        let mut verified = self.verified.lock();
+        if verified.len() >= VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.insert(key, login.clone());
+        Ok(login)
+    }
+
+    fn static_holder(&self, name: &str, text: &str) -> Result<Arc<Holder>, String> {
+        // Only hashes are compared, so the time that it takes says nothing about a token.
+        let (hash, known) = (token::hash(text), self.tokens.get(name).map_or(&[][..], Hashes::all));
+        match known.iter().any(|known| known.eq_ignore_ascii_case(&hash)) {
+            true => Ok(self.holder(&format!("token:{name}"))),
+            false => {
+                Err("its hash is not in the access file under its name; use the current token".to_owned())
+            }
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! The record of changes and refusals, as JSON lines. Nothing here blocks: lines that cannot be written are counted, and
+//! their number is a line of its own.
+
+mod sink;
+
+use crate::clock;
+use crate::config::AuditConfig;
+use crate::telemetry::registered;
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use parking_lot::Mutex;
+use prometheus::{IntCounter, Registry};
+use serde::Serialize;
+use sink::Sink;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const QUEUE_LINES: usize = 8_192;
+/// For refusals, and again for single writes, so that neither crowds out changes through `Admin`.
+const LINES_PER_SECOND: usize = 1_000;
+const SUMMARIES_MAX: usize = 10_000;
+const SUMMARY_SECONDS: u64 = 60;
+const SECOND: Duration = Duration::from_secs(1);
+/// Keys and requests are cut to this length.
+const TEXT_BYTES_MAX: usize = 1_024;
+
+/// One line. `node/docs/security.md` describes the fields.
+#[derive(Clone, Debug, Default, Serialize)]
+#[allow(missing_docs)]
+pub struct Line {
+    pub who: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<IpAddr>,
+    pub verb: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub call: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
+    pub count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indexes: Option<[u64; 2]>,
+    pub outcome: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+}
+
+/// Text from a caller, for a line or an error.
+pub fn shortened(text: &[u8]) -> String {
+    let cut = if text.len() > TEXT_BYTES_MAX { "..." } else { "" };
+    String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]).into_owned() + cut
+}
+
+/// The audit of one node.
+#[derive(Debug)]
+pub struct Audit {
+    queue: Sender<Task>,
+    held: Arc<Held>,
+}
+
+enum Task {
+    /// With its time in ms.
+    Write(u64, Box<Line>),
+    Flush(Sender<()>),
+}
+
+/// What makes lines the same: identity, verb, outcome, group, and the rule or the key's first segment.
+type Same = (String, &'static str, &'static str, Option<u32>, Option<String>);
+
+/// Lines that are being added up.
+#[derive(Debug)]
+struct Held {
+    /// The repetitions in this second.
+    refusals: Mutex<HashMap<(Same, Option<IpAddr>), Line>>,
+    summaries: Mutex<HashMap<Same, Line>>,
+    /// The lines for single writes in this second.
+    singles: Mutex<usize>,
+    lost: IntCounter,
+}
+
+impl Audit {
+    /// Starts the thread that writes. It ends when the audit is dropped.
+    pub fn start(config: &AuditConfig, node: u64, registry: &Registry) -> Audit {
+        let (audit, tasks) = Audit::new(registry);
+        let (held, sink) = (audit.held.clone(), Sink::new(config, node, audit.held.lost.clone()));
+        let thread = std::thread::Builder::new().name("audit".into());
+        thread
+            .spawn(move || held.run(&tasks, sink))
+            .expect("the operating system starts a thread at the start of the node");
+        audit
+    }
+
+    fn new(registry: &Registry) -> (Audit, Receiver<Task>) {
+        let lost =
+            IntCounter::new("dtkv_audit_lines_lost_total", "Lines of the audit that were not written.");
+        let (refusals, summaries, singles) = Default::default();
+        let held = Held { refusals, summaries, singles, lost: registered(registry, lost) };
+        let (queue, tasks) = crossbeam_channel::bounded(QUEUE_LINES);
+        (Audit { queue, held: Arc::new(held) }, tasks)
+    }
+
+    /// Writes a line.
+    pub fn write(&self, line: Line) {
+        if self.queue.try_send(Task::Write(clock::wall_ms(), Box::new(line))).is_err() {
+            self.held.lost.inc();
+        }
+    }
+
+    /// Writes a refusal at once, and its repetitions as one line a second.
+    pub fn refusal(&self, line: Line) {
+        let mut refusals = self.held.refusals.lock();
+        let same = (line.same(), line.from);
+        if let Some(repeated) = refusals.get_mut(&same) {
+            *repeated = Line { count: repeated.count + line.count, ..line };
+        } else if refusals.len() < LINES_PER_SECOND {
+            refusals.insert(same, Line::default());
+            self.write(line);
+        } else {
+            self.held.lost.inc();
+        }
+    }
+
+    /// Writes the line of a single write, unless there are too many in this second.
+    pub fn single_write(&self, line: impl FnOnce() -> Line) {
+        let mut singles = self.held.singles.lock();
+        *singles += 1;
+        if *singles <= LINES_PER_SECOND { self.write(line()) } else { self.held.lost.inc() }
+    }
+
+    /// Adds writes to the line of this minute.
+    pub fn summarize(&self, line: Line) {
+        let (same, mut summaries) = (line.same(), self.held.summaries.lock());
+        if let Some(sum) = summaries.get_mut(&same) {
+            sum.count += line.count;
+            sum.from = sum.from.filter(|_| sum.from == line.from);
+            sum.indexes =
+                sum.indexes.into_iter().chain(line.indexes).reduce(|a, b| [a[0].min(b[0]), a[1].max(b[1])]);
+        } else if summaries.len() < SUMMARIES_MAX {
+            summaries.insert(same, line);
+        } else {
+            self.held.lost.inc();
+        }
+    }
+
+    /// Writes everything that is held back. Blocks for a few seconds at most.
+    pub fn flush(&self) {
+        let (done, waiting) = crossbeam_channel::bounded(1);
+        if self.queue.send_timeout(Task::Flush(done), SECOND).is_ok() {
+            let _ = waiting.recv_timeout(SECOND * 3);
+        }
+    }
+}
+
+impl Line {
+    fn same(&self) -> Same {
+        let subject = self.rule.as_deref().or_else(|| self.key.as_ref()?.split('.').next());
+        (self.who.clone(), self.verb, self.outcome, self.group, subject.map(str::to_owned))
+    }
+}
+
+impl Held {
+    fn run(&self, tasks: &Receiver<Task>, mut sink: Sink) {
+        for second in 1_u64.. {
+            let (end, mut flush) = (clock::now() + SECOND, None);
+            while flush.is_none() && clock::now() < end {
+                match tasks.recv_deadline(end) {
+                    Ok(Task::Write(time_ms, line)) => sink.write(time_ms, &line),
+                    Ok(Task::Flush(done)) => flush = Some(done),
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+            }
+            let due = self.end_second(flush.is_some() || second.is_multiple_of(SUMMARY_SECONDS));
+            due.iter().for_each(|line| sink.write(clock::wall_ms(), line));
+            sink.end_second();
+        }
+    }
+
+    /// The lines that are due.
+    fn end_second(&self, with_summaries: bool) -> Vec<Line> {
+        *self.singles.lock() = 0;
+        let mut refusals = self.refusals.lock();
+        refusals.retain(|_, repeated| repeated.count > 0);
+        let mut due: Vec<Line> = refusals.values_mut().map(std::mem::take).collect();
+        if with_summaries {
+            due.extend(std::mem::take(&mut *self.summaries.lock()).into_values());
+        }
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(key: &str) -> Line {
+        Line { who: "token:a".into(), key: Some(key.into()), count: 1, ..Line::default() }
+    }
+
+    #[test]
+    fn repeated_refusals_are_one_line_a_second_and_all_are_counted() {
+        let (audit, tasks) = Audit::new(&Registry::new());
+        let counts = || audit.held.end_second(false).iter().map(|line| line.count).collect::<Vec<_>>();
+        ["a.1", "a.2", "a.3", "b"].into_iter().for_each(|key| audit.refusal(line(key)));
+        assert_eq!((tasks.len(), counts()), (2, vec![2]));
+        ["a.4", "b"].into_iter().for_each(|key| audit.refusal(line(key)));
+        assert_eq!((tasks.len(), counts(), counts()), (3, vec![1], vec![]));
+    }
+
+    #[test]
+    fn writes_are_added_up_with_their_indexes() {
+        let (audit, _tasks) = Audit::new(&Registry::new());
+        [7, 5, 6]
+            .into_iter()
+            .for_each(|index| audit.summarize(Line { indexes: Some([index; 2]), ..line("a") }));
+        assert!(audit.held.end_second(false).is_empty());
+        let due = audit.held.end_second(true);
+        assert_eq!((due.len(), due[0].count, due[0].indexes), (1, 3, Some([5, 7])));
+    }
+
+    #[test]
+    fn floods_and_a_stuck_writer_lose_lines_and_block_nobody() {
+        let (audit, tasks) = Audit::new(&Registry::new());
+        for number in 0..LINES_PER_SECOND + 5 {
+            audit.single_write(|| line("a"));
+            audit.refusal(line(&number.to_string()));
+        }
+        assert_eq!((tasks.len(), audit.held.lost.get()), (2 * LINES_PER_SECOND, 10));
+        (0..QUEUE_LINES).for_each(|_| audit.write(line("a")));
+        assert_eq!(audit.held.lost.get(), 10 + 2 * LINES_PER_SECOND as u64);
+    }
+}

@@ -1,0 +1,40 @@
+//! What is wrong with files that a node reads again and again.
+
+use crate::clock;
+use parking_lot::Mutex;
+use prometheus::IntCounter;
+use std::time::{Duration, Instant};
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The result of the last reading.
+#[derive(Debug)]
+pub struct LastReading {
+    failures: IntCounter,
+    /// The problem, and when it was last logged.
+    problem: Mutex<Option<(String, Instant)>>,
+}
+
+impl LastReading {
+    pub fn new(failures: IntCounter) -> LastReading {
+        LastReading { failures, problem: Mutex::default() }
+    }
+
+    /// Counts a failure, and warns of it once a minute.
+    pub fn note(&self, result: Result<(), String>) {
+        let mut known = self.problem.lock();
+        let Err(problem) = result else { return *known = None };
+        self.failures.inc();
+        if known
+            .as_ref()
+            .is_none_or(|(known, logged)| *known != problem || logged.elapsed() >= WARNING_INTERVAL)
+        {
+            tracing::warn!("{problem}");
+            *known = Some((problem, clock::now()));
+        }
+    }
+
+    pub fn problem(&self) -> Option<String> {
+        self.problem.lock().as_ref().map(|(problem, _)| problem.clone())
+    }
+}

@@ -1,0 +1,45 @@
+//! The right of a plain watch to its keys, for as long as it runs.
+
+use super::Plain;
+use crate::access::{Need, Pass};
+use crate::failure::Failure;
+use crate::ids::GroupId;
+use crate::planted::{self, Fault};
+use bytes::Bytes;
+
+pub(super) struct Permit {
+    pass: Pass,
+    group: GroupId,
+    keys: Vec<Bytes>,
+}
+
+impl Permit {
+    pub fn new(pass: Pass, request: &impl Plain) -> Result<Permit, Failure> {
+        let permit = Permit { pass, group: request.group(), keys: request.keys() };
+        permit.check().map(|()| permit)
+    }
+
+    pub fn identity(&self) -> &str {
+        self.pass.identity()
+    }
+
+    fn check(&self) -> Result<(), Failure> {
+        self.keys.iter().try_for_each(|key| self.pass.require(self.group.0, Need::Read(key)))
+    }
+
+    fn renew(&mut self) -> Result<(), Failure> {
+        if self.pass.renew()? && !planted::has(Fault::WatchNotJudgedAgain) { self.check() } else { Ok(()) }
+    }
+
+    /// Waits for a response, unless the right ends before it is there.
+    pub async fn during<T>(&mut self, next: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let mut next = std::pin::pin!(next);
+        loop {
+            tokio::select! {
+                biased;
+                response = &mut next => return self.renew().and(response),
+                () = self.pass.outdated() => self.renew()?,
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! What each call needs. The gate refuses a call that has no row here.
+
+use crate::access::{Need, needs};
+use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::service::txn::read_op;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::{self, Code};
+
+/// What the gate checks before it reads a request. Calls on keys are checked again once their keys are known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Row {
+    Public,
+    AnyRule,
+    Operate,
+}
+
+#[rustfmt::skip]
+const ROWS: &[(&str, Row, &[&str])] = &[
+    ("dtkv.v1.Kv", Row::AnyRule, &[
+        "Get", "Put", "List", "Remove", "Mkdir", "BatchPut", "BatchGet", "BatchGetPage", "BatchRemove", "CompareAndSet",
+        "UpdateTtl", "KeepAlive", "DropOwner", "ListOwned", "TryLock", "Unlock", "UpdateLease", "Txn", "WatchState",
+        "WatchEvents", "Watch", "Pipe",
+    ]),
+    ("dtkv.v1.Admin", Row::AnyRule, &[
+        "Identity", "WhoAmI", "Limits", "ListGroups", "GroupStatus", "ListNodes", "ListExternalAddresses", "TreeDigest",
+    ]),
+    ("dtkv.v1.Admin", Row::Operate, &[
+        "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
+        "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
+    ]),
+    ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
+    ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
+    ("grpc.health.v1.Health", Row::Public, &["Check", "Watch"]),
+];
+
+/// The name and the row of the call at this path.
+pub(super) fn row(path: &str) -> Option<(&'static str, Row)> {
+    let (service, call) = path.strip_prefix('/')?.split_once('/')?;
+    let mut rows = ROWS.iter().filter(|(name, ..)| *name == service);
+    rows.find_map(|(_, row, calls)| Some((*calls.iter().find(|name| **name == call)?, *row)))
+}
+
+/// The request of a unary call on keys. No such call compiles without it.
+pub(super) trait Guarded {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>));
+}
+
+macro_rules! guarded {
+    (|$request:ident, $need:ident| $($message:ident [$($field:ident),*] => $keys:expr;)*) => {$(
+        impl Guarded for v1::$message {
+            fn needs(&self, mut need: &mut dyn FnMut(Need<'_>)) {
+                let ($request, $need) = (self, &mut need);
+                $keys;
+                $($request.$field.iter().for_each(|part| part.needs($need));)*
+            }
+        }
+    )*};
+}
+
+guarded! {
+    |request, need|
+    Session [] => need(Need::Owner(&request.client_id));
+    Guard [] => need(Need::Read(&request.lock));
+    Compare [] => need(Need::Read(&request.key));
+    KeyValue [] => need(Need::Write(&request.key));
+    TxnOp [] => request.op.iter().for_each(|op| needs(&read_op(op).0, need));
+
+    GetRequest [] => need(Need::Read(&request.key));
+    ListRequest [] => need(Need::Read(&request.key));
+    BatchGetRequest [] => request.keys.iter().for_each(|key| need(Need::Read(key)));
+    ListOwnedRequest [] => need(Need::Owned(&request.client_id));
+    PutRequest [guard, session] => needs(&put_op(request), need);
+    RemoveRequest [guard, session] => needs(&remove_op(request), need);
+    MkdirRequest [guard, session] => needs(&mkdir_op(request), need);
+    CompareAndSetRequest [guard, session] => needs(&compare_and_set_op(request), need);
+    UpdateTtlRequest [guard, session] => needs(&update_ttl_op(request), need);
+    BatchPutRequest [items, guard, session] => need(Need::Group);
+    BatchRemoveRequest [guard, session] => request.keys.iter().for_each(|key| need(Need::Write(key)));
+    KeepAliveRequest [session] => need(Need::Group);
+    DropOwnerRequest [session] => need(Need::Group);
+    TryLockRequest [session] => needs(&Op::new(Kind::TryLock, &request.key, &request.wait_ms.to_le_bytes()), need);
+    UnlockRequest [guard, session] => need(Need::Write(&request.key));
+    UpdateLeaseRequest [guard, session] => need(Need::Write(&request.key));
+    TxnRequest [compares, then_ops, else_ops, guard, session] => need(Need::Group);
+}
+
+/// The response of a unary call, as the audit sees it.
+pub(super) trait Audited {
+    /// The index and the code of a write.
+    fn written(&self) -> (u64, Code) {
+        (0, Code::Success)
+    }
+}
+
+impl Audited for v1::GetResponse {}
+impl Audited for v1::ListResponse {}
+impl Audited for v1::BatchGetResponse {}
+
+macro_rules! audited {
+    ($($message:ident),*) => {$(
+        impl Audited for v1::$message {
+            fn written(&self) -> (u64, Code) {
+                (self.index, self.code())
+            }
+        }
+    )*};
+}
+
+audited!(WriteResponse, BatchWriteResponse, OwnedResponse, LockResponse, TxnResponse);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prost::Message;
+
+    #[test]
+    fn every_call_of_the_contract_has_a_row_and_those_with_an_epoch_operate() {
+        let files = prost_types::FileDescriptorSet::decode(v1::DESCRIPTOR).unwrap().file;
+        let mut calls = 0;
+        for file in &files {
+            for (service, method) in file.service.iter().flat_map(|s| s.method.iter().map(move |m| (s, m))) {
+                let input = method.input_type().rsplit('.').next().unwrap();
+                let request = file.message_type.iter().find(|message| message.name() == input).unwrap();
+                let has_epoch = request.field.iter().any(|field| field.name() == "epoch");
+                let expected = if has_epoch { Row::Operate } else { Row::AnyRule };
+                let path = format!("/dtkv.v1.{}/{}", service.name(), method.name());
+                assert_eq!(row(&path), Some((method.name(), expected)), "{path}");
+                calls += 1;
+            }
+        }
+        let ours = ROWS.iter().filter(|(service, ..)| service.starts_with("dtkv."));
+        assert_eq!(ours.map(|(.., calls)| calls.len()).sum::<usize>(), calls);
+    }
+}

@@ -1,0 +1,209 @@
+//! The certificate of this node. New files replace it only if they are good, and nothing here stops the node.
+
+use crate::clock;
+use crate::config::{Config, TlsConfig, TlsMode};
+use crate::reload::LastReading;
+use crate::telemetry::registered;
+use dtkv_contract::v1;
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::names::{Name, Role, cluster_label};
+use dtkv_credentials::{CA, CERTIFICATE, ClientCertificate, Credentials, Files, Problem};
+use prometheus::{IntCounter, IntGaugeVec, Opts, Registry};
+use rustls::ServerConfig;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+use tokio::sync::watch;
+
+/// Whom a port is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortKind {
+    /// Other nodes.
+    Peer,
+    /// Clients and administrators.
+    Client,
+    /// Probes, metrics and the status page.
+    Http,
+}
+
+impl PortKind {
+    /// The label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            PortKind::Peer => "peer",
+            PortKind::Client => "client",
+            PortKind::Http => "http",
+        }
+    }
+}
+
+/// The mode and the current certificate.
+#[derive(Debug)]
+pub struct Tls {
+    config: TlsConfig,
+    node: u64,
+    loaded: watch::Sender<Option<Arc<Loaded>>>,
+    reading: LastReading,
+    not_after: IntGaugeVec,
+}
+
+/// One good version of the files.
+#[derive(Debug)]
+pub struct Loaded {
+    /// Certificate, key and CAs.
+    pub credentials: Credentials,
+    /// The cluster that the certificate names.
+    pub cluster: String,
+    certificate: Certificate,
+    issuer: Certificate,
+    /// By [`PortKind`].
+    ports: [Arc<ServerConfig>; 3],
+}
+
+impl Tls {
+    /// Has no certificate before the first [`Tls::reload`].
+    pub fn new(config: &Config, registry: &Registry) -> Tls {
+        let failures = IntCounter::new(
+            "dtkv_tls_reload_failures_total",
+            "Readings of tls.dir whose files could not be used.",
+        );
+        let not_after = Opts::new(
+            "dtkv_tls_not_after_timestamp_seconds",
+            "When the loaded certificate, or its CA, expires.",
+        );
+        Tls {
+            config: config.tls.clone(),
+            node: config.node.id.unwrap_or_default(),
+            loaded: watch::Sender::default(),
+            reading: LastReading::new(registered(registry, failures)),
+            not_after: registered(registry, IntGaugeVec::new(not_after, &["what"])),
+        }
+    }
+
+    /// Whether connections of this kind may be plaintext.
+    pub fn allows_plaintext(&self, port: PortKind) -> bool {
+        match port {
+            PortKind::Peer => self.config.mode < TlsMode::Peers,
+            PortKind::Client => self.config.mode < TlsMode::Required,
+            PortKind::Http => true,
+        }
+    }
+
+    /// The files in use.
+    pub fn loaded(&self) -> Option<Arc<Loaded>> {
+        self.loaded.borrow().clone()
+    }
+
+    /// Reports when other files are in use.
+    pub fn changes(&self) -> watch::Receiver<Option<Arc<Loaded>>> {
+        self.loaded.subscribe()
+    }
+
+    /// Reads the directory, which blocks. `cluster_id` is empty until the node has joined a cluster.
+    pub fn reload(&self, cluster_id: &str) {
+        let Some(directory) = self.config.dir.as_ref().filter(|_| self.config.mode != TlsMode::Off) else {
+            return;
+        };
+        let result = self.load(directory, cluster_id);
+        self.reading.note(
+            result.map_err(|problem| format!("cannot use tls.dir = {}: {problem}", directory.display())),
+        );
+    }
+
+    fn load(&self, directory: &Path, cluster_id: &str) -> Result<(), Problem> {
+        // Even if the files are the same, because they may have expired.
+        let loaded = Loaded::new(Files { token: None, ..Files::read(directory)? }, self.node, cluster_id)?;
+        if self.loaded().is_none_or(|old| old.credentials.files() != loaded.credentials.files()) {
+            for (what, certificate) in [("certificate", &loaded.certificate), ("ca", &loaded.issuer)] {
+                self.not_after.with_label_values(&[what]).set(not_after(certificate) as i64);
+            }
+            let (certificate, cas) =
+                (&loaded.certificate.fingerprint, loaded.credentials.authorities().len());
+            tracing::info!(certificate, cas, "loaded the certificate");
+            self.loaded.send_replace(Some(Arc::new(loaded)));
+        }
+        Ok(())
+    }
+
+    /// Whether this node has the certificate that its mode needs.
+    pub fn is_ready(&self) -> bool {
+        let is_valid = |loaded: Arc<Loaded>| clock::wall_seconds() <= not_after(&loaded.certificate);
+        self.config.mode == TlsMode::Off || self.loaded().is_some_and(is_valid)
+    }
+
+    /// Why the current files are not in use.
+    pub fn problem(&self) -> Option<String> {
+        self.reading.problem()
+    }
+
+    /// What is loaded, without the connections.
+    pub fn state(&self) -> v1::TlsState {
+        let (mode, problem) = (self.config.mode.name().to_owned(), self.problem().unwrap_or_default());
+        let state = v1::TlsState { mode, problem, ..v1::TlsState::default() };
+        let Some(loaded) = self.loaded() else { return state };
+        v1::TlsState {
+            cluster: loaded.cluster.clone(),
+            not_after: not_after(&loaded.certificate),
+            certificate: loaded.certificate.fingerprint.clone(),
+            issuer: loaded.issuer.fingerprint.clone(),
+            authorities: loaded.credentials.authorities().to_vec(),
+            ..state
+        }
+    }
+}
+
+impl Loaded {
+    fn new(files: Files, node: u64, cluster_id: &str) -> Result<Loaded, Problem> {
+        let credentials = Credentials::new(files)?;
+        let ports = [
+            credentials.server_config(ClientCertificate::Required, "h2")?,
+            credentials.server_config(ClientCertificate::Optional, "h2")?,
+            credentials.server_config(ClientCertificate::Ignored, "http/1.1")?,
+        ];
+        let label = (!cluster_id.is_empty()).then(|| cluster_label(cluster_id));
+        let is_own = |name: &Name| {
+            name.role == Role::Node(node) && label.as_ref().is_none_or(|own| name.cluster == *own)
+        };
+        let Some(name) = credentials.names().iter().filter_map(|name| Name::parse(name)).find(is_own) else {
+            let wanted =
+                Name { role: Role::Node(node), cluster: label.unwrap_or_else(|| "CLUSTER".to_owned()) };
+            return Err(Problem(format!(
+                "{CERTIFICATE} must name {wanted}, but names {:?}",
+                credentials.names()
+            )));
+        };
+        let issuer = credentials.issuer_of(credentials.chain())?;
+        let mut authorities =
+            Certificate::all(CA, credentials.files().ca.as_deref().unwrap_or_default())?.into_iter();
+        Ok(Loaded {
+            cluster: name.cluster,
+            certificate: Certificate::from_der(&credentials.chain()[0])?,
+            issuer: authorities.find(|ca| ca.fingerprint == issuer).expect("the issuer comes from this file"),
+            credentials,
+            ports,
+        })
+    }
+
+    /// The configuration of a port.
+    pub fn server(&self, port: PortKind) -> Arc<ServerConfig> {
+        self.ports[port as usize].clone()
+    }
+
+    /// The role of a DNS name in this node's cluster.
+    pub fn role(&self, name: &str) -> Option<Role> {
+        Name::parse(name).filter(|name| name.cluster == self.cluster).map(|name| name.role)
+    }
+
+    /// Whether this is the identity of a node or of the operator of this cluster.
+    pub fn is_insider(&self, identity: &str) -> bool {
+        matches!(
+            identity.strip_prefix("cert:").and_then(|name| self.role(name)),
+            Some(Role::Node(_) | Role::Operator)
+        )
+    }
+}
+
+/// When a certificate expires, in seconds since the Unix epoch.
+pub fn not_after(certificate: &Certificate) -> u64 {
+    certificate.not_after.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}

@@ -1,0 +1,68 @@
+//! Keeps the certificate and the rules of a node up to date, and warns of what its settings leave open.
+
+use crate::accept::Entrance;
+use crate::access::AccessControl;
+use crate::clock;
+use crate::config::{Config, TlsMode};
+use crate::store::Store;
+use prometheus::Registry;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Reads certificate and rules for the first time.
+pub(super) fn open(config: &Config, cluster_id: &str, registry: &Registry) -> Arc<AccessControl> {
+    let access = AccessControl::new(config, Arc::new(Entrance::new(config, registry)), registry);
+    access.entrance.tls.reload(cluster_id);
+    access.reload();
+    Arc::new(access)
+}
+
+/// Reads them again and again.
+pub(super) async fn keep_reading(config: &Config, access: Arc<AccessControl>, store: Store) -> Infallible {
+    let entrance = access.entrance.clone();
+    let certificate = every(config.tls.reload_interval_ms, move || {
+        entrance.tls.reload(&store.cluster_id());
+        entrance.check_connections(clock::wall_seconds());
+    });
+    tokio::select! {
+        never = certificate => never,
+        never = every(config.access.reload_interval_ms, move || access.reload()) => never,
+    }
+}
+
+async fn every(interval_ms: u64, work: impl FnOnce() + Clone + Send + 'static) -> Infallible {
+    loop {
+        tokio::time::sleep(Duration::from_millis(interval_ms)).await;
+        // A panic has been logged, and the next files may not cause it.
+        let _ = tokio::task::spawn_blocking(work.clone()).await;
+    }
+}
+
+pub(super) fn notices(config: &Config) -> impl Iterator<Item = String> {
+    let (mode, has_rules) = (config.tls.mode, config.access.file.is_some());
+    let is_plain = config.listen.insecure_plaintext;
+    let all = [
+        (
+            is_plain && mode == TlsMode::Off,
+            "listen.insecure_plaintext = true: traffic is neither encrypted nor authenticated; anyone who can reach the \
+             ports can read and write everything",
+        ),
+        (
+            mode == TlsMode::Optional,
+            "tls.mode = \"optional\": anyone who can reach listen.peer can act as a node; set it to \"peers\" or \
+             \"required\" once all nodes have TLS",
+        ),
+        (
+            mode != TlsMode::Off && !has_rules,
+            "access.file is not set: TLS alone keeps nobody out; anyone who can reach listen.client can read and write \
+             every key",
+        ),
+        (
+            (is_plain || mode != TlsMode::Off) && config.is_operate_open(),
+            "unless access is enforced, anyone who can reach listen.client can destroy groups and change members; set \
+             access.open_operate = false",
+        ),
+    ];
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, notice)| notice.to_owned())
+}
