@@ -64,12 +64,21 @@ impl Channels {
         if let Some(open) = open.get(address) {
             return Ok(open.connection.clone());
         }
+        let channel = self.channel(address)?;
+        Ok(open.entry(address.clone()).or_insert(self.opened(channel)).connection.clone())
+    }
+
+    /// A new channel, which adds no metadata.
+    pub fn channel(&self, address: &Address) -> Result<Channel, Error> {
         let endpoint = self.endpoint(address)?;
-        let channel = match self.connector(address) {
+        Ok(match self.connector(address) {
             Some(connector) => endpoint.connect_with_connector_lazy(connector),
             None => endpoint.connect_lazy(),
-        };
-        Ok(open.entry(address.clone()).or_insert(self.opened(channel)).connection.clone())
+        })
+    }
+
+    pub fn credentials(&self) -> Arc<Credentials> {
+        self.reach.keyring.current()
     }
 
     fn opened(&self, channel: Channel) -> Open {

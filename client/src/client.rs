@@ -57,6 +57,20 @@ impl Client {
     pub fn client_id(&self) -> [u8; 16] {
         self.handle.shared().options.identity.client_id
     }
+
+    /// For benchmarks of the generated stubs: a new channel with the address map and TLS of this client.
+    #[doc(hidden)]
+    pub fn bare_channel(&self, address: &str) -> Result<tonic::transport::Channel, Error> {
+        self.handle.shared().channels.channel(&parse_address(address)?)
+    }
+
+    /// Metadata with the current token, for a call on such a channel.
+    #[doc(hidden)]
+    pub fn token_metadata(&self) -> tonic::metadata::MetadataMap {
+        let token = self.handle.shared().channels.credentials().authorization().cloned();
+        let headers = token.map(|token| (http::header::AUTHORIZATION, token));
+        tonic::metadata::MetadataMap::from_headers(headers.into_iter().collect())
+    }
 }
 
 impl std::fmt::Debug for Client {
@@ -69,11 +83,13 @@ impl std::fmt::Debug for Client {
 #[derive(Clone, Debug)]
 pub struct ClientBuilder {
     options: Options,
+    maps_id: bool,
 }
 
 impl Default for ClientBuilder {
     fn default() -> ClientBuilder {
         ClientBuilder {
+            maps_id: true,
             options: Options {
                 request_timeout: Duration::from_secs(5),
                 connect_timeout: Duration::from_secs(5),
@@ -124,7 +140,15 @@ impl ClientBuilder {
     #[must_use]
     pub fn client_id(mut self, id: [u8; 16]) -> ClientBuilder {
         self.options.identity = Identity { client_id: id, is_shared: true };
+        self.maps_id = true;
         self
+    }
+
+    /// Like [`ClientBuilder::client_id`], but the id is never mapped. Use it to clean up after a client of another
+    /// identity; where access is enforced, that needs the right to operate.
+    #[must_use]
+    pub fn exact_client_id(self, id: [u8; 16]) -> ClientBuilder {
+        ClientBuilder { maps_id: false, ..self.client_id(id) }
     }
 
     /// Whether to number writes: on by default. The client can then repeat a write with an unknown outcome until the
@@ -258,8 +282,9 @@ impl ClientBuilder {
         let credentials = keyring.current();
         let is_tls = is_tls(&endpoints, !credentials.authorities().is_empty())?;
         // In plaintext, no certificate is shown.
-        if let Some(identity) =
-            credentials.identity().filter(|_| is_tls || credentials.authorization().is_some())
+        if self.maps_id
+            && let Some(identity) =
+                credentials.identity().filter(|_| is_tls || credentials.authorization().is_some())
         {
             self.options.identity.client_id = owner::bind(&identity, self.options.identity.client_id);
         }

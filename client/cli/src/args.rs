@@ -2,6 +2,7 @@
 
 mod admin;
 mod bench;
+mod credentials;
 mod keys;
 mod owners;
 mod suite;
@@ -10,6 +11,7 @@ mod variables;
 
 pub use admin::{ClusterCommand, GroupCommand, NodeCommand};
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
+pub use credentials::{CertCommand, Leaf, TokenArgs};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, TtlArgs, TxnArgs};
 pub use suite::{Load, SuiteArgs};
@@ -27,7 +29,7 @@ const ABOUT: &str = "Reads and writes keys of a DtKV cluster, and administers it
 const EXIT_CODES: &str = "\
 Exit codes:
   0  done
-  1  refused by the store: key not found, compare-and-set mismatch, an item of a batch refused ...
+  1  refused by the store: key not found, compare-and-set mismatch, a missing right ...
   2  the command line or the request is not valid; nothing was sent
   3  definite failure: it did not happen, so it is safe to retry
   4  unknown outcome: it may have happened, so read before you write again
@@ -39,6 +41,7 @@ command for an hour.
 Configuration: flags override DTKV_* variables, which override the file ~/.config/dtkv/config.toml
 (or the one that --config or DTKV_CONFIG names). An empty variable counts as unset.
   endpoints = [\"10.0.0.1:9332\", \"10.0.0.2:9332\"]
+  credentials = \"/etc/dtkv/credentials\"
   group = 1
   timeout = \"5s\"
   consistency = \"linearizable\"
@@ -75,6 +78,9 @@ pub struct Global {
     #[arg(long, global = true, env = "DTKV_ADDRESS_MAP", hide_env_values = true, value_delimiter = ',')]
     #[arg(value_parser = values::parse_mapped, value_name = "ADVERTISED=REACHABLE")]
     pub address_map: Vec<(String, String)>,
+    /// Directory with any of ca.crt, tls.crt, tls.key and token; default: /var/run/secrets/dtkv if it exists
+    #[arg(long, global = true, env = "DTKV_CREDENTIALS", hide_env_values = true, value_name = "DIR")]
+    pub credentials: Option<PathBuf>,
     /// Group of the keys
     #[arg(short, long, global = true, env = "DTKV_GROUP", hide_env_values = true, value_name = "ID")]
     pub group: Option<u32>,
@@ -219,6 +225,9 @@ Examples:
     KeepAlive(KeepAliveArgs),
     /// List what an owner has
     #[command(after_help = "\
+With a token or certificate, --owner is mapped to an id of this identity. ID is never mapped: give
+it as dtkv get --meta shows it.
+
 Examples:
   dtkv owned 000102030405060708090a0b0c0d0e0f
   DTKV_OWNER=000102030405060708090a0b0c0d0e0f dtkv owned -l")]
@@ -227,9 +236,16 @@ Examples:
     #[command(after_help = "\
 Temporary directories are removed with everything below them.
 
+With a token or certificate, --owner is mapped to an id of this identity. ID is never mapped, so
+whoever may operate the cluster can clean up after others with it.
+
 Examples:
-  dtkv drop-owner --owner 000102030405060708090a0b0c0d0e0f")]
-    DropOwner,
+  dtkv drop-owner --owner 000102030405060708090a0b0c0d0e0f
+  dtkv drop-owner 5e1f0c7a92b48d36a4c07be19f3d2a68")]
+    DropOwner {
+        /// Id of the owner, as dtkv get --meta shows it; default: --owner
+        id: Option<OwnerId>,
+    },
     /// Run a command while holding a lock
     #[command(after_help = "\
 Acquires the lock, runs the command, and renews the lock until the command and every process that
@@ -245,6 +261,7 @@ Environment of the command:
   DTKV_LOCK           the lock's key
   DTKV_FENCING_TOKEN  the number of this grant, higher than all before
   DTKV_GUARD          both, for --guard: the store refuses writes once the lock is lost
+  DTKV_CREDENTIALS    the directory of credentials, if one was named
 
 Exit codes: that of the command, 128 + N if signal N ended it, and
   123  the lock was lost and the command was stopped
@@ -322,6 +339,14 @@ Examples:
     /// Show the limits for requests; if nodes differ, the lowest
     #[command(after_help = "Examples:\n  dtkv limits")]
     Limits,
+    /// Show who the cluster takes you for, and what you may do
+    #[command(after_help = "Examples:\n  dtkv whoami\n  dtkv --credentials shop whoami -o json")]
+    Whoami,
+    /// Make a CA and certificates, for a cluster without Kubernetes
+    #[command(subcommand)]
+    Cert(CertCommand),
+    /// Make a static token, and print its line for the access file
+    Token(TokenArgs),
     /// Measure puts, gets and watches
     Bench(BenchArgs),
     /// Type commands at a prompt

@@ -3,8 +3,9 @@
 use crate::args::{Guarded, Layout};
 use crate::fault::Fault;
 use crate::output::{self, Report};
-use crate::settings::Settings;
+use crate::settings::{Credentials, Settings};
 use dtkv_client::admin::Admin;
+use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind, Group};
 
 pub struct Context {
@@ -33,6 +34,13 @@ impl Context {
         Context::connect(Settings { owner: None, ..self.settings.clone() }, false).await
     }
 
+    /// Another connection with exactly this client id, whatever identity it belongs to.
+    pub async fn as_owner(&self, id: [u8; 16]) -> Result<Context, Fault> {
+        let settings = Settings { owner: None, ..self.settings.clone() };
+        let client = connect(Client::builder().exact_client_id(id), &settings).await?;
+        Ok(Context { client, settings: Settings { owner: Some(id), ..settings } })
+    }
+
     /// The selected group.
     pub fn group(&self) -> Group {
         self.client
@@ -49,11 +57,10 @@ impl Context {
         }
     }
 
-    /// The owner that the user named. Commands that need one are useless with a random id.
+    /// The owner that the user named, mapped to the identity. Commands that need one are useless with a random id.
     pub fn named_owner(&self) -> Result<[u8; 16], Fault> {
         let advice = "this command needs an owner; name it with --owner ID or DTKV_OWNER";
-        let owner = self.settings.owner.ok_or_else(|| Fault::usage(advice))?;
-        Ok(owner)
+        self.settings.owner.map(|_| self.client.client_id()).ok_or_else(|| Fault::usage(advice))
     }
 
     pub fn admin(&self) -> Admin {
@@ -78,7 +85,18 @@ pub async fn connect(builder: dtkv_client::ClientBuilder, settings: &Settings) -
         .address_map(settings.address_map.clone())
         .consistency(settings.freshness.into());
     let builder = settings.owner.map_or(builder.clone(), |owner| builder.client_id(owner));
+    let builder = match &settings.credentials {
+        Credentials::Default => builder,
+        Credentials::Named(directory) => builder.credentials(directory),
+        Credentials::None => builder.without_credentials(),
+    };
     builder.connect(settings.endpoints.clone()).await.map_err(|e| {
+        // Other endpoints would not help with these.
+        let is_unusable = e.kind() == ErrorKind::InvalidRequest && e.message().contains("credentials");
+        if is_unusable || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
+            let fault = Fault::from(e);
+            return Fault { message: format!("{fault}\n{}", settings.credentials.advice()), ..fault };
+        }
         let question = if e.kind() == ErrorKind::InvalidRequest { "" } else { "Is a node running there? " };
         let fault = Fault::from(e);
         let advice = "Name nodes with --endpoints HOST:PORT or DTKV_ENDPOINTS.";

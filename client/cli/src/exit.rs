@@ -1,5 +1,6 @@
 //! Exit codes, the same for all commands.
 
+use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Error, ErrorKind};
 use std::process::ExitCode;
 
@@ -38,6 +39,7 @@ impl From<&Error> for Exit {
         match error.kind() {
             ErrorKind::Refused(_) => Exit::Refused,
             ErrorKind::InvalidRequest => Exit::Usage,
+            ErrorKind::DidNotHappen if error.reason() == Reason::Forbidden => Exit::Refused,
             ErrorKind::DidNotHappen => Exit::Failed,
             ErrorKind::OutcomeUnknown => Exit::Unknown,
         }

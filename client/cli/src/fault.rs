@@ -49,6 +49,12 @@ impl From<Error> for Fault {
     }
 }
 
+impl From<dtkv_credentials::Problem> for Fault {
+    fn from(problem: dtkv_credentials::Problem) -> Fault {
+        Fault::usage(problem.0)
+    }
+}
+
 impl From<std::io::Error> for Fault {
     fn from(error: std::io::Error) -> Fault {
         Fault::failed(format!("input or output failed: {error}"))
@@ -73,5 +79,8 @@ mod tests {
         assert_eq!(exit(Error::invalid("too long")), Exit::Usage);
         assert_eq!(exit(Error::did_not_happen(Reason::NotLeader, "no leader")), Exit::Failed);
         assert_eq!(exit(Error::outcome_unknown(Reason::Timeout, "late")), Exit::Unknown);
+        assert_eq!(exit(Error::refused(Code::Forbidden)), Exit::Refused);
+        assert_eq!(exit(Error::did_not_happen(Reason::Forbidden, "no rule")), Exit::Refused);
+        assert_eq!(exit(Error::outcome_unknown(Reason::Forbidden, "a retry")), Exit::Unknown);
     }
 }

@@ -104,6 +104,7 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
     let mut command = Command::new(program);
     command
         .envs(context.settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner))))
+        .envs(context.settings.credentials.variable())
         .args(arguments)
         .env("DTKV_LOCK", &args.key)
         .env("DTKV_FENCING_TOKEN", number.to_string())
@@ -140,6 +141,7 @@ pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, Fau
     let _interrupts = unix::signal(SignalKind::interrupt())?;
     let owner = settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner)));
     let mut program = tokio::process::Command::new(std::env::current_exe()?);
+    program.envs(settings.credentials.variable());
     Ok(ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))
 }
 

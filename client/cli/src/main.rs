@@ -5,6 +5,7 @@ mod args;
 mod batch;
 mod bench;
 mod context;
+mod credentials;
 mod fault;
 mod kv;
 mod kv_report;

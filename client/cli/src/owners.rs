@@ -1,6 +1,6 @@
 //! The commands for what a client owns: ttl, keep-alive, owned and drop-owner.
 
-use crate::args::{KeepAliveArgs, OwnedArgs, TtlArgs};
+use crate::args::{KeepAliveArgs, OwnedArgs, OwnerId, TtlArgs};
 use crate::context::Context;
 use crate::fault::{Exit, Fault};
 use crate::kv_report::{Done, Listing};
@@ -70,7 +70,11 @@ async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> Fau
     }
 }
 
-pub async fn drop_owner(context: &Context) -> Result<Exit, Fault> {
+pub async fn drop_owner(context: &Context, id: Option<OwnerId>) -> Result<Exit, Fault> {
+    let context = match id {
+        Some(id) => &context.as_owner(id.0).await?,
+        None => context,
+    };
     let owner = context.named_owner()?;
     let owned = context.group().drop_owner().await?;
     context.print(&Changed::new(owner, owned, "removed"))?;

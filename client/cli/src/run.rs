@@ -2,6 +2,7 @@
 
 use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::context::Context;
+use crate::credentials::{cert, token, whoami};
 use crate::fault::{Exit, Fault};
 use crate::settings::{File, Settings, home};
 use crate::{admin, args, batch, bench, kv, lock, output, overview, owners, shell, txn, watch};
@@ -34,6 +35,8 @@ fn run(cli: Cli) -> Result<Exit, Fault> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     match cli.command {
         Command::Shell => shell::run(&runtime, settings),
+        Command::Cert(command) => cert::run(command, settings.layout),
+        Command::Token(args) => token::run(args, settings.layout),
         // It starts the nodes that it needs.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
@@ -54,7 +57,7 @@ fn is_one_write(command: &Command) -> bool {
             | Command::Mkdir(_)
             | Command::Cas(_)
             | Command::Ttl(_)
-            | Command::DropOwner
+            | Command::DropOwner { .. }
             | Command::Txn(_)
     )
 }
@@ -82,7 +85,7 @@ pub fn dispatch(context: &Context, command: Command) -> Answer<'_> {
         Command::Ttl(args) => Box::pin(owners::ttl(context, args)),
         Command::KeepAlive(args) => Box::pin(owners::keep_alive(context, args)),
         Command::Owned(args) => Box::pin(owners::owned(context, args)),
-        Command::DropOwner => Box::pin(owners::drop_owner(context)),
+        Command::DropOwner { id } => Box::pin(owners::drop_owner(context, id)),
         Command::Lock(args) => Box::pin(lock::run(context, args)),
         Command::Txn(args) => Box::pin(txn::run(context, args)),
         Command::Groups => Box::pin(overview::groups(context)),
@@ -90,6 +93,9 @@ pub fn dispatch(context: &Context, command: Command) -> Answer<'_> {
         Command::Status { all_groups } => Box::pin(overview::status(context, all_groups)),
         Command::Digest(args) => Box::pin(admin::digest(context, args)),
         Command::Limits => Box::pin(admin::limits(context)),
+        Command::Whoami => Box::pin(whoami::run(context)),
+        Command::Cert(command) => Box::pin(async { cert::run(command, context.settings.layout) }),
+        Command::Token(args) => Box::pin(async { token::run(args, context.settings.layout) }),
         Command::Group(command) => Box::pin(admin::group(context, command)),
         Command::Node(command) => Box::pin(admin::node(context, command)),
         Command::Cluster(command) => Box::pin(admin::cluster(context, command)),

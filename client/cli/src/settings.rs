@@ -14,6 +14,7 @@ use std::time::Duration;
 pub struct File {
     #[serde(default)]
     endpoints: Vec<String>,
+    credentials: Option<PathBuf>,
     group: Option<u32>,
     #[serde(default, deserialize_with = "crate::args::deserialize_duration")]
     timeout: Option<Duration>,
@@ -27,7 +28,7 @@ impl File {
         let default = home.map(|home| home.join(".config/dtkv/config.toml"));
         let Some(path) = named.map(Path::to_path_buf).or(default) else { return Ok(File::default()) };
         match input::read_file(&path) {
-            Ok(text) => File::parse(&text, &path),
+            Ok(text) => Ok(File::parse(&text, &path)?.anchored(&path, home)),
             Err(Unreadable::Io(e)) if e.kind() == ErrorKind::NotFound && named.is_none() => {
                 Ok(File::default())
             }
@@ -36,6 +37,15 @@ impl File {
                 path.display()
             ))),
         }
+    }
+
+    /// Makes the directory of credentials independent of where a command runs.
+    fn anchored(self, path: &Path, home: Option<&Path>) -> File {
+        let anchor = |directory: PathBuf| match (directory.strip_prefix("~"), home) {
+            (Ok(rest), Some(home)) => home.join(rest),
+            _ => path.with_file_name(directory),
+        };
+        File { credentials: self.credentials.filter(|it| !it.as_os_str().is_empty()).map(anchor), ..self }
     }
 
     fn parse(text: &str, path: &Path) -> Result<File, Fault> {
@@ -47,10 +57,38 @@ impl File {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Credentials {
+    /// Those of a pod, if there are any.
+    Default,
+    Named(PathBuf),
+    None,
+}
+
+impl Credentials {
+    /// The variable that gives them to another process, which may change its working directory.
+    pub fn variable(&self) -> Option<(&'static str, PathBuf)> {
+        let Credentials::Named(directory) = self else { return None };
+        Some(("DTKV_CREDENTIALS", std::path::absolute(directory).unwrap_or_else(|_| directory.clone())))
+    }
+
+    /// What to do when they are refused.
+    pub fn advice(&self) -> String {
+        let how = "with --credentials DIR or DTKV_CREDENTIALS.";
+        match self {
+            Credentials::Named(directory) => {
+                format!("Check the credentials in {}, or name others {how}", directory.display())
+            }
+            _ => format!("Name credentials {how}"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub endpoints: Vec<String>,
     /// Advertised addresses of nodes, and those where they can be reached.
     pub address_map: Vec<(String, String)>,
+    pub credentials: Credentials,
     pub group: u32,
     pub timeout: Duration,
     /// Timeout of requests that a node may need long for: a minute unless the user set a timeout.
@@ -67,6 +105,7 @@ impl Settings {
         let defaults = Settings {
             endpoints: if file.endpoints.is_empty() { vec!["127.0.0.1:9332".into()] } else { file.endpoints },
             address_map: Vec::new(),
+            credentials: file.credentials.map_or(Credentials::Default, Credentials::Named),
             group: file.group.unwrap_or(1),
             timeout: file.timeout.unwrap_or(Duration::from_secs(5)),
             patience: file.timeout.unwrap_or(Duration::from_secs(60)),
@@ -84,6 +123,10 @@ impl Settings {
         Settings {
             endpoints: endpoints.clone(),
             address_map: address_map.clone(),
+            credentials: global
+                .credentials
+                .clone()
+                .map_or_else(|| self.credentials.clone(), Credentials::Named),
             group: global.group.unwrap_or(self.group),
             timeout: global.timeout.unwrap_or(self.timeout),
             patience: global.timeout.unwrap_or(self.patience),
@@ -93,7 +136,7 @@ impl Settings {
         }
     }
 
-    /// Flags that give another process the same settings, except the owner.
+    /// Flags that give another process the same settings, except owner and credentials.
     pub fn flags(&self) -> Vec<String> {
         let mut flags = vec![
             format!("--endpoints={}", self.endpoints.join(",")),

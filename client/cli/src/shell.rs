@@ -56,9 +56,12 @@ fn prompt(settings: &Settings) -> String {
 
 fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Fault> {
     let global = &cli.global;
-    if !global.endpoints.is_empty() || global.config.is_some() || global.owner.is_some() {
-        let advice =
-            "-e, --config and --owner cannot be changed in a shell; exit and start another one with them";
+    if !global.endpoints.is_empty()
+        || global.config.is_some()
+        || global.credentials.is_some()
+        || global.owner.is_some()
+    {
+        let advice = "-e, --config, --credentials and --owner cannot be changed in a shell; exit and start another one with them";
         return Err(Fault::usage(advice));
     }
     let line = context.with(context.settings.with(&cli.global));

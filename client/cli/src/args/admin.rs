@@ -159,7 +159,7 @@ Examples:
         /// Number of voters of each group; default: 3, or all nodes if there are fewer
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=9))]
         replicas: Option<u32>,
-        /// Id of the new cluster; random if omitted
+        /// Id of the new cluster; default: the one in the nodes' certificates, or else a random one
         #[arg(long, value_name = "ID")]
         cluster_id: Option<String>,
     },

@@ -8,13 +8,13 @@ use dtkv_client::packed::{Kind, Op};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::{Code, GetRequest, PutRequest};
-use dtkv_client::{Error, ErrorKind, Group, OpResult, cluster_id, metadata};
+use dtkv_client::{Client, Error, ErrorKind, Group, OpResult, cluster_id, metadata};
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// The result of one operation: success, or a short reason of the failure.
 pub type Outcome = Result<(), String>;
@@ -82,6 +82,8 @@ pub struct Unary {
     targets: Arc<[(u32, KvClient<Channel>)]>,
     /// Nodes of other clusters refuse requests with this id, in case one takes over an address.
     cluster: MetadataValue<Ascii>,
+    /// Has the current token.
+    client: Client,
     is_forwarded: bool,
     keys: Arc<[Bytes]>,
     value: Bytes,
@@ -95,16 +97,14 @@ impl Unary {
         let mut groups = Vec::new();
         for (id, address) in &targets.addresses {
             if !channels.contains_key(address.as_str()) {
-                let endpoint = Endpoint::from_shared(format!("http://{address}"));
-                let endpoint =
-                    endpoint.map_err(|e| Fault::failed(format!("{address} is not a valid address: {e}")))?;
-                channels.insert(address, KvClient::new(endpoint.tcp_nodelay(true).connect_lazy()));
+                channels.insert(address, KvClient::new(context.client.bare_channel(address)?));
             }
             groups.push((*id, channels[address.as_str()].clone()));
         }
         Ok(Unary {
             targets: groups.into(),
             cluster: targets.cluster_id.parse().unwrap_or(MetadataValue::from_static("")),
+            client: context.client.clone(),
             is_forwarded: targets.is_forwarded,
             keys: work.keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(),
             value: Bytes::copy_from_slice(&work.value),
@@ -131,6 +131,7 @@ impl Unary {
 
     fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
+        *request.metadata_mut() = self.client.token_metadata();
         request.set_timeout(self.timeout);
         request.metadata_mut().insert(cluster_id::METADATA, self.cluster.clone());
         if self.is_forwarded {

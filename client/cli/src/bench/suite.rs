@@ -12,7 +12,7 @@ use crate::args::{BenchArgs, Load, SuiteArgs};
 use crate::context::Context;
 use crate::fault::{Exit, Fault};
 use crate::output::{self, age, count};
-use crate::settings::Settings;
+use crate::settings::{Credentials, Settings};
 use cluster::Cluster;
 use loads::{Stage, Turn};
 use program::Program;
@@ -109,6 +109,7 @@ async fn measure_stage(
     let settings = Settings {
         endpoints: cluster.endpoints(),
         address_map: Vec::new(),
+        credentials: Credentials::None,
         group: GROUP,
         timeout: settings.patience.min(TIMEOUT_MAX),
         owner: None,
