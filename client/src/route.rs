@@ -20,6 +20,9 @@ use tokio::time::Instant;
 const ASK_TIMEOUT: Duration = Duration::from_millis(1000);
 /// How long to wait for further nodes once one has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
+/// A node that answers with one of these has said nothing about its groups.
+const REFUSALS: [Reason; 4] =
+    [Reason::ClusterMismatch, Reason::Unauthenticated, Reason::Forbidden, Reason::Overloaded];
 
 /// The known nodes, groups and leaders. Pure.
 #[derive(Default)]
@@ -359,7 +362,7 @@ async fn ask_node(channels: &Channels, address: &Address) -> Answer {
     match answers {
         Ok((nodes, groups)) => Ok((nodes.into_inner().nodes, groups.into_inner().groups)),
         Err(status) => match call_error(address, &status).of_read() {
-            error if status.details().is_empty() || error.reason() == Reason::ClusterMismatch => Err(error),
+            error if status.details().is_empty() || REFUSALS.contains(&error.reason()) => Err(error),
             // A node that has not joined a cluster yet returns an error, but is reachable.
             _ => Ok((Vec::new(), Vec::new())),
         },

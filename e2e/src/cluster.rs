@@ -10,6 +10,7 @@ mod observe;
 pub mod place;
 mod process;
 mod program;
+mod security;
 mod shared;
 pub mod wall_clock;
 
@@ -17,6 +18,7 @@ pub use fault::LeaderFault;
 pub use observe::{http_get, wait_until};
 pub use process::{NodeProcess, Ports};
 pub use program::{Output, run_program, run_program_with};
+pub use security::{Keys, RELOAD_MS};
 pub use shared::SHARED;
 
 use anyhow::{Context, Result, bail};
@@ -25,6 +27,9 @@ use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, NodeAdmin};
 use dtkv_client::v1::NodeAddress;
 use dtkv_client::v1::kv_client::KvClient;
+use dtkv_credentials::connect::Connector;
+use dtkv_credentials::names::Role;
+use dtkv_credentials::{Credentials, Files};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,6 +60,10 @@ pub struct ClusterOptions {
     pub program: Option<PathBuf>,
     /// Limit of open files for each node; by default that of this process.
     pub open_files: Option<u32>,
+    /// `tls.mode`. By default `peers`, as on Kubernetes; the clients of the tests speak TLS unless it is `off`.
+    pub tls: &'static str,
+    /// Whether nodes have an access file, see [`Cluster::set_rules`].
+    pub has_rules: bool,
 }
 
 impl ClusterOptions {
@@ -70,7 +79,21 @@ impl ClusterOptions {
             wall_clocks: None,
             program: None,
             open_files: None,
+            tls: "peers",
+            has_rules: false,
         }
+    }
+
+    /// Switches TLS off.
+    #[must_use]
+    pub fn in_plaintext(self) -> ClusterOptions {
+        ClusterOptions { tls: "off", ..self }
+    }
+
+    /// Requires TLS, and gives the nodes an access file. Callers from loopback are like all others.
+    #[must_use]
+    pub fn with_rules(self) -> ClusterOptions {
+        ClusterOptions { tls: "required", has_rules: true, ..self }.with("access.loopback_operates", false)
     }
 
     /// Allows cutting the network between the initial nodes, see [`Cluster::cuts`].
@@ -116,6 +139,8 @@ pub struct Cluster {
     groups: Vec<u32>,
     directory: Option<TempDir>,
     cuts: Option<Cuts>,
+    keys: Option<Keys>,
+    credentials: Option<PathBuf>,
 }
 
 impl Cluster {
@@ -127,6 +152,9 @@ impl Cluster {
     pub async fn start(name: &str, why: &str, options: ClusterOptions) -> Result<Cluster> {
         eprintln!("{name}: starting a separate cluster because {why}");
         let directory = tempfile::Builder::new().prefix(&format!("dtkv-e2e-{name}-")).tempdir()?;
+        let keys = Keys::create(directory.path().join("keys"))?;
+        let credentials =
+            (options.tls != "off").then(|| keys.path(if options.has_rules { "operator" } else { "anyone" }));
         let mut nodes = BTreeMap::new();
         let mut proxied = Vec::new();
         for id in 1..=options.nodes {
@@ -135,12 +163,12 @@ impl Cluster {
             if options.can_be_cut {
                 options = options.with("listen.advertised_peer", format!("\"127.0.0.1:{proxy_port}\""));
             }
-            let node = start_node(id, directory.path(), &options)?;
+            let node = start_node(id, directory.path(), &keys, options)?;
             proxied.push(Proxied { node: id, proxy_port, peer_port: node.ports.peer });
             nodes.insert(id, node);
         }
         let cuts = if options.can_be_cut { Some(Cuts::start(&proxied).await?) } else { None };
-        let started = connect_all(&mut nodes).await;
+        let started = connect_all(&mut nodes, credentials.as_deref()).await;
         let client = started.inspect_err(|_| keep(name, &nodes, directory.path()))?;
         let mut cluster = Cluster {
             name: name.to_owned(),
@@ -151,6 +179,8 @@ impl Cluster {
             groups: Vec::new(),
             directory: Some(directory),
             cuts,
+            keys: Some(keys),
+            credentials,
         };
         cluster.nodes.values().for_each(|node| cluster.register_process(node));
         cluster.init().await?;
@@ -220,7 +250,7 @@ impl Cluster {
     /// # Errors
     /// When no node responds.
     pub async fn new_client(&self) -> Result<Client> {
-        Ok(Client::connect(self.endpoints()).await?)
+        Ok(self.builder().connect(self.endpoints()).await?)
     }
 
     /// Client addresses of all nodes.
@@ -279,8 +309,24 @@ impl Cluster {
     /// # Errors
     /// When the node does not respond.
     pub async fn channel(&self, id: u64) -> Result<Channel> {
-        let address = format!("http://{}", self.node(id).client_address());
-        Endpoint::from_shared(address)?.connect().await.with_context(|| format!("connect to n{id}"))
+        self.channel_with(id, self.credentials()).await
+    }
+
+    /// A new connection with the CA and certificate in this directory, or in plaintext.
+    ///
+    /// # Errors
+    /// When the node does not respond or refuses.
+    pub async fn channel_with(&self, id: u64, credentials: Option<&Path>) -> Result<Channel> {
+        let endpoint = Endpoint::from_shared(format!("http://{}", self.node(id).client_address()))?;
+        let connected = match credentials.map(|path| Credentials::new(Files::read(path)?)).transpose()? {
+            Some(tls) => {
+                endpoint
+                    .connect_with_connector(Connector::new("localhost", move || tls.client_config()))
+                    .await
+            }
+            None => endpoint.connect().await,
+        };
+        connected.with_context(|| format!("connect to n{id}"))
     }
 
     /// Starts an empty node that is not a member of any cluster yet.
@@ -292,7 +338,7 @@ impl Cluster {
             bail!("n{id} already exists");
         }
         let directory = self.directory.as_ref().context("the cluster is finished")?;
-        let node = start_node(id, directory.path(), &self.options)?;
+        let node = start_node(id, directory.path(), self.keys(), self.options.clone())?;
         self.nodes.insert(id, node);
         self.wait_started(id).await
     }
@@ -400,18 +446,31 @@ fn show_logs(nodes: &BTreeMap<u64, NodeProcess>) {
     }
 }
 
-fn start_node(id: u64, directory: &Path, options: &ClusterOptions) -> Result<NodeProcess> {
+fn start_node(id: u64, directory: &Path, keys: &Keys, mut options: ClusterOptions) -> Result<NodeProcess> {
+    // Earlier releases refuse these settings.
+    if options.tls != "off" {
+        let (mode, files) = (options.tls, keys.issue(&format!("n{id}"), Role::Node(id))?);
+        options = options
+            .with("tls.mode", format!("{mode:?}"))
+            .with("tls.dir", format!("{files:?}"))
+            .with("tls.reload_interval_ms", RELOAD_MS);
+    }
+    if options.has_rules {
+        options = options
+            .with("access.file", format!("{:?}", keys.access_file()))
+            .with("access.reload_interval_ms", RELOAD_MS);
+    }
     let ports = place::free_ports(if options.has_external_ports { 4 } else { 3 })?;
     let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: ports.get(3).copied() };
-    NodeProcess::start(id, ports, directory.join(format!("n{id}")), options)
+    NodeProcess::start(id, ports, directory.join(format!("n{id}")), &options)
 }
 
-async fn connect_all(nodes: &mut BTreeMap<u64, NodeProcess>) -> Result<Client> {
+async fn connect_all(nodes: &mut BTreeMap<u64, NodeProcess>, credentials: Option<&Path>) -> Result<Client> {
     for node in nodes.values_mut() {
         wait_started(node).await?;
     }
     let endpoints: Vec<String> = nodes.values().map(NodeProcess::client_address).collect();
-    Ok(Client::connect(endpoints).await?)
+    Ok(security::builder(credentials).connect(endpoints).await?)
 }
 
 /// Waits until the health check on the node's HTTP port succeeds.

@@ -9,7 +9,7 @@ pub use process::{PATIENCE, Process};
 
 use anyhow::{Context, Result, ensure};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Where the image of the examples has the [`bundles`].
 pub const BUNDLES_IN_IMAGE: &str = "/opt/examples";
@@ -63,8 +63,22 @@ impl fmt::Display for Language {
 /// # Errors
 /// When the examples have not been built.
 pub fn start(example: &str, address: &str, group: u32) -> Result<Vec<Process>> {
+    start_as(None, example, address, group)
+}
+
+/// Like [`start`], with a directory of credentials.
+///
+/// # Errors
+/// When the examples have not been built.
+pub fn start_as(
+    credentials: Option<&Path>,
+    example: &str,
+    address: &str,
+    group: u32,
+) -> Result<Vec<Process>> {
     let (bundles, group) = (bundles()?.display().to_string(), group.to_string());
-    let environment = [("DTKV_ADDRESS", address), ("DTKV_GROUP", &group)];
+    let mut environment = vec![("DTKV_ADDRESS", address), ("DTKV_GROUP", &group)];
+    environment.extend(credentials.and_then(Path::to_str).map(|directory| ("DTKV_CREDENTIALS", directory)));
     Language::ALL.iter().map(|it| Process::start(&it.command(&bundles, example), &environment)).collect()
 }
 
@@ -73,9 +87,24 @@ pub fn start(example: &str, address: &str, group: u32) -> Result<Vec<Process>> {
 /// # Errors
 /// When it is not installed.
 pub fn grpcurl(arguments: &[&str]) -> Result<Process> {
-    let mut command = vec![installed("grpcurl")?.display().to_string(), "-plaintext".to_owned()];
+    start_grpcurl(&[&["-plaintext"], arguments].concat(), &[])
+}
+
+/// Starts grpcurl with the CA and the token in a directory.
+///
+/// # Errors
+/// When it is not installed, or there is no token.
+pub fn grpcurl_as(credentials: &Path, arguments: &[&str]) -> Result<Process> {
+    let ca = credentials.join("ca.crt").display().to_string();
+    let token = std::fs::read_to_string(credentials.join("token"))?;
+    let options = ["-cacert", &ca, "-expand-headers", "-H", "authorization: Bearer ${TOKEN}"];
+    start_grpcurl(&[&options, arguments].concat(), &[("TOKEN", token.trim())])
+}
+
+fn start_grpcurl(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Process> {
+    let mut command = vec![installed("grpcurl")?.display().to_string()];
     command.extend(arguments.iter().map(|&argument| argument.to_owned()));
-    Process::start(&command, &[])
+    Process::start(&command, environment)
 }
 
 /// The directory with the examples and the runtime of each language.

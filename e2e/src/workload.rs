@@ -8,9 +8,10 @@ mod verify;
 
 pub use verify::Verdict;
 
+use crate::cluster::Cluster;
 use crate::history::{History, Operation};
 use anyhow::{Result, bail};
-use dtkv_client::Client;
+use dtkv_client::ClientBuilder;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -99,8 +100,20 @@ impl Workload {
     ///
     /// # Errors
     /// When the cluster cannot be reached.
-    pub async fn start(endpoints: Vec<String>, options: WorkloadOptions) -> Result<Workload> {
-        let client = Client::connect(endpoints.clone()).await?;
+    pub async fn start(cluster: &Cluster, options: WorkloadOptions) -> Result<Workload> {
+        Workload::start_with(|| cluster.builder(), cluster.endpoints(), options).await
+    }
+
+    /// The same with other clients.
+    ///
+    /// # Errors
+    /// When the cluster cannot be reached.
+    pub async fn start_with(
+        builder: impl Fn() -> ClientBuilder,
+        endpoints: Vec<String>,
+        options: WorkloadOptions,
+    ) -> Result<Workload> {
+        let client = builder().connect(endpoints.clone()).await?;
         for &group in &options.groups {
             let group = client.group(group).with_timeout(Duration::from_secs(20));
             group.mkdir(client::REGISTERS).await?;
@@ -111,7 +124,7 @@ impl Workload {
         for number in 0..shared.options.clients {
             // Half of the clients share a connection, the others have separate ones.
             let client =
-                if number % 2 == 0 { client.clone() } else { Client::connect(endpoints.clone()).await? };
+                if number % 2 == 0 { client.clone() } else { builder().connect(endpoints.clone()).await? };
             for &group in &shared.options.groups {
                 tasks.spawn(client::run(shared.clone(), client.clone(), group, number));
             }

@@ -6,6 +6,7 @@ mod cluster {
     mod bad_input;
     mod bench_suite;
     mod command_line;
+    mod credentials_commands;
     mod destroy_group;
     mod election;
     mod errors;
@@ -20,6 +21,7 @@ mod cluster {
     mod kill_leader;
     /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {
+        mod credentials;
         mod errors;
         mod grpcurl;
         mod large;
@@ -39,6 +41,15 @@ mod cluster {
     mod released_output;
     mod released_programs;
     mod restart_all;
+    mod security {
+        mod audit;
+        mod callers;
+        mod limits;
+        mod renewal;
+        mod rights;
+        mod tokens;
+        mod transport;
+    }
     mod smoke;
     mod snapshot;
     mod temp;

@@ -1,5 +1,7 @@
 //! Builds a node from its parts, in the order of their dependencies.
 
+#[cfg(test)]
+mod confinement;
 mod listeners;
 mod memory;
 pub(crate) mod open_files;

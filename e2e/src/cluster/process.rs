@@ -142,6 +142,18 @@ impl NodeProcess {
         std::fs::write(self.config_path(), config).context("write the configuration")
     }
 
+    /// Sets `section.key` to a text from the next start on.
+    ///
+    /// # Errors
+    /// When the configuration cannot be changed.
+    pub fn set(&self, key: &str, text: impl AsRef<Path>) -> Result<()> {
+        let config = std::fs::read_to_string(self.config_path()).context("read the configuration")?;
+        let others: Vec<&str> =
+            config.lines().filter(|line| !line.starts_with(&format!("{key} = "))).collect();
+        let config = format!("{}\n{key} = {:?}\n", others.join("\n"), text.as_ref());
+        std::fs::write(self.config_path(), config).context("write the configuration")
+    }
+
     /// Starts the process with the existing files.
     ///
     /// # Errors

@@ -84,6 +84,7 @@ impl Cluster {
     pub async fn dtkv_with_input(&self, arguments: &[&str], input: &str) -> Result<Output> {
         let endpoints = self.endpoints().join(",");
         let all: Vec<&str> = ["-e", &endpoints].into_iter().chain(arguments.iter().copied()).collect();
-        run_program(&place::program("dtkv")?, &all, input).await
+        let credentials = self.credentials().map(|directory| ("DTKV_CREDENTIALS", directory));
+        run_program_with(&place::program("dtkv")?, &all, input, TIMEOUT, credentials.as_slice()).await
     }
 }

@@ -1,8 +1,7 @@
 //! A cluster for all tests that do not start, stop or configure nodes. Each test gets separate groups.
 
-use super::{Cluster, ClusterOptions, NodeProcess, Ports};
+use super::{Cluster, ClusterOptions, NodeProcess, Ports, security};
 use anyhow::{Context, Result};
-use dtkv_client::Client;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,6 +19,7 @@ const FIRST_GROUP: u32 = 1_000;
 #[derive(Debug, Serialize, Deserialize)]
 struct Description {
     cluster_id: String,
+    credentials: Option<PathBuf>,
     nodes: Vec<(u64, Ports, PathBuf)>,
 }
 
@@ -35,10 +35,12 @@ impl Cluster {
             return Cluster::start(name, &why, ClusterOptions::new(NODES, groups)).await;
         };
         let text = std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
-        let Description { cluster_id, nodes } = serde_json::from_str(&text)?;
+        let Description { cluster_id, credentials, nodes } = serde_json::from_str(&text)?;
         let foreign = |(id, ports, path)| (id, NodeProcess::foreign(id, ports, path));
         let nodes: BTreeMap<u64, NodeProcess> = nodes.into_iter().map(foreign).collect();
-        let client = Client::connect(nodes.values().map(NodeProcess::client_address)).await?;
+        let client = security::builder(credentials.as_deref())
+            .connect(nodes.values().map(NodeProcess::client_address))
+            .await?;
         // Each test runs in a separate process, so process ids keep the groups of concurrent tests apart.
         let first = FIRST_GROUP + std::process::id() * GROUPS_MAX;
         let cluster = Cluster {
@@ -50,6 +52,8 @@ impl Cluster {
             groups: (first..first + groups).collect(),
             directory: None,
             cuts: None,
+            keys: None,
+            credentials,
         };
         for &group in &cluster.groups {
             cluster
@@ -75,7 +79,11 @@ impl Cluster {
     pub fn describe(&self, file: &Path) -> Result<()> {
         let node = |node: &NodeProcess| (node.id, node.ports, node.directory().to_owned());
         let nodes = self.nodes.values().map(node).collect();
-        let text = serde_json::to_vec(&Description { cluster_id: self.cluster_id.clone(), nodes })?;
+        let text = serde_json::to_vec(&Description {
+            cluster_id: self.cluster_id.clone(),
+            credentials: self.credentials.clone(),
+            nodes,
+        })?;
         std::fs::write(file, text).with_context(|| format!("write {}", file.display()))
     }
 }

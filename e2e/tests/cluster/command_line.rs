@@ -178,7 +178,7 @@ async fn cluster_init_makes_a_cluster_of_started_nodes_and_can_be_repeated() -> 
     let cluster = Cluster::start(
         "command-line-init",
         "the test starts with nodes without a cluster",
-        ClusterOptions::new(3, 0),
+        ClusterOptions::new(3, 0).in_plaintext(),
     )
     .await?;
     for _ in 0..2 {

@@ -1,7 +1,7 @@
 //! Leader election with a lock, while the leaders of the store fail.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_client::{AutoRenewalLock, Client, Leadership, Lock};
+use dtkv_client::{AutoRenewalLock, Leadership, Lock};
 use dtkv_e2e::checker::{self, promise};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ struct Candidate {
 
 impl Candidate {
     async fn start(cluster: &Cluster) -> Result<Candidate> {
-        let client = Client::builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+        let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
         let events = Arc::new(Mutex::new(Vec::new()));
         let election = AutoRenewalLock::start(client.group(1).lock("leader")?, TTL, {
             let events = events.clone();

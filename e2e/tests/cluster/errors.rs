@@ -15,7 +15,7 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tonic::{Request, Status};
 
 /// Calls any method with messages that have these bytes in field 1, and reads all responses.
-async fn call(
+pub async fn call(
     mut grpc: Grpc<plain_client::Http>,
     path: &str,
     request: Request<impl Stream<Item = Vec<u8>> + Send + 'static>,

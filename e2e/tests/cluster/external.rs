@@ -51,10 +51,12 @@ async fn clients_outside_reach_every_leader_through_external_addresses() -> Resu
     ensure!(hint(inner[&follower].clone(), 1).await? == inner[&leader], "the hint for a client inside");
 
     let first = external[&1].clone();
-    let client = Client::connect([first.clone()]).await?;
+    let client = cluster.builder().connect([first.clone()]).await?;
     ensure!(learned(&client).await? == external, "a client outside learns external addresses alone");
     ensure!(learned(cluster.client()).await? == inner, "a client inside learns inner addresses alone");
-    let workload = Workload::start(vec![first], WorkloadOptions::new(cluster.groups())).await?;
+    let workload =
+        Workload::start_with(|| cluster.builder(), vec![first], WorkloadOptions::new(cluster.groups()))
+            .await?;
     workload.progress(200).await?;
     for group in cluster.groups() {
         let to = cluster.follower(group).await?;

@@ -16,7 +16,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Starts another cluster with one node and one group, in which `key` is "theirs".
 async fn start_other(name: &str) -> Result<Cluster> {
-    let other = Cluster::start(name, "it takes over an address", ClusterOptions::new(1, 1)).await?;
+    let other =
+        Cluster::start(name, "it takes over an address", ClusterOptions::new(1, 1).in_plaintext()).await?;
     other.client().group(1).put("key", "theirs").await?;
     Ok(other)
 }
@@ -74,7 +75,7 @@ async fn start_shell(cluster: &Cluster) -> Result<(Child, Lines<BufReader<ChildS
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -> Result<()> {
     let why = "another cluster takes over its address";
-    let mut cluster = Cluster::start("foreign-only", why, ClusterOptions::new(1, 1)).await?;
+    let mut cluster = Cluster::start("foreign-only", why, ClusterOptions::new(1, 1).in_plaintext()).await?;
     let mut other = start_other("foreign-only-other").await?;
     let client = connect(&cluster).await?;
     let group = client.group(1);
@@ -123,7 +124,7 @@ async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_continue_with_the_nodes_whose_addresses_are_not_taken_over() -> Result<()> {
     let why = "another cluster takes over an address";
-    let mut cluster = Cluster::start("foreign-one", why, ClusterOptions::new(3, 1)).await?;
+    let mut cluster = Cluster::start("foreign-one", why, ClusterOptions::new(3, 1).in_plaintext()).await?;
     let mut other = start_other("foreign-one-other").await?;
     let client = connect(&cluster).await?;
     let group = client.group(1);

@@ -3,7 +3,6 @@
 use super::plain_client::{self, PATIENCE, events_through, failure, http, kv, origin, outsider, put, with};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use dtkv_client::Client;
 use dtkv_client::v1::admin_client::AdminClient;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code, Consistency};
@@ -18,7 +17,7 @@ async fn followers_and_nodes_without_a_replica_answer_every_call() -> Result<()>
     let cluster = Cluster::start("forwarding", "a node must have no replica", options).await?;
     for node in [cluster.follower(1).await?, outsider(&cluster).await?] {
         names_the_leader(&cluster, node).await?;
-        let rust = Client::connect([cluster.node(node).client_address()]).await?.group(1);
+        let rust = cluster.builder().connect([cluster.node(node).client_address()]).await?.group(1);
         rust.batch_put([("rust", "v")]).await?;
         ensure!(cluster.metric(node, FORWARDED).await.is_err(), "nothing so far wanted forwarding");
 

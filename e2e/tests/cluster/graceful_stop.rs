@@ -30,7 +30,7 @@ async fn a_rolling_restart_loses_nothing_and_costs_no_election_timeout() -> Resu
     )
     .await?;
     let options = WorkloadOptions { clients: 3, ..WorkloadOptions::new(cluster.groups()) };
-    let workload = Workload::start(cluster.endpoints(), options).await?;
+    let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
     for node in cluster.node_ids() {
         // The node needs a leadership to hand over.

@@ -10,9 +10,17 @@ const KILLS: u64 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_when_leaders_are_killed() -> Result<()> {
-    let mut cluster =
-        Cluster::start("kill-leader", "the test kills leaders", ClusterOptions::new(3, 2)).await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(cluster.groups())).await?;
+    kill_leaders(ClusterOptions { tls: "required", ..ClusterOptions::new(3, 2) }).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_acknowledged_write_is_lost_in_plaintext_either() -> Result<()> {
+    kill_leaders(ClusterOptions::new(3, 2).in_plaintext()).await
+}
+
+async fn kill_leaders(options: ClusterOptions) -> Result<()> {
+    let mut cluster = Cluster::start("kill-leader", "the test kills leaders", options).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
     let mut kills = 0;
     for round in 0..KILLS {
@@ -61,7 +69,7 @@ async fn a_follower_that_is_down_costs_its_leader_next_to_nothing() -> Result<()
 async fn a_paused_leader_serves_nothing_stale_when_it_resumes() -> Result<()> {
     let mut cluster =
         Cluster::start("pause-leader", "the test pauses leaders", ClusterOptions::new(3, 1)).await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(cluster.groups())).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
     for _ in 0..2 {
         let leader = cluster.leader(1).await?;

@@ -111,7 +111,7 @@ async fn queue_up(
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
-    let client = Client::builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
     Ok(client.group(1))
 }
 

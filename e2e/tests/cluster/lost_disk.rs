@@ -20,7 +20,7 @@ async fn replace(cluster: &Cluster, group: u32, old: u64, new: u64) -> Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lost_its_disk_comes_back_as_a_new_node() -> Result<()> {
     let mut cluster = Cluster::start("lost-disk", "a node loses its disk", ClusterOptions::new(3, 2)).await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(cluster.groups())).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
     let (old, new) = (cluster.follower(1).await?, 4);
     let incarnation = cluster.admin(old).identity().await?.incarnation;

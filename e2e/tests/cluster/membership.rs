@@ -46,7 +46,7 @@ async fn add_learner(cluster: &Cluster, group: u32, node: u64) -> Result<()> {
 async fn a_group_grows_to_five_voters_and_shrinks_to_three_others_under_load() -> Result<()> {
     let mut cluster =
         Cluster::start("membership", "the test adds and kills nodes", ClusterOptions::new(3, 2)).await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(cluster.groups())).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
     for node in [4, 5] {
         cluster.add_node(node).await?;
@@ -124,7 +124,7 @@ async fn a_change_that_builds_on_an_old_configuration_is_refused() -> Result<()>
 async fn a_leader_that_is_voted_out_hands_over() -> Result<()> {
     let mut cluster =
         Cluster::start("membership-leader", "the test adds a node", ClusterOptions::new(3, 1)).await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(vec![1])).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(vec![1])).await?;
     workload.progress(200).await?;
     cluster.add_node(4).await?;
     add_learner(&cluster, 1, 4).await?;

@@ -5,7 +5,7 @@
 //! clients must retry them. Leadership transfers happen while writes are in flight.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_client::{Client, Compare, Group, PutOptions, Relation, TxnOp};
+use dtkv_client::{Compare, Group, PutOptions, Relation, TxnOp};
 use dtkv_e2e::checker::once::Tally;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
@@ -82,7 +82,7 @@ async fn writes_whose_responses_were_lost_with_the_leader_happen_once() -> Resul
 }
 
 async fn client_of(cluster: &Cluster) -> Result<Group> {
-    let client = Client::builder().request_timeout(DEADLINE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(DEADLINE).connect(cluster.endpoints()).await?;
     Ok(client.group(1))
 }
 

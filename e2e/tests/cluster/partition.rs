@@ -14,7 +14,7 @@ async fn start(name: &str) -> Result<(Cluster, Workload)> {
     let cluster =
         Cluster::start(name, "the test cuts its network", ClusterOptions::new(3, 1).with_cuts()).await?;
     let options = WorkloadOptions::new(cluster.groups()).with_lease_reads();
-    let workload = Workload::start(cluster.endpoints(), options).await?;
+    let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
     Ok((cluster, workload))
 }
@@ -118,7 +118,7 @@ async fn lease_reads_that_waited_at_a_paused_leader_are_not_stale() -> Result<()
     let mut cluster =
         Cluster::start("pause-lease", "the test pauses leaders", ClusterOptions::new(3, 1)).await?;
     let options = WorkloadOptions::new(cluster.groups()).with_lease_reads();
-    let workload = Workload::start(cluster.endpoints(), options).await?;
+    let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
     for round in 0..2 {
         write(&cluster, &format!("before {round}")).await?;

@@ -79,6 +79,8 @@ pub fn failure<T>(result: Result<T, Status>) -> Result<Failure> {
         Reason::Timeout => Code::DeadlineExceeded,
         Reason::InvalidArgument => Code::InvalidArgument,
         Reason::Internal => Code::Internal,
+        Reason::Unauthenticated => Code::Unauthenticated,
+        Reason::Forbidden => Code::PermissionDenied,
         _ => Code::FailedPrecondition,
     };
     let info = status.get_details_error_info().context("no ErrorInfo")?;

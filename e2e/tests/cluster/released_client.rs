@@ -52,7 +52,8 @@ async fn follow_hint(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_released_client_follows_leaders_after_an_upgrade_of_the_nodes() -> Result<()> {
     let mut cluster =
-        Cluster::start("released-client", "the test stops nodes", ClusterOptions::new(3, 1)).await?;
+        Cluster::start("released-client", "the test stops nodes", ClusterOptions::new(3, 1).in_plaintext())
+            .await?;
     // One process for the whole test, so that it has to leave the leader that it knows.
     let start = |dtkv| {
         let mut command = Command::new(dtkv);

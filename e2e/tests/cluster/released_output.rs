@@ -37,6 +37,7 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     ("nodes", &[], ""),
     ("status", &[], ""),
     ("digest", &[], ""),
+    ("whoami", &[], ""),
     ("limits", &[], ""),
     ("bench", &[&["--mix", "50", "--rate", "500", "--frame-ops", "8"], BRIEF], ""),
     ("bench watch", &[&["--watchers", "4", "--watched-keys", "2", "--rate", "100"], BRIEF], ""),
@@ -87,6 +88,14 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     let mut fields = Fields::default();
     for command in COMMANDS {
         print(&cluster, &mut fields, *command).await?;
+    }
+    let directory = tempfile::tempdir()?;
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    print(&cluster, &mut fields, ("cert ca", &[&[&path("ca")]], "")).await?;
+    for (name, more) in
+        [("cert node", "--id=1"), ("cert client", "--name=a"), ("cert operator", "--days=1"), ("token", "a")]
+    {
+        print(&cluster, &mut fields, (name, &[&[more, &path(name), "--ca", &path("ca")]], "")).await?;
     }
     wait_until("a follower to know how old its data is", Duration::from_secs(20), async || {
         print(&cluster, &mut fields, ("get", &[&["d.a", "--consistency", "stale"]], "")).await?;

@@ -48,7 +48,9 @@ async fn programs_own_lock_and_watch_as_before() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn programs_administer_as_before() -> Result<()> {
-    let cluster = Cluster::start("released-admin", "a program makes it", ClusterOptions::new(3, 0)).await?;
+    let cluster =
+        Cluster::start("released-admin", "a program makes it", ClusterOptions::new(3, 0).in_plaintext())
+            .await?;
     let client = cluster.client();
     let id = administration::init(client.clone(), cluster.endpoints()).await?;
     run("look", administration::look(client.clone())).await?;

@@ -9,7 +9,7 @@ async fn acknowledged_writes_survive_when_all_nodes_are_killed_at_once() -> Resu
     let mut cluster =
         Cluster::start("restart-all", "the test kills all nodes", ClusterOptions::new(3, 4)).await?;
     let options = WorkloadOptions { clients: 4, ..WorkloadOptions::new(cluster.groups()) };
-    let workload = Workload::start(cluster.endpoints(), options).await?;
+    let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
     for _ in 0..3 {
         let pids: Vec<_> = cluster.node_ids().into_iter().map(|id| cluster.node(id).pid()).collect();
@@ -35,7 +35,7 @@ async fn one_node_alone_keeps_what_it_acknowledged_over_kills() -> Result<()> {
     let mut cluster =
         Cluster::start("restart-one", "the test kills its node", ClusterOptions::new(1, 2)).await?;
     let options = WorkloadOptions { value_bytes: 4096, ..WorkloadOptions::new(cluster.groups()) };
-    let workload = Workload::start(cluster.endpoints(), options).await?;
+    let workload = Workload::start(&cluster, options).await?;
     for _ in 0..4 {
         workload.progress(500).await?;
         cluster.kill_all()?;

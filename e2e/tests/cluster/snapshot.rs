@@ -52,7 +52,7 @@ async fn follower_that_was_down_for_long_catches_up_by_snapshot_under_load() -> 
     let follower = cluster.follower(1).await?;
     let last_index = cluster.status(follower, 1).await?.last_index;
     cluster.node_mut(follower).kill()?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(vec![1])).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(vec![1])).await?;
     fill(&group, "meanwhile", 1024).await?;
     let all = RemoveOptions { recursive: true, ..RemoveOptions::default() };
     group.remove_with("before", all).await?;

@@ -1,7 +1,7 @@
 //! Temporary nodes exist as long as they are renewed and never expire early, even if leaders fail.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_client::{Client, Group};
+use dtkv_client::Group;
 use dtkv_e2e::checker::expiry::Expiry;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wall_clock};
@@ -75,7 +75,7 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
         writeln!(std::io::stderr(), "skipped: wall clocks that jump: libfaketime is not installed")?;
         return Ok(());
     };
-    let options = ClusterOptions { wall_clocks: Some(library), ..ClusterOptions::new(3, 1) };
+    let options = ClusterOptions { wall_clocks: Some(library), ..ClusterOptions::new(3, 1).in_plaintext() };
     let cluster = Cluster::start("wall-clock", "the test changes the wall clocks of nodes", options).await?;
     let group = group_of(&cluster).await?;
     let lock = group_of(&cluster).await?.lock("lock")?;
@@ -106,7 +106,7 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
-    let client = Client::builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
     Ok(client.group(1))
 }
 

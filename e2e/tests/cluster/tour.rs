@@ -53,7 +53,7 @@ fn constant(text: &str) -> String {
 
 #[tokio::test]
 async fn the_tour_prints_what_it_says() -> Result<()> {
-    let options = ClusterOptions::new(3, 8);
+    let options = ClusterOptions::new(3, 8).in_plaintext();
     let cluster = Cluster::start("tour", "the tour starts with a new cluster", options).await?;
     let directory = tempfile::tempdir()?;
     let steps = steps(&console(TOUR));

@@ -15,7 +15,7 @@ async fn leadership_moves_under_load_without_a_lost_write_or_an_election_timeout
         ClusterOptions::new(3, 1).with_long_elections(),
     )
     .await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(cluster.groups())).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
     let mut done = 0;
     for _ in 0..TRANSFERS {

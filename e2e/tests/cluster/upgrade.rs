@@ -96,9 +96,10 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
         writeln!(std::io::stderr(), "skipped: upgrade: {EARLIER} is not set")?;
         return Ok(());
     };
-    let options = ClusterOptions { program: Some(earlier.clone()), ..ClusterOptions::new(3, 4) };
+    let options =
+        ClusterOptions { program: Some(earlier.clone()), ..ClusterOptions::new(3, 4).in_plaintext() };
     let mut cluster = Cluster::start("upgrade", "the test changes the release of its nodes", options).await?;
-    let workload = Workload::start(cluster.endpoints(), WorkloadOptions::new(cluster.groups())).await?;
+    let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     // An upgrade can be taken back until the last node has it.
     for (program, nodes) in [(None, vec![1, 2]), (Some(earlier), vec![2, 1]), (None, cluster.node_ids())] {
         for node in nodes {

@@ -3,7 +3,7 @@
 
 use super::watching::{PATIENCE, all_events, all_states, end};
 use anyhow::{Context, Result, ensure};
-use dtkv_client::{Client, Group};
+use dtkv_client::Group;
 use dtkv_e2e::checker::events::{Log, verify_states};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
 use std::sync::Arc;
@@ -72,7 +72,7 @@ async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_followe
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
-    let client = Client::builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
     Ok(client.group(1))
 }
 

@@ -233,3 +233,21 @@ impl Pass {
         Err(Failure::overloaded(message, CONNECTIONS_RETRY_AFTER_MS))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[tokio::test]
+    async fn a_stream_is_judged_again_a_while_after_its_token_has_expired() {
+        let control =
+            Arc::new(AccessControl::new(&Config::default(), Arc::default(), &prometheus::Registry::new()));
+        let expired =
+            |ago: u64| Pass { not_after: Some(clock::wall_seconds() - ago), ..control.vouched("", "") };
+        assert_eq!(expired(1).renew(), Ok(false));
+        let mut pass = expired(EXPIRY_GRACE_SECONDS - 1);
+        pass.outdated().await;
+        assert_eq!(pass.renew(), Ok(true));
+    }
+}

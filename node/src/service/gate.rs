@@ -8,6 +8,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::rights::{self, Row};
+use crate::service::status::{self, Details};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{Request, Response};
 use dtkv_contract::v1::failure::Reason;
@@ -49,6 +50,13 @@ where
             return Box::pin(async { Ok(unknown) });
         };
         let admitted = invalid.map_or_else(|| self.service.let_in(name, row, &mut request), Err);
+        // With details, Rust clients before 0.8.0 would take this for a node without groups.
+        if let (Err(failure), "ListNodes" | "ListGroups", Details::FailureAlone) =
+            (&admitted, name, caller.details)
+        {
+            let bare = Status::new(status::code(failure.reason), &failure.message).into_http();
+            return Box::pin(async { Ok(bare) });
+        }
         let call = admitted.map(|()| self.routes.call(request));
         let service = self.service.clone();
         Box::pin(async move {

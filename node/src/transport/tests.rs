@@ -2,6 +2,7 @@
 
 mod earlier_release;
 mod forward;
+mod tls;
 
 use super::dial::dial;
 use super::*;
