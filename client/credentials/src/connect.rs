@@ -1,5 +1,6 @@
 //! TLS connections for tonic's channels.
 
+use crate::Socket;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -11,7 +12,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::AsyncBufReadExt;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tower::{BoxError, Service, ServiceExt};
@@ -56,13 +56,14 @@ impl Connector {
         Connector { name: name.trim_matches(['[', ']']).to_owned(), config: Arc::new(config) }
     }
 
-    async fn connect(self, address: Uri) -> Result<TokioIo<TlsStream<TcpStream>>, BoxError> {
+    async fn connect(self, address: Uri) -> Result<TokioIo<TlsStream<Socket>>, BoxError> {
         let config = (self.config)().ok_or("there is no ca.crt to check the node's certificate with")?;
         let name = ServerName::try_from(self.name)?;
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         let socket = tcp.oneshot(address).await?.into_inner();
-        let mut stream = TlsConnector::from(config).connect(name, socket).await.map_err(in_handshake)?;
+        let mut stream =
+            TlsConnector::from(config).connect(name, Socket::from(socket)).await.map_err(in_handshake)?;
         // In TLS 1.3, only the node's first data shows that it has accepted our certificate. Until then no request may
         // be sent, or a refused write would have an unknown outcome.
         if stream.fill_buf().await.map_err(explained)?.is_empty() {
@@ -73,7 +74,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<TcpStream>>;
+    type Response = TokioIo<TlsStream<Socket>>;
     type Error = BoxError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
 

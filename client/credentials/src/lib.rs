@@ -13,6 +13,7 @@ pub mod inspect;
 pub mod issue;
 pub mod names;
 pub mod owner;
+mod socket;
 #[cfg(test)]
 #[cfg(feature = "manage")]
 mod tests;
@@ -20,6 +21,7 @@ pub mod token;
 
 pub use credentials::{ClientCertificate, Credentials};
 pub use files::{CA, CERTIFICATE, Files, KEY, TOKEN, write_file};
+pub use socket::Socket;
 
 /// What is wrong with credentials, and what to do. It never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,6 +6,7 @@ use crate::audit::{Audit, Line};
 use crate::config::Config;
 use crate::telemetry::registered;
 use crate::tls::{PortKind, Tls};
+use dtkv_credentials::Socket;
 use dtkv_credentials::access_file::ANYONE;
 use dtkv_credentials::connect::{WANTS_TLS, tls_error};
 use prometheus::{IntCounterVec, Opts, Registry};
@@ -105,9 +106,9 @@ impl Entrance {
         socket: TcpStream,
         port: PortKind,
         from: IpAddr,
-    ) -> Result<(TlsStream<TcpStream>, Option<Shown>), &'static str> {
+    ) -> Result<(TlsStream<Socket>, Option<Shown>), &'static str> {
         let loaded = self.tls.loaded().ok_or("no_tls")?;
-        let accepted = TlsAcceptor::from(loaded.server(port)).accept(socket).await;
+        let accepted = TlsAcceptor::from(loaded.server(port)).accept(Socket::from(socket)).await;
         let stream = accepted.map_err(|error| match tls_error(&error) {
             Some(why @ (rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)) => {
                 self.failed_login(None, port, from, &why.to_string());

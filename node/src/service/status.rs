@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::ids::GroupId;
 
-    const REASONS: [Reason; 12] = [
+    const REASONS: [Reason; 14] = [
         Reason::Unspecified,
         Reason::NotLeader,
         Reason::GroupNotFound,
@@ -117,6 +117,8 @@ mod tests {
         Reason::Internal,
         Reason::Precondition,
         Reason::GroupDestroyed,
+        Reason::Unauthenticated,
+        Reason::Forbidden,
         Reason::ClusterMismatch,
     ];
 
