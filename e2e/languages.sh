@@ -45,7 +45,8 @@ sources() {
 bundle_go() { find bin -maxdepth 1 -type f -exec cp -t "$1" {} +; }
 
 bundle_java() {
-  jlink --add-modules java.base,java.logging,java.naming,jdk.unsupported --no-header-files --no-man-pages --output "$1/jre"
+  jlink --add-modules java.base,java.logging,java.naming,jdk.crypto.ec,jdk.unsupported \
+    --no-header-files --no-man-pages --output "$1/jre"
   cp -r target/dependency "$1/lib"
   jar --create --file "$1/lib/examples.jar" -C target/classes .
 }
@@ -72,14 +73,17 @@ build() {
     return
   fi
   say "building and linting the examples in $language"
-  rm -rf "$stamp_file" "$copy" "$bundle"
-  mkdir -p "$copy" "$bundle"
+  rm -rf "$stamp_file" "$copy"
+  mkdir -p "$copy/bundle" "$cache/run"
   sources "$language" | tar -xm -C "$copy"
   (
     cd "$copy/examples/$language" || exit
     make --silent lint
-    "bundle_$language" "$bundle"
+    "bundle_$language" "$copy/bundle"
   )
+  # Only now, because running tests may use the old one.
+  rm -rf "$bundle"
+  mv "$copy/bundle" "$bundle"
   rm -rf "$copy"
   echo "$stamp" >"$stamp_file"
   echo "$language: built and linted in $((SECONDS - began)) s"

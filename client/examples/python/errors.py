@@ -11,6 +11,8 @@ TRANSIENT = {
     Failure.OVERLOADED,
     Failure.STOPPING,
     Failure.TIMEOUT,
+    # The next attempt reads the token again.
+    Failure.UNAUTHENTICATED,
 }
 
 

@@ -11,6 +11,7 @@ from typing import Protocol, TypeVar
 
 import grpc
 
+from credentials import new_client_id, open_channel
 from dtkv.v1.kv_pb2 import Session
 from dtkv.v1.kv_pb2_grpc import KvStub
 from errors import describe, failure_of, is_transient
@@ -45,13 +46,13 @@ class Store:
     """One client of one group. It makes one call at a time, so give each thread its own."""
 
     def __init__(self, compression: grpc.Compression | None = None) -> None:
-        self._client_id = os.urandom(16)
         self._sequence = 0
         self._compression = compression
         self._connect()
+        self._client_id = self._retry(lambda _: new_client_id(self._channel, ATTEMPT_SECONDS))
 
     def _connect(self) -> None:
-        self._channel = grpc.insecure_channel(ADDRESS, OPTIONS, self._compression)
+        self._channel = open_channel(ADDRESS, OPTIONS, self._compression)
         self.kv = KvStub(self._channel)
 
     def read(self, method: Method[Request, Response], request: Request) -> Response:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
 	pb "dtkv.dev/examples/dtkvv1"
@@ -23,8 +22,7 @@ const (
 type conn struct{ *grpc.ClientConn }
 
 func dial(address string) (*grpc.ClientConn, error) {
-	return grpc.NewClient(address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+	return newClient(address,
 		// Saves a DNS query for every connection.
 		grpc.WithDisableServiceConfig(),
 		// Pings end a watch whose node has vanished.

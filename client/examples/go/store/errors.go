@@ -34,6 +34,8 @@ var transient = []pb.Failure_Reason{
 	pb.Failure_OVERLOADED,
 	pb.Failure_STOPPING,
 	pb.Failure_TIMEOUT,
+	// The next attempt reads the token again.
+	pb.Failure_UNAUTHENTICATED,
 }
 
 func isTransient(err error) bool {

@@ -3,7 +3,7 @@ package store
 
 import (
 	"cmp"
-	"crypto/rand"
+	"context"
 	"fmt"
 	"os"
 	"strconv"
@@ -20,7 +20,7 @@ type Store struct {
 	sequence uint64
 }
 
-// Open returns a client for DTKV_ADDRESS and DTKV_GROUP.
+// Open returns a client for DTKV_ADDRESS, DTKV_GROUP and DTKV_CREDENTIALS.
 func Open() (*Store, error) {
 	group, err := strconv.ParseUint(cmp.Or(os.Getenv("DTKV_GROUP"), "1"), 10, 32)
 	if err != nil {
@@ -28,11 +28,14 @@ func Open() (*Store, error) {
 	}
 	first, err := dial(cmp.Or(os.Getenv("DTKV_ADDRESS"), "127.0.0.1:9332"))
 	if err != nil {
-		return nil, fmt.Errorf("DTKV_ADDRESS: %w", err)
+		return nil, fmt.Errorf("connecting to DTKV_ADDRESS: %w", err)
 	}
 	c := &conn{first}
 	s := &Store{KvClient: pb.NewKvClient(c), conn: c, Group: uint32(group)}
-	rand.Read(s.clientID[:])
+	if s.clientID, err = newClientID(context.Background(), c); err != nil {
+		c.Close()
+		return nil, err
+	}
 	return s, nil
 }
 

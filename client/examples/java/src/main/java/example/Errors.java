@@ -14,8 +14,10 @@ import java.util.Set;
 
 /** The two ways in which a call fails: the store refuses it with a code, or gives no answer. */
 final class Errors {
-  private static final Set<Reason> TRANSIENT =
-      Set.of(Reason.NOT_LEADER, Reason.GROUP_NOT_READY, Reason.OVERLOADED, Reason.STOPPING, Reason.TIMEOUT);
+  private static final Set<Reason> TRANSIENT = Set.of(
+      Reason.NOT_LEADER, Reason.GROUP_NOT_READY, Reason.OVERLOADED, Reason.STOPPING, Reason.TIMEOUT,
+      // The next attempt reads the token again.
+      Reason.UNAUTHENTICATED);
 
   private Errors() {}
 

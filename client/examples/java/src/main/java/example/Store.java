@@ -7,10 +7,8 @@ import dev.dtkv.v1.KvGrpc.KvBlockingStub;
 import dev.dtkv.v1.Session;
 import io.grpc.Deadline;
 import io.grpc.Grpc;
-import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
 import io.grpc.StatusRuntimeException;
-import java.security.SecureRandom;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiFunction;
@@ -23,16 +21,16 @@ final class Store implements AutoCloseable {
   private static final int ATTEMPT_SECONDS = 3;
   private static final int RETRY_SECONDS = 60;
 
-  private final byte[] clientId = new byte[16];
+  private final ByteString clientId;
   private long sequence;
   private ManagedChannel channel = connect();
 
-  Store() {
-    new SecureRandom().nextBytes(clientId);
+  Store() throws InterruptedException {
+    clientId = read(kv -> Credentials.newClientId(channel, kv.getCallOptions().getDeadline()));
   }
 
   private static ManagedChannel connect() {
-    return Grpc.newChannelBuilder(ADDRESS, InsecureChannelCredentials.create())
+    return Grpc.newChannelBuilder(ADDRESS, Credentials.load())
         // Pings end a watch whose node has vanished.
         .keepAliveTime(10, TimeUnit.SECONDS)
         .keepAliveTimeout(ATTEMPT_SECONDS, TimeUnit.SECONDS)
@@ -51,7 +49,7 @@ final class Store implements AutoCloseable {
   <T> T write(BiFunction<KvBlockingStub, Session, T> call) throws InterruptedException {
     sequence++;
     var session = Session.newBuilder()
-        .setClientId(ByteString.copyFrom(clientId))
+        .setClientId(clientId)
         .setSequence(sequence)
         .setAcknowledgedBelow(sequence);
     return retry((kv, isRetry) -> call.apply(kv, session.setRetry(isRetry).build()));
