@@ -4,6 +4,8 @@
 
 mod admin;
 mod bench;
+mod certificates;
+mod credentials;
 mod fake;
 mod keys;
 mod lock;
@@ -43,10 +45,10 @@ impl World {
         World { fake: Fake::start(), home: tempfile::tempdir().unwrap() }
     }
 
-    /// The program, with no environment except the home directory.
+    /// The program in the home directory, with no other environment.
     fn bare(&self, line: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_dtkv"));
-        command.args(line).env_clear().env("HOME", self.home.path());
+        command.args(line).env_clear().env("HOME", self.home.path()).current_dir(self.home.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
@@ -68,6 +70,17 @@ impl World {
         let left = self.run(line);
         assert_eq!(left.code, 0, "{line}: {left:?}");
         left.out
+    }
+
+    /// As [`World::run`], for commands that must fail with this exit code and text.
+    fn fails(&self, line: &str, code: i32, text: &str) {
+        let left = self.run(line);
+        assert!(left.code == code && left.err.contains(text), "{line}: {left:?}");
+    }
+
+    /// A path in the home directory.
+    fn path(&self, name: &str) -> std::path::PathBuf {
+        self.home.path().join(name)
     }
 }
 
