@@ -48,6 +48,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn credentials_are_checked_before_anything_is_sent() {
+        let builder =
+            Client::builder().credentials("no such directory").credentials_interval(Duration::from_secs(1));
+        let error = builder.clone().connect_lazily(["node.example:9332"]).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidRequest);
+        let client =
+            builder.without_credentials().exact_client_id([7; 16]).connect_lazily(["node.example:9332"]);
+        assert_eq!(client.unwrap().client_id(), [7; 16]);
+    }
+
+    #[tokio::test]
     async fn a_lazy_client_needs_no_node() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = listener.local_addr().unwrap().to_string();

@@ -107,7 +107,16 @@ impl AccessFile {
     /// # Errors
     /// The first thing that is wrong, and where.
     pub fn parse(text: &str) -> Result<AccessFile, Problem> {
-        // The error itself quotes the line, into which somebody may have pasted a token.
+        // Somebody may have pasted a token anywhere.
+        AccessFile::checked(text).map_err(|problem| match problem.0.split_once(token::STATIC) {
+            Some((before, _)) => {
+                Problem(format!("{before}... is a token; the file takes only its name and hash"))
+            }
+            None => problem,
+        })
+    }
+
+    fn checked(text: &str) -> Result<AccessFile, Problem> {
         let file: AccessFile = toml::from_str(text).map_err(|error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             Problem(format!("line {}: {}", before.filter(|byte| *byte == b'\n').count() + 1, error.message()))
@@ -259,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_token_in_place_of_its_hash_is_not_quoted() {
-        for line in ["a = 'dtkv_a_secret'", "a = dtkv_a_secret"] {
+        for line in ["a = 'dtkv_a_secret'", "a = dtkv_a_secret", "dtkv_a_secret = ''"] {
             let problem = AccessFile::parse(&format!("mode = 'log'\n[tokens]\n{line}")).unwrap_err();
             assert!(!problem.0.contains("secret"), "{problem}");
         }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 /// Maximum length of a token.
 pub const BYTES_MAX: usize = 8 << 10;
-const STATIC: &str = "dtkv_";
+pub(crate) const STATIC: &str = "dtkv_";
 
 /// A new static token, `dtkv_NAME_` and 256 random bits.
 ///

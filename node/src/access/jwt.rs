@@ -112,3 +112,35 @@ fn split(text: &str) -> Option<(&str, Claims, Vec<u8>)> {
 fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(text).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Made with OpenSSL, because `ring` makes no RSA keys.
+    const MODULUS: &str = "\
+        1UL8WKaf_pxhtVXcyZOIWNSuEZGWHK7ZfU2HZuP-PtVIYv0Od1CSKiLGlSagUKUMkTyzPDD3B67PtGlNOuRFDGWPG4V9qZTojE6p\
+        U3oHXB45d65ThdPQe9qA4TLB2Y3pEE22TeGNTIUYpMfhFl7pZXOQsRcuPsOAP6C37evTkiHWW2-4RCMRov0xV9pMbvgMpJWUCKXp\
+        zbMLwY-LjgVWy9ZWambE2CSLTcYkqbguWKstOh6xtKNgQ2gHnNEr070EmWDv9LfdLUPNyNG-fPQkOjr_u3Xj0qqHHN_DKU7hPAj_\
+        OaOLv7jANtw3-Qbsvof0f6Sa65mNq0hLhlw8SM8V8Q";
+    const SIGNATURE: &str = "\
+        WlBbDFO-lCWYlcP8ra8L5sG4JJ4PO1PBhoXSspfA0rT9Nf91o6NBX0jHXlnVQ3jytUoSoPmio_MkwPgCZ9TdClOhEADeL3QdMYVe\
+        A9rRhuYx8W1_RLimmyGbGjcana-w5KMUtEprxAT5IDdfzrO3exDLPpProgRFn-7YlJ2Zt6P4UVW2ndEpm0PdrwTH2PeTl47CmSgv\
+        2N26kvRTmcRJwmRv_CqZvD4DYfzrqhtvbKKraOYB9PA-fyiQeHx4jMrG8fhIfFwZ1-_SkkXUhdL7RcTDcqLAlo2UdcG-io---6yn\
+        aXGWN_cV3MF1se7B_ktv3MqhdNjSezKcIj6Zrd3e5Q";
+
+    #[test]
+    fn an_rsa_key_accepts_only_what_it_has_signed() {
+        let keys = serde_json::json!({"keys": [{"kty": "RSA", "n": MODULUS, "e": "AQAB"}]}).to_string();
+        let issuers =
+            [Issuer::new(&access_file::Issuer { url: "i".into(), audience: "a".into(), keys }).unwrap()];
+        let claims = r#"{"iss":"i","aud":["a"],"sub":"system:serviceaccount:shop:cart","exp":7}"#;
+        let with = |claims: &str| {
+            let signed =
+                [r#"{"alg":"RS256"}"#, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
+            verify(&issuers, &format!("{signed}.{SIGNATURE}"), 0)
+        };
+        assert_eq!(with(claims), Ok(("sa:shop/cart".to_owned(), 7)));
+        assert!(with(&claims.replace("cart", "bank")).unwrap_err().contains("not signed"));
+    }
+}

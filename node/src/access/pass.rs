@@ -10,7 +10,7 @@ use axum::http::HeaderValue;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{ANYONE, Mode};
-use dtkv_credentials::token;
+use dtkv_credentials::{owner, token};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -182,12 +182,15 @@ impl Pass {
     pub fn describe(&self) -> v1::WhoAmIResponse {
         let certificate = self.origin.as_ref().and_then(|origin| origin.certificate.as_ref());
         let certificate = certificate.filter(|shown| shown.identity.as_deref() == Some(self.identity()));
+        // Even if the token is ignored for now, so that a client's id stays good when access is enforced.
+        let owner_prefix =
+            self.claimed().map(|identity| owner::prefix(&identity)).or(self.holder.owner_prefix);
         v1::WhoAmIResponse {
             identity: self.identity().to_owned(),
             mode: self.mode.name().to_owned(),
             rules: self.holder.grants.all().iter().map(|grant| grant.text.clone()).collect(),
             may_operate: self.may_operate(),
-            owner_prefix: self.holder.owner_prefix.into_iter().flatten().collect(),
+            owner_prefix: owner_prefix.into_iter().flatten().collect(),
             not_after: self.not_after.or(certificate.map(|shown| shown.not_after)).unwrap_or(0),
         }
     }
@@ -203,9 +206,14 @@ impl Pass {
         self.control.entrance.audit.refusal(line);
     }
 
+    /// The identity in the token, whether it is accepted or not.
+    fn claimed(&self) -> Option<String> {
+        self.authorization.as_ref().and_then(bearer).and_then(token::claimed_identity)
+    }
+
     fn failed_login(&self, why: &str) -> Result<(), Failure> {
-        let claimed = self.authorization.as_ref().and_then(bearer).and_then(token::claimed_identity);
-        let claimed = claimed.map_or_else(String::new, |who| format!(" of {}", shortened(who.as_bytes())));
+        let claimed =
+            self.claimed().map_or_else(String::new, |who| format!(" of {}", shortened(who.as_bytes())));
         let message = format!("the token{claimed} is not accepted: {why}");
         let is_enforced = self.mode == Mode::Enforce;
         let outcome = if is_enforced { "unauthenticated" } else { "logged" };

@@ -105,8 +105,11 @@ async fn a_static_token_is_replaced_without_a_failed_request() -> Result<()> {
         let hashes = format!("app = {:?}", Vec::from_iter(tokens.iter().map(|text| token::hash(text))));
         cluster.set_rules(&rules("enforce", &[("token:app", "", "read write")], &[&hashes])).await
     };
-    accept(&[&old]).await?;
     cluster.keys().store_token("app", &old)?;
+    let early = client(&cluster, "app").await?;
+    let known = early.admin().node(1).who_am_i().await?;
+    ensure!(known.identity == "anyone" && known.owner_prefix == early.client_id()[..8], "{known:?}");
+    accept(&[&old]).await?;
     let mut left_behind = kv(&cluster, 1, "app").await?;
     let load = WorkloadOptions { timeout: PATIENCE, ..WorkloadOptions::new(vec![1]) };
     let workload = Workload::start_with(|| cluster.builder_as("app"), cluster.endpoints(), load).await?;
