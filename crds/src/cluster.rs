@@ -3,6 +3,7 @@
 mod external;
 mod parts;
 mod schema;
+mod security;
 mod status;
 
 pub use external::{External, ExternalStatus, ExternalType, TrafficPolicy};
@@ -10,6 +11,7 @@ pub use parts::{
     Enforcement, Groups, Metadata, OnEvictionTimeout, Placement, PodTemplate, PullPolicy, Rebalance,
     RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage, Upgrade, UpgradeStrategy,
 };
+pub use security::{Access, AccessMode, IssuerRef, Tls, TlsMode, TlsStage};
 pub use status::{DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation};
 
 use crate::rules;
@@ -179,7 +181,7 @@ pub struct DtKvClusterSpec {
     pub recovery: Recovery,
 
     /// Settings of the nodes, as "section.key": "value"; `dtkv-node config --print-default` lists them. The operator
-    /// itself sets node.id, node.data_dir, listen.* and cluster.*.
+    /// itself sets node.id, node.data_dir, tls.mode, tls.dir, access.file, listen.* and cluster.*.
     #[schemars(schema_with = "schema::settings")]
     #[x_kube(validation = rules::settings_named(), validation = rules::settings_free())]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -190,6 +192,15 @@ pub struct DtKvClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
 
+    /// Encryption and certificates. Requires version 0.8.0. Without it, the mode is status.tlsDefault: Optional for
+    /// new clusters, Disabled for those that were created with an earlier version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls: Option<Tls>,
+
+    /// Whether the rules in DtKvAccess objects apply. Requires TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<Access>,
+
     /// Additions to the pods of the nodes.
     #[x_kube(
         validation = rules::pod_metadata_free(),
@@ -199,7 +210,7 @@ pub struct DtKvClusterSpec {
     #[serde(default)]
     pub pod_template: PodTemplate,
 
-    /// Stops the operator from changing anything in this cluster. It still updates the status.
+    /// Stops the operator from changing this cluster. It still updates the status, certificates and access rules.
     #[serde(default)]
     pub paused: bool,
 }
@@ -222,6 +233,8 @@ impl DtKvClusterSpec {
             recovery: Recovery::default(),
             settings: BTreeMap::new(),
             external: None,
+            tls: None,
+            access: None,
             pod_template: PodTemplate::default(),
             paused: false,
         }
@@ -235,6 +248,24 @@ impl DtKvClusterSpec {
             true => image.to_owned(),
             false => format!("{image}:{}", self.version),
         }
+    }
+}
+
+impl DtKvCluster {
+    /// The specified TLS mode, or else the default of this cluster.
+    pub fn tls_mode(&self) -> TlsMode {
+        let default = self.status.as_ref().and_then(|status| status.tls_default);
+        self.spec.tls.as_ref().map(|tls| tls.mode).or(default).unwrap_or(TlsMode::Disabled)
+    }
+
+    /// The stage of new pods.
+    pub fn tls_stage(&self) -> TlsStage {
+        self.status.as_ref().and_then(|status| status.tls_stage).unwrap_or_default()
+    }
+
+    /// The specified access mode.
+    pub fn access_mode(&self) -> AccessMode {
+        self.spec.access.as_ref().map(|access| access.mode).unwrap_or_default()
     }
 }
 

@@ -21,6 +21,12 @@ pub const SCALE_IN_BLOCKED: &str = "ScaleInBlocked";
 pub const BOOTSTRAPPED: &str = "Bootstrapped";
 /// The specification has no mistakes.
 pub const VALID: &str = "Valid";
+/// Nodes encrypt as specified, and their certificates can be renewed.
+pub const TLS_READY: &str = "TlsReady";
+/// The reason of [`TLS_READY`] in a cluster that is meant to run without TLS.
+pub const TLS_DISABLED: &str = "Disabled";
+/// All nodes have loaded the current access rules. Missing while they are off.
+pub const ACCESS_READY: &str = "AccessReady";
 
 /// A node serves; a cluster serves and matches its specification.
 pub const READY: &str = "Ready";

@@ -1,6 +1,6 @@
 //! The definitions (CRDs) and the schema of the chart's values, as generated files.
 
-use crate::{DtKvCluster, DtKvNode, DtKvRebalance};
+use crate::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
@@ -35,7 +35,10 @@ impl Definition {
 /// # Errors
 /// If a definition cannot be written as JSON. A test checks that this does not happen.
 pub fn definitions() -> serde_json::Result<Vec<Definition>> {
-    [DtKvCluster::crd(), DtKvNode::crd(), DtKvRebalance::crd()].into_iter().map(Definition::new).collect()
+    [DtKvAccess::crd(), DtKvCluster::crd(), DtKvNode::crd(), DtKvRebalance::crd()]
+        .into_iter()
+        .map(Definition::new)
+        .collect()
 }
 
 /// The schema of the values of the chart `dtkv-cluster`. Helm refuses what the API server would refuse, except for the
@@ -62,6 +65,8 @@ pub fn chart_values() -> serde_json::Result<Value> {
         "storage",
         "storage/properties/size",
         "external",
+        "tls",
+        "access",
     ] {
         spec.pointer_mut(&format!("/properties/{field}/type")).into_iter().for_each(or_null);
     }
@@ -91,6 +96,11 @@ pub fn chart_values() -> serde_json::Result<Value> {
             "labels": texts,
             "annotations": texts,
             "spec": spec,
+            "grantSecretsTo": {
+                "type": "object",
+                "additionalProperties": false,
+                "properties": { "namespace": { "type": "string" }, "serviceAccount": { "type": "string" } },
+            },
             "networkPolicy": {
                 "type": "object",
                 "additionalProperties": false,

@@ -1,11 +1,12 @@
-//! The Kubernetes objects of DtKV: [`DtKvCluster`] (written by users), [`DtKvNode`] (written by the operator) and
-//! [`DtKvRebalance`] (written by either).
+//! The Kubernetes objects of DtKV: [`DtKvCluster`] and [`DtKvAccess`] (written by users), [`DtKvNode`] (written by the
+//! operator) and [`DtKvRebalance`] (written by either).
 //!
 //! This crate has their types, schema and validation rules (CEL), the names and labels of all objects of a cluster, and
 //! the conditions. It does no I/O.
 
 #![allow(clippy::duplicated_attributes, reason = "printer columns of the same type are no duplicates")]
 
+mod access;
 mod cluster;
 pub mod condition;
 mod definition;
@@ -16,6 +17,10 @@ mod overlay;
 mod rebalance;
 mod rules;
 
+pub use access::{
+    Allow, Audit, ClientSecret, DtKvAccess, DtKvAccessSpec, DtKvAccessStatus, ServiceAccountRef, Verb, Who,
+};
+pub use cluster::{Access, AccessMode, IssuerRef, Tls, TlsMode, TlsStage};
 pub use cluster::{
     DtKvCluster, DtKvClusterSpec, Enforcement, Groups, Metadata, OnEvictionTimeout, Placement, PodTemplate,
     PullPolicy, Rebalance, RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage, Upgrade,

@@ -19,6 +19,16 @@ pub const ANNOTATION_ADOPTED: &str = "dtkv.dev/adopted";
 pub const ANNOTATION_REMOVE_FIRST: &str = "dtkv.dev/remove-first";
 /// Annotation that a user sets on a node to move its groups away, and removes to let it take groups again.
 pub const ANNOTATION_DRAIN: &str = "dtkv.dev/drain";
+/// Annotation on the volume claims of a cluster that has TLS by default, because they outlive the cluster's object.
+pub const ANNOTATION_TLS_DEFAULT: &str = "dtkv.dev/tls-default";
+/// Annotation that a user sets to "true" on a cluster so that it requires TLS without waiting for plaintext clients.
+pub const ANNOTATION_REFUSE_PLAINTEXT: &str = "dtkv.dev/refuse-plaintext";
+/// Annotation that a user sets to "true" on a cluster so that it disables TLS without waiting for TLS clients.
+pub const ANNOTATION_REFUSE_TLS: &str = "dtkv.dev/refuse-tls";
+/// Annotation on a cluster. Each new value makes the operator replace its own CA.
+pub const ANNOTATION_ROTATE_CA: &str = "dtkv.dev/rotate-ca";
+/// Annotation on a `DtKvAccess`. Each new value makes the operator replace its static tokens.
+pub const ANNOTATION_ROTATE_TOKENS: &str = "dtkv.dev/rotate-tokens";
 
 /// Label with the application that an object belongs to. Argo CD prunes objects that have this label but no owner.
 pub const LABEL_INSTANCE: &str = "app.kubernetes.io/instance";
@@ -34,6 +44,12 @@ pub const CONTAINER_NODE: &str = "node";
 pub const VOLUME_DATA: (&str, &str) = ("data", "/var/lib/dtkv");
 /// The volume with a node's configuration, and its mount path.
 pub const VOLUME_CONFIG: (&str, &str) = ("config", "/etc/dtkv");
+/// The volume with a node's certificates and access rules, and its mount path.
+pub const VOLUME_TLS: (&str, &str) = ("dtkv-tls", "/etc/dtkv/tls");
+/// The key of the access rules in their ConfigMap, and their file in [`VOLUME_TLS`].
+pub const ACCESS_FILE: &str = "access.toml";
+/// The environment variable with a node's `tls.mode`.
+pub const VARIABLE_TLS_MODE: &str = "DTKV_TLS_MODE";
 
 /// Port for the other nodes.
 pub const PORT_PEER: u16 = 9331;
@@ -106,6 +122,42 @@ pub fn disruption_budget(cluster: &str) -> String {
 /// Name of the ConfigMap with the configuration of the nodes.
 pub fn config(cluster: &str) -> String {
     format!("{cluster}-config")
+}
+
+/// Name of the ConfigMap with the trusted CAs.
+pub fn trust(cluster: &str) -> String {
+    format!("{cluster}-trust")
+}
+
+/// Name of the ConfigMap with the access rules.
+pub fn access(cluster: &str) -> String {
+    format!("{cluster}-access")
+}
+
+/// Name of the Secret with the CA that the operator has created.
+pub fn ca_secret(cluster: &str) -> String {
+    format!("{cluster}-ca")
+}
+
+/// Name of the Secret with the operator's certificate.
+pub fn operator_secret(cluster: &str) -> String {
+    format!("{cluster}-operator-tls")
+}
+
+/// Name of the Secret with a node's certificate.
+pub fn node_secret(cluster: &str, id: u64) -> String {
+    format!("{}-tls", node(cluster, id))
+}
+
+/// Whether the cluster needs a Secret with this name, now or for a later node.
+pub fn is_own_secret(cluster: &str, name: &str) -> bool {
+    let is_of_node = name.strip_suffix("-tls").is_some_and(|node| node_id(cluster, node).is_some());
+    is_of_node || name == ca_secret(cluster) || name == operator_secret(cluster)
+}
+
+/// The audience of ServiceAccount tokens. It names the cluster, so that no other one accepts them.
+pub fn audience(cluster: &str, namespace: &str) -> String {
+    format!("{cluster}.{namespace}.dtkv")
 }
 
 /// Host name of a node, the same for as long as the node exists.

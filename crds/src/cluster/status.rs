@@ -1,7 +1,7 @@
 //! The status of a cluster. It is small and bounded, and an idle cluster does not change it: leaders, lags and
 //! heartbeats are metrics.
 
-use super::{Enforcement, ExternalStatus};
+use super::{Enforcement, ExternalStatus, TlsMode, TlsStage};
 use crate::condition::Condition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -43,6 +43,13 @@ pub struct DtKvClusterStatus {
     /// more nodes until the specification changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_nodes: Option<FailedNodes>,
+    /// TLS mode without spec.tls. Written once, with clusterId. Missing means Disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_default: Option<TlsMode>,
+    /// What new pods accept. Plaintext (or missing): no TLS. Mixed: both, during a migration. Peers: TLS from nodes,
+    /// both from clients. Required: only TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_stage: Option<TlsStage>,
 
     /// Generation of the specification that this status describes; -1 before the operator has seen the cluster.
     #[schemars(extend("default" = -1))]
@@ -104,7 +111,7 @@ pub struct DtKvClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
     /// Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped,
-    /// Valid.
+    /// Valid, TlsReady, AccessReady.
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

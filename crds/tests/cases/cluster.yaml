@@ -146,3 +146,6 @@ cases:
 - {name: nodes that failed, old: {}, new: {status: {failedNodes: {generation: 2, ids: [4, 5]}}}}
 - {name: failed nodes that are forgotten, old: {status: {failedNodes: {generation: 2, ids: [4]}}}, new: {status: {failedNodes: null}}}
 - {name: a condition twice, old: {}, new: {status: {conditions: [{type: A, status: "True", reason: R, message: "", lastTransitionTime: "2026-11-02T10:00:00Z"}, {type: A, status: "True", reason: R, message: "", lastTransitionTime: "2026-11-02T10:00:00Z"}]}}, refused: Duplicate value}
+- {name: a given CA, new: {spec: {tls: {caSecretName: ours}, access: {mode: Log}}}}
+- {name: two signers, new: {spec: {tls: {caSecretName: ours, issuerRef: {name: vault}}}}, refused: cannot be combined}
+- {name: a TLS mode that is none, new: {spec: {tls: {mode: Peers}}}, refused: mode}

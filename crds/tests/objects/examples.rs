@@ -1,7 +1,7 @@
 //! The examples: each is accepted as it is, and one names every field.
 
 use crate::schema::{definition, schema, store};
-use dtkv_crds::{DtKvCluster, DtKvRebalance};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvRebalance};
 use serde_json::Value;
 use std::path::Path;
 
@@ -47,6 +47,7 @@ fn accept(objects: Vec<(String, Value)>) {
         let stored = store(schema(&definition(kind)), None, &object);
         let stored = stored.unwrap_or_else(|why| panic!("{name} is refused: {why}"));
         let read = match kind {
+            "DtKvAccess" => serde_json::from_value::<DtKvAccess>(stored).map(drop),
             "DtKvCluster" => serde_json::from_value::<DtKvCluster>(stored).map(drop),
             "DtKvRebalance" => serde_json::from_value::<DtKvRebalance>(stored).map(drop),
             other => panic!("{name}: no examples of {other} are expected"),
@@ -74,6 +75,8 @@ fn one_example_names_every_field() {
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {
             let inner = format!("{path}.{name}");
             match value.get(name) {
+                // It cannot be combined with issuerRef.
+                None if name == "caSecretName" => {}
                 None => absent.push(inner),
                 // Kubernetes' own fields are not ours to list.
                 Some(_) if ["affinity", "resources"].contains(&name.as_str()) => {}

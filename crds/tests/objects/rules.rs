@@ -103,3 +103,8 @@ fn nodes_keep_their_rules() {
 fn rebalances_keep_their_rules() {
     check(include_str!("../cases/rebalance.yaml"));
 }
+
+#[test]
+fn accesses_keep_their_rules() {
+    check(include_str!("../cases/access.yaml"));
+}

@@ -69,6 +69,18 @@ spec:
           spec:
             description: The desired cluster. The operator never changes it.
             properties:
+              access:
+                description: Whether the rules in DtKvAccess objects apply. Requires TLS.
+                properties:
+                  mode:
+                    default: "Off"
+                    description: "Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and counted. Enforce: they are refused. A change restarts no node."
+                    enum:
+                    - "Off"
+                    - Log
+                    - Enforce
+                    type: string
+                type: object
               external:
                 description: >-
                   Access for clients outside the Kubernetes cluster. Without it, they cannot
@@ -205,8 +217,8 @@ spec:
               paused:
                 default: false
                 description: >-
-                  Stops the operator from changing anything in this cluster. It still updates the
-                  status.
+                  Stops the operator from changing this cluster. It still updates the status,
+                  certificates and access rules.
                 type: boolean
               placement:
                 default:
@@ -1334,7 +1346,7 @@ spec:
                 additionalProperties:
                   maxLength: 1024
                   type: string
-                description: "Settings of the nodes, as \"section.key\": \"value\"; `dtkv-node config --print-default` lists them. The operator itself sets node.id, node.data_dir, listen.* and cluster.*."
+                description: "Settings of the nodes, as \"section.key\": \"value\"; `dtkv-node config --print-default` lists them. The operator itself sets node.id, node.data_dir, tls.mode, tls.dir, access.file, listen.* and cluster.*."
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
@@ -1390,6 +1402,59 @@ spec:
                   rule: >-
                     has(self.storageClassName) == has(oldSelf.storageClassName) &&
                     (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+              tls:
+                description: "Encryption and certificates. Requires version 0.8.0. Without it, the mode is status.tlsDefault: Optional for new clusters, Disabled for those that were created with an earlier version."
+                properties:
+                  caSecretName:
+                    description: >-
+                      Secret with the CA that signs all certificates, in tls.crt and tls.key. By
+                      default the operator creates a CA.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  extraNames:
+                    description: More DNS names and IP addresses for the certificates of all nodes.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                  issuerRef:
+                    description: >-
+                      Issuer of cert-manager that signs all certificates. It must provide ca.crt, so
+                      it cannot be an ACME issuer.
+                    properties:
+                      group:
+                        description: API group of an external issuer.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        description: Issuer (the default), ClusterIssuer, or the kind of an external issuer.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the issuer.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  mode:
+                    default: Optional
+                    description: "Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice from or to Disabled."
+                    enum:
+                    - Disabled
+                    - Optional
+                    - Required
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: spec.tls.caSecretName and spec.tls.issuerRef cannot be combined
+                  rule: "!has(self.caSecretName) || !has(self.issuerRef)"
               upgrade:
                 default:
                   leaderEvictionTimeoutSeconds: 600
@@ -1470,7 +1535,7 @@ spec:
                 maxLength: 64
                 type: string
               conditions:
-                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, Valid."
+                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, Valid, TlsReady, AccessReady."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1787,6 +1852,21 @@ spec:
               servingGroups:
                 description: Groups with a leader, out of all groups, like "64/64".
                 maxLength: 32
+                type: string
+              tlsDefault:
+                description: Which connections are encrypted.
+                enum:
+                - Disabled
+                - Optional
+                - Required
+                type: string
+              tlsStage:
+                description: What the ports of a node accept.
+                enum:
+                - Plaintext
+                - Mixed
+                - Peers
+                - Required
                 type: string
               updateRevision:
                 description: Hash of the specification that pods are created from.

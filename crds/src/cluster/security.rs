@@ -1,0 +1,156 @@
+//! Encryption, and whether access rules apply.
+
+use crate::names;
+use k8s_openapi::api::core::v1::Pod;
+use kube::KubeSchema;
+use kube::core::Rule;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Which connections are encrypted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum TlsMode {
+    /// None.
+    Disabled,
+    /// Those between nodes, and those of clients that want it.
+    #[default]
+    Optional,
+    /// All.
+    Required,
+}
+
+/// What the ports of a node accept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub enum TlsStage {
+    /// Only plaintext.
+    #[default]
+    Plaintext,
+    /// Both. Only nodes at this stage can talk to nodes at all others.
+    Mixed,
+    /// TLS from nodes, and both from clients.
+    Peers,
+    /// Only TLS.
+    Required,
+}
+
+impl TlsStage {
+    /// All stages, from the weakest.
+    pub const ALL: [TlsStage; 4] =
+        [TlsStage::Plaintext, TlsStage::Mixed, TlsStage::Peers, TlsStage::Required];
+
+    /// The value of the node's setting `tls.mode`.
+    pub fn setting(self) -> &'static str {
+        match self {
+            TlsStage::Plaintext => "off",
+            TlsStage::Mixed => "optional",
+            TlsStage::Peers => "peers",
+            TlsStage::Required => "required",
+        }
+    }
+
+    /// The stage for a value of `tls.mode`.
+    pub fn of_setting(value: &str) -> TlsStage {
+        TlsStage::ALL.into_iter().find(|stage| stage.setting() == value).unwrap_or_default()
+    }
+
+    /// The stage of a node's pod. It is in the environment, which cannot be changed as an annotation can.
+    pub fn of_pod(pod: &Pod) -> TlsStage {
+        let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+        let node = containers.filter(|container| container.name == names::CONTAINER_NODE);
+        let mut variables = node.flat_map(|container| container.env.iter().flatten());
+        let mode = variables.find(|variable| variable.name == names::VARIABLE_TLS_MODE);
+        TlsStage::of_setting(mode.and_then(|mode| mode.value.as_deref()).unwrap_or_default())
+    }
+}
+
+impl From<TlsMode> for TlsStage {
+    fn from(mode: TlsMode) -> TlsStage {
+        match mode {
+            TlsMode::Disabled => TlsStage::Plaintext,
+            TlsMode::Optional => TlsStage::Peers,
+            TlsMode::Required => TlsStage::Required,
+        }
+    }
+}
+
+/// Encryption and certificates.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = one_signer())]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Tls {
+    /// Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and
+    /// clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice
+    /// from or to Disabled.
+    #[serde(default)]
+    pub mode: TlsMode,
+    /// Secret with the CA that signs all certificates, in tls.crt and tls.key. By default the operator creates a CA.
+    #[schemars(length(min = 1, max = 253))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_secret_name: Option<String>,
+    /// Issuer of cert-manager that signs all certificates. It must provide ca.crt, so it cannot be an ACME issuer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer_ref: Option<IssuerRef>,
+    /// More DNS names and IP addresses for the certificates of all nodes.
+    #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_names: Vec<String>,
+}
+
+impl Tls {
+    /// This mode, with a CA that the operator creates.
+    pub fn new(mode: TlsMode) -> Tls {
+        Tls { mode, ..Tls::default() }
+    }
+}
+
+/// An issuer of cert-manager.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct IssuerRef {
+    /// Name of the issuer.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Issuer (the default), ClusterIssuer, or the kind of an external issuer.
+    #[schemars(length(min = 1, max = 63))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// API group of an external issuer.
+    #[schemars(length(min = 1, max = 253))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+}
+
+/// What happens to a call that no `DtKvAccess` allows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum AccessMode {
+    /// Reads and writes succeed.
+    #[default]
+    Off,
+    /// Reads and writes succeed, and are logged and counted.
+    Log,
+    /// It is refused.
+    Enforce,
+}
+
+/// Whether access rules apply.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Access {
+    /// Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and
+    /// counted. Enforce: they are refused. A change restarts no node.
+    #[serde(default)]
+    pub mode: AccessMode,
+}
+
+impl Access {
+    /// Rules apply in this mode.
+    pub fn new(mode: AccessMode) -> Access {
+        Access { mode }
+    }
+}
+
+fn one_signer() -> Rule {
+    Rule::new("!has(self.caSecretName) || !has(self.issuerRef)")
+        .message("spec.tls.caSecretName and spec.tls.issuerRef cannot be combined")
+}
