@@ -4,7 +4,7 @@ use crate::failure::{Failure, already_exists, is_not_found};
 use crate::metrics::Metrics;
 use dtkv_crds::names;
 use k8s_openapi::NamespaceResourceScope;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Request;
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
@@ -53,6 +53,18 @@ impl Namespaced {
     pub async fn get<K: Kind>(&self, name: &str) -> Result<Option<K>, Failure> {
         let doing = doing::<K>("get", name);
         timed(&doing, self.api::<K>().get_opt(name)).await
+    }
+
+    /// Reads the JSON at `directory/name` on the API server.
+    ///
+    /// # Errors
+    /// When the API server refuses or does not answer.
+    pub async fn document(&self, directory: &str, name: &str) -> Result<Value, Failure> {
+        let call = async {
+            let request = Request::new(directory).get(name, &GetParams::default());
+            self.client.request(request.map_err(kube::Error::BuildRequest)?).await
+        };
+        timed(&format!("get {directory}/{name}"), call).await
     }
 
     /// Reads all objects with these labels, without a cache.

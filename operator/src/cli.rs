@@ -5,6 +5,7 @@ use crate::http;
 use crate::users::UserIds;
 use clap::builder::Resettable;
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use jiff::SignedDuration;
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -93,6 +94,10 @@ pub struct RunArgs {
     /// Clusters to reconcile at the same time, per namespace.
     #[arg(long, value_name = "N", default_value = "16", env = "DTKV_OPERATOR_CONCURRENCY")]
     concurrency: String,
+    /// Time that clients get to load a new CA before it signs, and new certificates or static tokens before the old
+    /// ones are refused: 90s, 30m, 24h.
+    #[arg(long, value_name = "TIME", default_value = "24h", env = "DTKV_OPERATOR_CA_OVERLAP")]
+    ca_overlap: String,
     /// Log level: error, warn, info, or a list like "info,kube=debug".
     #[arg(long, value_name = "FILTER", default_value = "info", env = "DTKV_OPERATOR_LOG_LEVEL")]
     log_level: String,
@@ -129,6 +134,8 @@ pub struct Options {
     pub user_ids: UserIds,
     /// Clusters to reconcile at the same time, per namespace.
     pub concurrency: u16,
+    /// Seconds that clients get for each step when a CA or a static token is replaced.
+    pub ca_overlap: u64,
     /// Log filter.
     pub log_level: String,
     /// Whether to log JSON.
@@ -172,6 +179,10 @@ impl RunArgs {
                 (1..=1_000).contains(n) || fault(&mut faults, "--concurrency must be 1 to 1000")
             });
         let user_ids = value(&mut faults, "--user-ids", &self.user_ids, "auto, fixed or assigned");
+        let ca_overlap = value(&mut faults, "--ca-overlap", &self.ca_overlap, "a time like 90s, 30m or 24h")
+            .filter(|time: &SignedDuration| {
+                !time.is_negative() || fault(&mut faults, "--ca-overlap must not be negative")
+            });
         if self.log_level.parse::<tracing_subscriber::EnvFilter>().is_err() {
             faults.push(format!(
                 "--log-level {:?}: expected a log filter, like info or info,kube=debug",
@@ -196,6 +207,7 @@ impl RunArgs {
                 node_image: self.node_image,
                 user_ids,
                 concurrency,
+                ca_overlap: ca_overlap.unwrap_or_default().unsigned_abs().as_secs(),
                 log_level: self.log_level,
                 is_log_json: self.log_format == "json",
                 failpoints,
@@ -292,6 +304,7 @@ mod tests {
         assert_eq!(options.lease_namespace, "ops");
         assert_eq!(options.http, SocketAddr::from(([0, 0, 0, 0], 8080)));
         assert_eq!(options.user_ids, UserIds::Auto);
+        assert_eq!(options.ca_overlap, 86_400);
     }
 
     #[test]
@@ -306,6 +319,7 @@ mod tests {
             "--log-format=xml",
             "--node-image=r/node:1",
             "--user-ids=mine",
+            "--ca-overlap=24",
         ];
         let text = faults(&args, "x:0");
         for expected in [
@@ -319,6 +333,7 @@ mod tests {
             "--log-format",
             "--node-image",
             "--user-ids \"mine\": expected auto, fixed or assigned",
+            "--ca-overlap \"24\"",
             "DTKV_OPERATOR_DIE_AT",
         ] {
             assert!(text.contains(expected), "no {expected:?} in\n{text}");

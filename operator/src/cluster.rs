@@ -14,6 +14,7 @@ pub mod purpose;
 pub mod reconcile;
 pub mod refusals;
 pub mod requests;
+pub mod security;
 pub mod specification;
 pub mod status;
 pub mod stuck;

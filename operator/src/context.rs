@@ -8,11 +8,13 @@ use crate::http::Readiness;
 use crate::machines::Machines;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::observed::{Loaded, NodeId, Seconds};
 use crate::store::Stores;
 use crate::users::PodUsers;
+use dtkv_credentials::access_file::Issuer;
 use kube::Client;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio_util::sync::CancellationToken;
 
 /// State that all reconciles of one leadership share.
@@ -35,6 +37,8 @@ pub struct Context {
     pub failpoints: Failpoints,
     /// Image of store nodes, without a tag.
     pub node_image: String,
+    /// Time that clients get for each step when a CA or a static token is replaced.
+    pub ca_overlap: Seconds,
     /// User ids of store pods.
     pub pod_users: Mutex<PodUsers>,
     /// Cancelled when another operator has taken over.
@@ -60,6 +64,12 @@ pub struct Remembered {
     pub refusals: Refusals,
     /// The API server's verdict on the pod template, with the revision that it applies to.
     pub template: Option<(String, Result<(), String>)>,
+    /// What the nodes that answered in the last reconcile had loaded.
+    pub loaded: BTreeMap<NodeId, Loaded>,
+    /// The CAs of the certificates in Secrets.
+    pub authorities: BTreeSet<String>,
+    /// The issuer of ServiceAccount tokens, with the time when it was read.
+    pub token_issuer: Option<(Seconds, Issuer)>,
 }
 
 impl Context {
@@ -87,7 +97,7 @@ impl Context {
     pub fn forget(&self, namespace: &str, name: &str) {
         let is_gone = |remembered: &Remembered| remembered.of == (namespace.to_owned(), name.to_owned());
         for (uid, _) in self.clusters.lock().extract_if(|_, remembered| is_gone(remembered)) {
-            self.stores.retain(&uid, |_| false);
+            self.stores.forget(&uid);
             self.backoff.succeeded(&uid);
         }
         self.metrics.forget(namespace, name);

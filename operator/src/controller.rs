@@ -3,10 +3,11 @@
 use crate::access::Access;
 use crate::cluster::reconcile::{Guarded, after_failure, reconcile};
 use crate::context::Context;
-use dtkv_crds::{DtKvCluster, DtKvNode, DtKvRebalance, names};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, names};
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::utils::Backoff;
@@ -60,7 +61,15 @@ async fn watch(
     let shared = context.clone();
     let config = Config::default().concurrency(concurrency).debounce(DEBOUNCE);
     let mut complained: Option<Instant> = None;
-    Controller::new(clusters, watcher::Config::default())
+    let mut controller = Controller::new(clusters, watcher::Config::default());
+    // Older definitions and roles lack this kind, and a failing watch would delay all others. Without the watch, the
+    // periodic reconcile finds changes.
+    let (grants, one) =
+        (api::<DeserializeGuard<DtKvAccess>>(&client, namespace), ListParams::default().limit(1));
+    if matches!(tokio::time::timeout(DISCOVERY_TIMEOUT, grants.list(&one)).await, Ok(Ok(_))) {
+        controller = controller.watches(grants, watcher::Config::default(), of_access);
+    }
+    controller
         .with_config(config)
         .trigger_backoff(Constant)
         // These streams are not filtered by generation, because a deletion does not change it. An object that loses its
@@ -135,6 +144,11 @@ fn of_node<K: Resource>(object: K) -> Option<ObjectRef<Guarded>> {
 fn of_volume(claim: PersistentVolumeClaim) -> Option<ObjectRef<Guarded>> {
     let cluster = names::cluster_of_volume(claim.metadata.name.as_deref()?)?;
     Some(ObjectRef::new(cluster).within(&claim.namespace()?))
+}
+
+fn of_access(object: DeserializeGuard<DtKvAccess>) -> Option<ObjectRef<Guarded>> {
+    let access = object.0.ok()?;
+    Some(ObjectRef::new(&access.spec.cluster_ref.name).within(&access.namespace()?))
 }
 
 fn by_reference(object: DeserializeGuard<DtKvRebalance>) -> Option<ObjectRef<Guarded>> {

@@ -41,12 +41,21 @@ pub enum Failure {
     /// An object with a name that the operator needs belongs to someone else. Nothing was changed.
     #[error("{0}")]
     Foreign(String),
+    /// A certificate or key is missing or cannot be used.
+    #[error("{0}")]
+    Unusable(String),
     /// The object has changed since the decision. Nothing was changed.
     #[error("{0}; reconciling again")]
     Outdated(String),
     /// Something else has to happen first. Nothing was changed.
     #[error("waiting: {0}")]
     Waiting(String),
+}
+
+impl From<dtkv_credentials::Problem> for Failure {
+    fn from(problem: dtkv_credentials::Problem) -> Failure {
+        Failure::Unusable(problem.0)
+    }
 }
 
 impl Failure {
@@ -83,7 +92,7 @@ impl Failure {
             },
             Failure::TimedOut { .. } => "api_timeout",
             Failure::Store { .. } => "store",
-            Failure::Unreadable { .. } => "unreadable",
+            Failure::Unreadable { .. } | Failure::Unusable(_) => "unreadable",
             Failure::Foreign(_) => "foreign",
             Failure::Outdated(_) => "outdated",
             Failure::Waiting(_) => "waiting",

@@ -32,6 +32,7 @@ pub mod policy;
 pub mod quantity;
 pub mod rebalance;
 pub mod run;
+pub mod security;
 pub mod step;
 pub mod store;
 pub mod users;

@@ -1,6 +1,10 @@
 //! One cluster as the operator observes it: plain data, read in every reconcile from the API server and from the store
 //! itself, never from a cache.
 
+mod loaded;
+
+pub use loaded::{Clients, Loaded};
+
 use crate::memory::Memory;
 use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
@@ -293,6 +297,8 @@ pub struct Store {
     pub knows: BTreeSet<NodeId>,
     /// Removed nodes that it never talks to again.
     pub tombstones: BTreeSet<NodeId>,
+    /// Its certificates and access rules.
+    pub loaded: Box<Loaded>,
 }
 
 /// One group.

@@ -84,6 +84,7 @@ async fn lead(
         backoff: Backoff::default(),
         failpoints: options.failpoints,
         node_image: options.node_image,
+        ca_overlap: options.ca_overlap,
         pod_users: Default::default(),
         step_down: step_down.clone(),
         clusters: Default::default(),

@@ -3,8 +3,11 @@
 use crate::metrics::Metrics;
 use dtkv_client::admin::{Admin, NodeAdmin};
 use dtkv_client::{Client, Error};
+use dtkv_credentials::Credentials;
+use dtkv_credentials::names::{Name, Role};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Port for clients and administration on every node.
@@ -21,23 +24,59 @@ type Key = (String, u64);
 pub struct Stores {
     metrics: Metrics,
     connections: Mutex<HashMap<Key, Connection>>,
+    /// By the uid of the cluster's object.
+    tls: Mutex<HashMap<String, Tls>>,
+}
+
+/// How to reach the nodes of a cluster that have TLS.
+#[derive(Default)]
+struct Tls {
+    cluster_id: String,
+    nodes: BTreeSet<u64>,
+    credentials: Option<Arc<Credentials>>,
 }
 
 struct Connection {
     address: String,
+    endpoint: String,
+    credentials: Option<Arc<Credentials>>,
     admin: Admin,
 }
 
 impl Stores {
     /// Connections are opened on first use.
     pub fn new(metrics: Metrics) -> Stores {
-        Stores { metrics, connections: Mutex::default() }
+        Stores { metrics, connections: Mutex::default(), tls: Mutex::default() }
+    }
+
+    /// Sets which nodes of a cluster are called over TLS. Without new credentials, the last ones stay in use.
+    pub fn secure(
+        &self,
+        cluster: &str,
+        cluster_id: &str,
+        nodes: BTreeSet<u64>,
+        credentials: Option<Credentials>,
+    ) {
+        let mut all = self.tls.lock();
+        let tls = all.entry(cluster.to_owned()).or_default();
+        (tls.cluster_id, tls.nodes) = (cluster_id.to_owned(), nodes);
+        if let Some(new) =
+            credentials.filter(|new| tls.credentials.as_ref().is_none_or(|old| old.files() != new.files()))
+        {
+            tls.credentials = Some(Arc::new(new));
+        }
+    }
+
+    /// Drops the connections and credentials of a cluster.
+    pub fn forget(&self, cluster: &str) {
+        self.retain(cluster, |_| false);
+        self.tls.lock().remove(cluster);
     }
 
     /// Calls to a node at `host:port`. Their timeout is [`ASK_TIMEOUT`], or [`CHANGE_TIMEOUT`] with an epoch.
     ///
     /// # Errors
-    /// If the address is invalid.
+    /// If the address is invalid, or the node has TLS and the operator no credentials.
     pub fn node(
         &self,
         cluster: &str,
@@ -45,25 +84,45 @@ impl Stores {
         address: &str,
         epoch: Option<u64>,
     ) -> Result<NodeAdmin, Error> {
-        let admin = self.admin(cluster, node, address)?;
+        let (endpoint, admin) = self.admin(cluster, node, address)?;
         let admin = match epoch {
             Some(epoch) => admin.with_epoch(epoch).with_timeout(CHANGE_TIMEOUT),
             None => admin.with_timeout(ASK_TIMEOUT),
         };
-        Ok(admin.node(address))
+        Ok(admin.node(endpoint.as_str()))
     }
 
-    fn admin(&self, cluster: &str, node: u64, address: &str) -> Result<Admin, Error> {
+    /// With TLS, the endpoint is the node's identity, so that no other pod can answer at its address. It is never
+    /// called in plaintext.
+    fn admin(&self, cluster: &str, node: u64, address: &str) -> Result<(String, Admin), Error> {
+        let (scheme, endpoint, credentials) =
+            match self.tls.lock().get(cluster).filter(|tls| tls.nodes.contains(&node)) {
+                Some(tls) => {
+                    let name = Name::new(Role::Node(node), &tls.cluster_id);
+                    ("https", format!("{name}:{CLIENT_PORT}"), tls.credentials.clone())
+                }
+                None => ("http", address.to_owned(), None),
+            };
         let mut connections = self.connections.lock();
         let key = (cluster.to_owned(), node);
         if let Some(connection) = connections.get(&key)
-            && connection.address == address
+            && (connection.address.as_str(), &connection.endpoint) == (address, &endpoint)
+            && connection.credentials.as_ref().map(Arc::as_ptr) == credentials.as_ref().map(Arc::as_ptr)
         {
-            return Ok(connection.admin.clone());
+            return Ok((endpoint, connection.admin.clone()));
         }
-        let admin = Client::builder().connect_timeout(ASK_TIMEOUT).connect_lazily([address])?.admin();
-        connections.insert(key, Connection { address: address.to_owned(), admin: admin.clone() });
-        Ok(admin)
+        let admin = Client::builder()
+            .connect_timeout(ASK_TIMEOUT)
+            .fixed_credentials(credentials.clone().unwrap_or_default())
+            .address_map([(endpoint.clone(), address.to_owned())])
+            .connect_lazily([format!("{scheme}://{endpoint}")])?
+            .admin();
+        let address = address.to_owned();
+        connections.insert(
+            key,
+            Connection { address, endpoint: endpoint.clone(), credentials, admin: admin.clone() },
+        );
+        Ok((endpoint, admin))
     }
 
     /// Closes the connections to the nodes of a cluster for which `keep` is false.

@@ -90,7 +90,7 @@ async fn ensure<K: Kind + Serialize>(api: &Namespaced, objects: &Objects, wanted
 
 /// Applies the object if it differs, and returns the result. `is_equal` decides if the API server does not report which
 /// fields belong to the operator.
-async fn ensure_with<K: Kind + Serialize>(
+pub(super) async fn ensure_with<K: Kind + Serialize>(
     api: &Namespaced,
     objects: &Objects,
     wanted: &K,

@@ -1,10 +1,12 @@
 //! Asks every node of a cluster and the leader of every group for its state. A node that does not answer in time is
 //! silent, which is distinct from absent.
 
-use crate::observed::{CONTACT_MS, Config, Group, GroupId, Leader, NodeId, Peer, Reach, Replica, Store};
+use crate::observed::{
+    CONTACT_MS, Clients, Config, Group, GroupId, Leader, Loaded, NodeId, Peer, Reach, Replica, Store,
+};
 use crate::store::Stores;
 use dtkv_client::admin::NodeAdmin;
-use dtkv_client::v1::{GroupStatus, IdentityResponse, ListNodesResponse, Role};
+use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, ListNodesResponse, Role};
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,6 +123,23 @@ fn store(answer: &NodeAnswer) -> Store {
         memory_low: identity.memory_low,
         knows: ids(others),
         tombstones: ids(dead),
+        loaded: Box::new(loaded(identity)),
+    }
+}
+
+fn loaded(identity: &IdentityResponse) -> Loaded {
+    let (tls, access) =
+        (identity.tls.clone().unwrap_or_default(), identity.access.clone().unwrap_or_default());
+    let clients = |seen: ClientConnections| Clients { idle: seen.idle_ms / 1_000, addresses: seen.addresses };
+    Loaded {
+        certificate: tls.certificate,
+        issuer: tls.issuer,
+        authorities: tls.authorities,
+        tls_problem: Some(tls.problem).filter(|problem| !problem.is_empty()),
+        access_file: access.file_hash,
+        access_problem: Some(access.problem).filter(|problem| !problem.is_empty()),
+        plaintext: tls.plaintext.map(clients).unwrap_or_default(),
+        encrypted: tls.encrypted.map(clients).unwrap_or_default(),
     }
 }
 

@@ -1,9 +1,10 @@
-//! Builds all objects of a cluster from its specification alone. Pure.
+//! Builds all objects of a cluster from its specification and its record of TLS. Pure.
 
 mod defaults;
 pub mod pod;
 #[cfg(test)]
 mod tests;
+mod tls;
 pub mod tolerations;
 
 use crate::observed::NodeId;
@@ -84,6 +85,9 @@ impl<'a> Blueprint<'a> {
         // Pods only need a port for it; its other fields do not concern them.
         if spec.external.is_some() {
             all.push_str("\nexternal");
+        }
+        if let Some(stage) = self.tls() {
+            all.push_str(&format!("\ntls {}", stage.setting()));
         }
         hash(all.as_bytes())
     }
@@ -169,11 +173,14 @@ impl<'a> Blueprint<'a> {
         };
         let id = (names::ANNOTATION_CLUSTER_ID, cluster_id.to_owned());
         let options = (names::ANNOTATION_SYNC_OPTIONS, names::sync_options("").unwrap_or_default());
+        let default = self.cluster.status.as_ref().and_then(|status| status.tls_default);
+        let tls = default.map(|mode| (names::ANNOTATION_TLS_DEFAULT, format!("{mode:?}")));
+        let annotations = [id, options].into_iter().chain(tls);
         let metadata = ObjectMeta {
             name: Some(names::volume(&self.name, node)),
             namespace: Some(self.namespace.clone()),
             labels: Some(names::volume_labels(&self.name, node)),
-            annotations: Some([id, options].map(|(name, value)| (name.to_owned(), value)).into()),
+            annotations: Some(annotations.map(|(name, value)| (name.to_owned(), value)).collect()),
             owner_references: self.volume_owners(),
             ..ObjectMeta::default()
         };

@@ -2,6 +2,7 @@
 //! of a configuration), and every change of the store carries the operator's epoch. If the state has changed since, the
 //! step does nothing.
 
+mod cluster_id;
 mod node;
 mod pod;
 mod store;
@@ -127,10 +128,7 @@ impl<'a> Executor<'a> {
     /// Carries out a step that changes Kubernetes objects; `None` for a step that changes the store.
     async fn kubernetes(&self, step: &Step, cluster: &mut DtKvCluster) -> Option<Result<(), Failure>> {
         Some(match step {
-            Step::RecordClusterId { adopt } => {
-                let id = adopt.clone().unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
-                identity::change(self.api, cluster, |kept| kept.record_cluster_id(&id)).await
-            }
+            Step::RecordClusterId { adopt } => self.record_cluster_id(adopt.as_deref(), cluster).await,
             Step::RecordNextNodeId { next } => {
                 let record = |kept: &mut identity::Kept| {
                     kept.record_next_node_id(*next);

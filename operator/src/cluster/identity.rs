@@ -5,7 +5,7 @@ use super::convert;
 use crate::api::Namespaced;
 use crate::failure::Failure;
 use crate::observed::{Identity, LayoutRecord, NodeId};
-use dtkv_crds::{DtKvCluster, FailedNodes, ITEMS_MAX, Layout, names};
+use dtkv_crds::{DtKvCluster, FailedNodes, ITEMS_MAX, Layout, TlsMode, TlsStage, names};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Serialize;
@@ -35,6 +35,12 @@ pub struct Kept {
     /// Removed when a newer node serves.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_nodes: Option<FailedNodes>,
+    /// Set once, with the id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_default: Option<TlsMode>,
+    /// Recorded before a pod gets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_stage: Option<TlsStage>,
 }
 
 /// Reads the identity from the status, for decisions.
@@ -63,6 +69,8 @@ impl Kept {
             groups_made: status.groups_made,
             layout: status.layout,
             failed_nodes: status.failed_nodes,
+            tls_default: status.tls_default,
+            tls_stage: status.tls_stage,
         }
     }
 

@@ -11,6 +11,8 @@ use super::execute::{Executor, Outcome};
 use super::objects::Objects;
 use super::observe::observe;
 use super::refusals::{Asked, Refusals};
+use super::security::report::Report;
+use super::security::{self, Security};
 use super::specification::{Wanted, wanted};
 use super::{apply, external, hindrance, identity, requests};
 use crate::api::Namespaced;
@@ -21,6 +23,7 @@ use crate::epoch::{self, Standing};
 use crate::failure::Failure;
 use crate::observed::Cluster;
 use crate::policy::Policy;
+use crate::step::Step;
 use dtkv_crds::DtKvCluster;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
@@ -86,6 +89,7 @@ struct Picture {
     /// The epoch of this leadership, or why it has none.
     epoch: Result<u64, String>,
     refusals: Refusals,
+    security: Security,
 }
 
 struct Reconcile<'a> {
@@ -123,13 +127,18 @@ impl Reconcile<'_> {
 
     /// Applies the objects that do not depend on the store, observes the cluster, and decides.
     async fn look(&self, live: DtKvCluster) -> Result<Picture, Failure> {
-        let wanted = wanted(&self.api, live, self.context).await?;
+        let mut wanted = wanted(&self.api, live, self.context).await?;
         let mut objects = Objects::read(&self.api, wanted.cluster.clone()).await?;
         self.check_owners(&objects)?;
         let mut policy = wanted.policy.clone();
         let refusals = self.context.remembered(objects.uid()).refusals;
         let mut refusals = if policy.paused { refusals.while_paused() } else { refusals };
+        let security =
+            security::keep(&self.api, self.context, &mut objects, &mut refusals, policy.paused).await?;
+        // The TLS stage may have changed, and with it the revision.
+        wanted.cluster.status.clone_from(&objects.cluster.status);
         let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image);
+        policy.revision = blueprint.revision();
         let kept = match policy.paused {
             true => Ok(()),
             false => {
@@ -155,7 +164,13 @@ impl Reconcile<'_> {
         {
             hindrance::hold_back(&mut decision, &format!("services and configuration: {why}"));
         }
-        Ok(Picture { objects, wanted, observed, decision, epoch, refusals })
+        if !security.has_stage {
+            decision.steps.retain(|step| !matches!(step, Step::CreatePod { .. }));
+            if let Some(why) = Report::new(&security, self.context, &objects).obstacle() {
+                hindrance::hold_back(&mut decision, &format!("certificates: {why}"));
+            }
+        }
+        Ok(Picture { objects, wanted, observed, decision, epoch, refusals, security })
     }
 
     async fn act(&self, mut picture: Picture) -> Result<Action, Failure> {
@@ -271,18 +286,21 @@ impl Reconcile<'_> {
     }
 
     fn remember(&self, picture: &Picture, outcome: &Outcome) -> Action {
-        let Picture { objects, decision, refusals, .. } = picture;
+        let Picture { objects, observed, decision, refusals, security, .. } = picture;
+        let answers = observed.nodes.iter().filter_map(|(id, node)| Some((*id, node.store.answer()?)));
         let is_busy = decision.operation.is_some() || !decision.steps.is_empty();
         self.context.remember(objects.uid(), |remembered| {
             remembered.memory = decision.memory.clone();
             remembered.is_busy = is_busy;
             remembered.unseen = 0;
+            remembered.loaded = answers.map(|(id, store)| (id, (*store.loaded).clone())).collect();
             remembered.refusals = refusals.clone();
         });
         if let Some((_, failure)) = outcome.failures.iter().find(|(_, failure)| failure.is_refusal()) {
             self.context.metrics.failed(failure.reason());
         }
-        let next = match (outcome.done, is_busy) {
+        let is_loading = Report::new(security, self.context, objects).is_loading();
+        let next = match (outcome.done, is_busy || is_loading) {
             (1.., _) => STEPPED,
             (0, true) => BUSY,
             (0, false) => IDLE.mul_f64(rand::random_range(0.9..1.1)),

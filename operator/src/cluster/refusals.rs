@@ -22,6 +22,8 @@ pub enum Asked {
     Tolerations,
     /// The annotation that lets the cluster autoscaler evict pods.
     Evictable,
+    /// The annotation that makes the kubelet update the files of pods at once.
+    Refresh,
     /// The annotation that keeps Argo CD from deleting volume claims.
     SyncOptions,
     /// The disruption budget.
@@ -42,7 +44,7 @@ impl fmt::Display for Asked {
             Asked::Objects => out.write_str("services and configuration"),
             Asked::PodLabels => out.write_str("labels of pods"),
             Asked::Tolerations => out.write_str("tolerations of pods"),
-            Asked::Evictable => out.write_str("annotations of pods"),
+            Asked::Evictable | Asked::Refresh => out.write_str("annotations of pods"),
             Asked::SyncOptions => out.write_str("sync options of volume claims"),
             Asked::Budget => out.write_str("disruption budget"),
             Asked::LowerRequests => out.write_str("lower requests of volume claims"),
@@ -58,8 +60,8 @@ impl Asked {
     /// they are refused by earlier roles (changes of pods), earlier Kubernetes versions (lower volume requests) and
     /// earlier definitions (new fields).
     fn is_dispensable(&self) -> bool {
-        use Asked::{Evictable, LowerRequests, NewFields, SyncOptions, Tolerations};
-        matches!(self, Tolerations | Evictable | SyncOptions | LowerRequests | NewFields)
+        use Asked::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
+        matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields)
     }
 }
 

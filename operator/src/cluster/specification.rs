@@ -2,7 +2,7 @@
 //! operator can still repair the cluster if the user makes a mistake.
 
 use super::build::{Blueprint, SPECIFICATION};
-use super::{apply, external, template, validate};
+use super::{apply, external, security, template, validate};
 use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -31,7 +31,12 @@ pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> R
     let node_image = &context.node_image;
     let checked = match policy(&live, node_image) {
         Ok(policy) => {
-            template::check(api, context, &live).await.map(|()| policy).map_err(|fault| vec![fault])
+            let issuer = security::check::issuer(api, &live).await;
+            template::check(api, context, &live)
+                .await
+                .and(issuer)
+                .map(|()| policy)
+                .map_err(|fault| vec![fault])
         }
         faults => faults,
     };
@@ -53,6 +58,7 @@ pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> R
 fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>> {
     let mut others = validate::version(cluster, node_image).err().unwrap_or_default();
     others.extend(external::faults(cluster, node_image));
+    others.extend(security::check::faults(cluster));
     match validate::policy(&cluster.spec, &Blueprint::new(cluster, node_image).revision()) {
         Ok(policy) if others.is_empty() => Ok(policy),
         Ok(_) => Err(others),

@@ -23,8 +23,17 @@ use serde_json::Value;
 use std::time::Instant;
 
 /// Permanent fields in the status of a cluster, which belong to another field manager.
-const KEPT_OF_CLUSTER: [&str; 7] =
-    ["clusterId", "bootstrappedAt", "nextNodeId", "operatorEpoch", "groupsMade", "layout", "failedNodes"];
+const KEPT_OF_CLUSTER: [&str; 9] = [
+    "clusterId",
+    "bootstrappedAt",
+    "nextNodeId",
+    "operatorEpoch",
+    "groupsMade",
+    "layout",
+    "failedNodes",
+    "tlsDefault",
+    "tlsStage",
+];
 /// Permanent fields in the status of a node.
 const KEPT_OF_NODE: [&str; 2] = ["volumeUid", "incarnation"];
 
@@ -98,12 +107,12 @@ pub async fn write_cluster(
 
 /// Fields of a status that older definitions lack. The API server refuses the whole status because of one such field,
 /// and lists them all.
-fn undeclared(answer: &str) -> Vec<&str> {
+pub(super) fn undeclared(answer: &str) -> Vec<&str> {
     let refused = answer.split(".status.").skip(1).filter(|rest| rest.contains(": field not declared"));
     refused.filter_map(|rest| rest.split([':', '.', '[']).next()).collect()
 }
 
-async fn write<K: crate::api::Kind>(
+pub(super) async fn write<K: crate::api::Kind>(
     api: &Namespaced,
     name: &str,
     live: Option<Value>,
@@ -262,6 +271,8 @@ pub fn unseen_status(object: &DtKvCluster, why: &str, now: Timestamp) -> DtKvClu
         groups_made: None,
         layout: None,
         failed_nodes: None,
+        tls_default: None,
+        tls_stage: None,
         ..status
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The files of a node need this much room.
 const VOLUME_BYTES_MIN: u64 = 64 << 20;
 /// Settings reserved for the operator.
-const OWN_SETTINGS: [&str; 2] = ["node.id", "node.data_dir"];
+const OWN_SETTINGS: [&str; 5] = ["node.id", "node.data_dir", "tls.mode", "tls.dir", "access.file"];
 const OWN_SECTIONS: [&str; 2] = ["listen", "cluster"];
 const OWN_DOMAINS: [&str; 2] = ["dtkv.dev", "app.kubernetes.io"];
 

@@ -255,6 +255,7 @@ impl World {
                 memory_low: false,
                 knows: disk.knows.clone(),
                 tombstones: disk.tombstones.clone(),
+                loaded: Box::default(),
             }),
             None => Reach::Silent,
         };

@@ -69,7 +69,7 @@ impl Blueprint<'_> {
             hostname: Some(names::node(&self.name, node)),
             subdomain: Some(names::peers_service(&self.name)),
             containers: vec![self.container(node)],
-            volumes: Some(self.volumes(node)),
+            volumes: Some(self.volumes(node).into_iter().chain(self.tls_volume(node)).collect()),
             affinity: Some(self.affinity(zone)),
             node_selector: Some(self.node_selector()),
             topology_spread_constraints: self.spread(zone),
@@ -96,19 +96,21 @@ impl Blueprint<'_> {
             ("DTKV_LISTEN_ADVERTISED_PEER", names::peer_address(name, namespace, node)),
             ("DTKV_LISTEN_ADVERTISED_CLIENT", names::client_address(name, namespace, node)),
         ];
+        let mut mounts = vec![
+            mount(names::VOLUME_DATA.0, MOUNT_DIR, false),
+            mount(names::VOLUME_CONFIG.0, CONFIG_DIR, true),
+        ];
+        mounts.extend(self.tls().map(|_| mount(names::VOLUME_TLS.0, names::VOLUME_TLS.1, true)));
         Container {
             name: names::CONTAINER_NODE.to_owned(),
             image: Some(self.image.clone()),
             image_pull_policy: Some(spec.image_pull_policy.as_str().to_owned()),
             command: Some(vec![BINARY.to_owned()]),
             args: Some(vec!["run".to_owned(), "--config".to_owned(), format!("{CONFIG_DIR}/{CONFIG_FILE}")]),
-            env: Some(environment.into_iter().map(variable).collect()),
+            env: Some(environment.into_iter().chain(self.tls_environment()).map(variable).collect()),
             ports: Some(ports.into_iter().map(container_port).collect()),
             resources: self.resources(),
-            volume_mounts: Some(vec![
-                mount(names::VOLUME_DATA.0, MOUNT_DIR, false),
-                mount(names::VOLUME_CONFIG.0, CONFIG_DIR, true),
-            ]),
+            volume_mounts: Some(mounts),
             security_context: Some(container_security()),
             // Allows an hour, because the port is served only after recovery.
             startup_probe: Some(probe("/healthz", 2, 1_800)),

@@ -3,6 +3,7 @@
 use super::{Picture, Reconcile};
 use crate::cluster::execute::Outcome;
 use crate::cluster::refusals::Refusals;
+use crate::cluster::security::report::Report;
 use crate::cluster::stuck::Stuck;
 use crate::cluster::{hindrance, status};
 use crate::failure::Failure;
@@ -19,10 +20,12 @@ const UNSEEN: u32 = 2;
 impl Reconcile<'_> {
     /// Writes status, events and metrics.
     pub(super) async fn report(&self, picture: &mut Picture, outcome: &Outcome) -> Result<(), Failure> {
-        let Picture { objects, wanted, observed, decision, refusals, .. } = picture;
+        let Picture { objects, wanted, observed, decision, refusals, security, .. } = picture;
         let now = Timestamp::now();
         let stuck = Stuck::of(objects, observed, now);
         let hindrances = hindrance::all(objects, refusals, &stuck, observed.policy.volume_bytes);
+        let security = Report::new(security, self.context, objects);
+        security.add_to(decision);
         hindrance::explain(decision, &stuck, observed.policy.paused);
         hindrance::hold_ready(decision, refusals, wanted.fault.as_deref());
         hindrance::degrade(decision, &hindrances);
@@ -51,7 +54,7 @@ impl Reconcile<'_> {
         let written =
             status::write_all(&self.api, objects, observed, decision, &findings, refusals, now).await;
         self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
-        written
+        written.and(security.write_grants(&self.api, now).await)
     }
 
     /// Reports repeated failures to observe a cluster, because its status may be out of date.

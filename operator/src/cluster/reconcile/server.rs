@@ -28,6 +28,10 @@ struct State {
     unchanging: Option<String>,
     /// Status fields that the definitions lack.
     undeclared: Vec<String>,
+    /// Answers for paths outside namespaces.
+    documents: BTreeMap<String, Value>,
+    /// Plurals of kinds without a definition.
+    undefined: Vec<String>,
     /// Method and path of all requests, in order.
     asked: Vec<String>,
 }
@@ -98,6 +102,14 @@ impl Server {
         self.0.lock().undeclared.push(field.to_owned());
     }
 
+    pub fn lack_kind<K: Resource<DynamicType = ()>>(&self) {
+        self.0.lock().undefined.push(K::plural(&()).into_owned());
+    }
+
+    pub fn serve(&self, path: &str, document: Value) {
+        self.0.lock().documents.insert(path.to_owned(), document);
+    }
+
     pub fn lack_nothing(&self) {
         self.0.lock().undeclared.clear();
     }
@@ -144,6 +156,12 @@ impl State {
         self.asked.push(format!("{} {path}", asked.method));
         let is_refused =
             |(method, part): &(Method, String)| *method == asked.method && asked.address.contains(part);
+        if let Some(document) = self.documents.get(path).filter(|_| !self.refused.iter().any(is_refused)) {
+            return Ok(document.clone());
+        }
+        if self.undefined.contains(&asked.plural) {
+            return Err(refusal(StatusCode::NOT_FOUND, "NotFound"));
+        }
         if asked.plural.is_empty() || self.refused.iter().any(is_refused) {
             // The message of an API server when the role lacks the permission.
             let verb = asked.method.as_str().to_lowercase();

@@ -3,6 +3,7 @@ mod external;
 mod fitting;
 mod metadata;
 mod reasons;
+mod security;
 
 use super::server::Server;
 use super::*;
@@ -33,6 +34,7 @@ fn context(client: Client) -> Arc<Context> {
         backoff: Backoff::default(),
         failpoints: Default::default(),
         node_image: "dtkv/node".to_owned(),
+        ca_overlap: 0,
         pod_users: Default::default(),
         step_down: stop,
         clusters: Default::default(),

@@ -1,0 +1,38 @@
+//! Records the id of a cluster, and with it whether the cluster has TLS by default.
+
+use super::Executor;
+use crate::cluster::identity::{self, Kept};
+use crate::cluster::security::check::has_tls;
+use crate::cluster::status::undeclared;
+use crate::failure::Failure;
+use dtkv_crds::{DtKvCluster, TlsMode, names};
+use kube::ResourceExt;
+
+impl Executor<'_> {
+    /// `adopt` is the id on existing volumes. Such a cluster keeps the default that it had.
+    pub(super) async fn record_cluster_id(
+        &self,
+        adopt: Option<&str>,
+        cluster: &mut DtKvCluster,
+    ) -> Result<(), Failure> {
+        let id = &adopt.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
+        let had_tls = self.volumes.values().map(ResourceExt::annotations).any(|notes| {
+            notes.get(names::ANNOTATION_CLUSTER_ID) == Some(id)
+                && notes.contains_key(names::ANNOTATION_TLS_DEFAULT)
+        });
+        let default = (had_tls || (adopt.is_none() && has_tls(&cluster.spec))).then_some(TlsMode::Optional);
+        let record = |default| {
+            move |kept: &mut Kept| {
+                kept.tls_default = default;
+                kept.record_cluster_id(id)
+            }
+        };
+        match identity::change(self.api, cluster, record(default)).await {
+            // Older definitions know nothing of TLS.
+            Err(failure) if !undeclared(&failure.to_string()).is_empty() => {
+                identity::change(self.api, cluster, record(None)).await
+            }
+            outcome => outcome,
+        }
+    }
+}

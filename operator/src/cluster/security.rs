@@ -1,0 +1,110 @@
+//! Keeps the certificates, the access rules and the TLS stage of a cluster. It runs before the nodes are asked, with
+//! their answers of the last reconcile, so expired certificates are replaced although no node can answer.
+
+mod access;
+mod authority;
+mod cert_manager;
+mod certificates;
+pub mod check;
+mod holder;
+mod issuer;
+mod keeper;
+mod migration;
+pub mod report;
+mod rules;
+mod secret;
+mod tokens;
+mod trust;
+
+#[cfg(test)]
+pub(super) use cert_manager::Certificate;
+
+use super::identity::Kept;
+use super::objects::Objects;
+use super::refusals::{Asked, Refusals};
+use crate::api::Namespaced;
+use crate::context::Context;
+use crate::failure::Failure;
+use access::Rules;
+use certificates::Certificates;
+use dtkv_crds::{TlsMode, TlsStage};
+use dtkv_credentials::fingerprint;
+use k8s_openapi::api::core::v1::Pod;
+use keeper::Keeper;
+use kube::ResourceExt;
+use serde_json::json;
+
+/// Annotation on pods with a hash of their certificates and rules.
+const FILES: &str = "dtkv.dev/files";
+
+/// What one reconcile has found and written.
+#[derive(Default)]
+pub struct Security {
+    certificates: Certificates,
+    rules: Rules,
+    /// Whether the stage of new pods is known. Until then none may be created.
+    pub has_stage: bool,
+}
+
+impl Security {
+    /// Why pods with TLS may lack files, or keep outdated ones.
+    fn failure(&self) -> Option<&Failure> {
+        self.certificates.failure.as_ref().or(self
+            .rules
+            .failure
+            .as_ref()
+            .filter(|_| self.rules.file.is_none()))
+    }
+}
+
+/// Writes certificates and rules, and records the stage of new pods. A pause stops only the latter: certificates would
+/// expire, and rights could not be withdrawn.
+///
+/// # Errors
+/// If the stage cannot be recorded. Other failures become conditions, so that the cluster is still repaired.
+pub async fn keep(
+    api: &Namespaced,
+    context: &Context,
+    objects: &mut Objects,
+    refusals: &mut Refusals,
+    is_paused: bool,
+) -> Result<Security, Failure> {
+    let Some(cluster_id) = Kept::of(&objects.cluster).cluster_id else { return Ok(Security::default()) };
+    let keeper = Keeper::new(api, context, objects, cluster_id);
+    let has_tls = objects.cluster.tls_stage() != TlsStage::Plaintext || !keeper.nodes.is_empty();
+    let mut security = Security::default();
+    if has_tls || (objects.cluster.tls_mode() != TlsMode::Disabled && !is_paused) {
+        security.certificates = certificates::keep(&keeper).await;
+        security.rules = access::keep(&keeper, &security.certificates).await;
+        let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());
+        let in_secrets = of_nodes.chain(security.rules.authorities.clone()).collect();
+        context.remember(objects.uid(), |remembered| remembered.authorities = in_secrets);
+        let _ = refusals.attempt(Asked::Refresh, refresh(&keeper, &security)).await;
+    } else {
+        security.rules = access::without_tls(&keeper).await;
+    }
+    let (nodes, credentials) =
+        (keeper.nodes.keys().copied().collect(), security.certificates.operator.take());
+    context.stores.secure(objects.uid(), &keeper.cluster_id, nodes, credentials);
+    let members = migration::members(objects, &keeper.nodes);
+    security.has_stage =
+        is_paused || migration::advance(api, &mut objects.cluster, &members, security.failure()).await?;
+    Ok(security)
+}
+
+/// Annotates pods whose files have changed, because the kubelet then updates their volumes at once, not within a minute.
+async fn refresh(keeper: &Keeper<'_>, security: &Security) -> Result<(), Failure> {
+    let Security { certificates, rules, .. } = security;
+    for (id, pod) in keeper.objects.pods.iter().filter(|(id, _)| keeper.nodes.contains_key(id)) {
+        let (Some(leaf), Some(file)) = (certificates.of_node(&keeper.name, *id), &rules.file) else {
+            continue;
+        };
+        let hash = fingerprint(format!("{}{}{file}", certificates.trust.pem, leaf.fingerprint).as_bytes())
+            .split_off(48);
+        if pod.metadata.deletion_timestamp.is_none() && pod.annotations().get(FILES) != Some(&hash) {
+            let change = json!({"metadata": {"annotations": {FILES: hash}}});
+            keeper.api.merge::<Pod>(&pod.name_any(), &change).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,81 @@
+//! The CA that the operator signs with: its own, or that of `spec.tls.caSecretName`.
+
+use super::keeper::{Keeper, owner, seconds};
+use super::secret::{self, Stored};
+use super::trust::Trust;
+use crate::failure::Failure;
+use crate::observed::Seconds;
+use crate::security::DAY;
+use dtkv_crds::names::{self, ANNOTATION_ROTATE_CA};
+use dtkv_credentials::issue::Authority;
+use dtkv_credentials::{CERTIFICATE, KEY};
+use kube::ResourceExt;
+use std::time::{Duration, SystemTime};
+
+const LIFETIME: Duration = Duration::from_secs(5 * 365 * DAY);
+const REPLACE_BEFORE: Seconds = 365 * DAY;
+/// The keys of the CA that signs until everybody trusts the current one.
+const PREVIOUS: [&str; 2] = ["previous.crt", "previous.key"];
+
+pub struct Authorities {
+    pub current: Authority,
+    previous: Option<Authority>,
+}
+
+impl Authorities {
+    pub async fn keep(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure> {
+        match &keeper.tls.ca_secret_name {
+            Some(name) => Ok(Authorities { current: given(keeper, name).await?, previous: None }),
+            None => own(keeper, trust).await,
+        }
+    }
+
+    /// The CA that signs now, and whether everybody trusts it.
+    pub fn signer(&self, trust: &Trust) -> (&Authority, bool) {
+        let is_established = trust.signs(self.current.certificate());
+        match &self.previous {
+            Some(previous) if !is_established && trust.has(previous.certificate()) => (previous, true),
+            _ => (&self.current, is_established),
+        }
+    }
+}
+
+async fn given(keeper: &Keeper<'_>, name: &str) -> Result<Authority, Failure> {
+    let unusable = |why: &str| Failure::Unusable(format!("Secret {name} of spec.tls.caSecretName: {why}"));
+    let found = keeper.api.get(name).await?.ok_or_else(|| unusable("it does not exist; create it"))?;
+    let pair =
+        secret::pair(&found, [CERTIFICATE, KEY]).ok_or_else(|| unusable("it needs tls.crt and tls.key"))?;
+    let authority = Authority::load(pair).map_err(|problem| unusable(&problem.0))?;
+    if seconds(authority.certificate().not_after) <= keeper.now {
+        return Err(unusable("the CA has expired; replace it"));
+    }
+    Ok(authority)
+}
+
+async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure> {
+    let cluster = &keeper.objects.cluster;
+    let mut stored =
+        Stored::read(keeper, &names::ca_secret(&keeper.name), secret::TLS, owner(cluster)).await?;
+    let left = |ca: &Authority| seconds(ca.certificate().not_after).saturating_sub(keeper.now);
+    let load = |keys| Authority::load(stored.pair(keys)?).ok().filter(|ca| left(ca) > 0);
+    let request = cluster.annotations().get(ANNOTATION_ROTATE_CA).map(String::as_str);
+    let is_requested = request.is_some() && request != stored.annotation(ANNOTATION_ROTATE_CA);
+    let (current, previous) = (load([CERTIFICATE, KEY]), load(PREVIOUS));
+    let signs = current.as_ref().is_some_and(|ca| trust.signs(ca.certificate()));
+    let (current, previous) = match current {
+        Some(ca) if !is_requested && left(&ca) >= REPLACE_BEFORE => (ca, previous.filter(|_| !signs)),
+        old => (
+            Authority::create(&keeper.cluster_id, SystemTime::now(), LIFETIME)?,
+            if signs { old } else { previous },
+        ),
+    };
+    let (new, old) = (current.pair(), previous.as_ref().map(Authority::pair));
+    let data = [
+        (CERTIFICATE, Some(new.certificate.as_str())),
+        (KEY, Some(new.key.as_str())),
+        (PREVIOUS[0], old.map(|old| old.certificate.as_str())),
+        (PREVIOUS[1], old.map(|old| old.key.as_str())),
+    ];
+    stored.write(keeper, &data, &[(ANNOTATION_ROTATE_CA, request)]).await?;
+    Ok(Authorities { current, previous })
+}

@@ -1,0 +1,125 @@
+//! Issues and renews certificates.
+
+use super::authority::Authorities;
+use super::cert_manager;
+use super::holder::Holder;
+use super::keeper::{AT_ONCE, Keeper, seconds};
+use super::secret::Stored;
+use super::trust::{self, Trust};
+use crate::failure::Failure;
+use crate::observed::NodeId;
+use crate::security::leaf::{LIFETIME, Leaf, Signer, is_due};
+use dtkv_crds::names;
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::names::Role;
+use dtkv_credentials::{CA, CERTIFICATE, Credentials, KEY};
+use futures::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+#[derive(Default)]
+pub struct Certificates {
+    pub trust: Trust,
+    /// The usable certificates of nodes and operator, by Secret.
+    pub leaves: BTreeMap<String, Leaf>,
+    pub operator: Option<Credentials>,
+    /// The first failure.
+    pub failure: Option<Failure>,
+    authorities: Option<Authorities>,
+}
+
+/// Keeps the trusted CAs and the certificates of nodes and operator. Those that cannot be renewed are still used.
+pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
+    let mut all = Certificates::default();
+    let Some(trust) = all.note(Trust::read(keeper).await) else { return all };
+    all.trust = trust;
+    let nodes = keeper.objects.nodes.values().filter(|node| node.metadata.deletion_timestamp.is_none());
+    let holders: Vec<Holder> =
+        nodes.map(|node| Holder::node(keeper, node)).chain([Holder::operator(keeper)]).collect();
+    let reads: Vec<_> = holders.iter().map(|holder| holder.read(keeper)).collect();
+    let read: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
+    let secrets: Vec<Option<Stored>> = read.into_iter().map(|stored| all.note(stored)).collect();
+    let advanced = all.advance(keeper, &secrets).await;
+    all.note(advanced);
+    for (holder, stored) in holders.into_iter().zip(secrets) {
+        let Some(mut stored) = stored else { continue };
+        let renewed = all.renew(keeper, &holder, &mut stored).await;
+        all.note(renewed);
+        let Some((leaf, credentials)) = all.note(all.usable(&holder, &stored)) else { continue };
+        all.leaves.insert(holder.secret, leaf);
+        if holder.name.role == Role::Operator {
+            all.operator = Some(credentials);
+        }
+    }
+    all
+}
+
+impl Certificates {
+    pub fn of_node(&self, cluster: &str, id: NodeId) -> Option<&Leaf> {
+        self.leaves.get(&names::node_secret(cluster, id))
+    }
+
+    /// Keeps the certificate of a client.
+    pub async fn keep_client(&self, keeper: &Keeper<'_>, holder: &Holder) -> Result<Leaf, Failure> {
+        let mut stored = holder.read(keeper).await?;
+        self.renew(keeper, holder, &mut stored).await?;
+        Ok(self.usable(holder, &stored)?.0)
+    }
+
+    fn note<T>(&mut self, outcome: Result<T, Failure>) -> Option<T> {
+        outcome.map_err(|failure| self.failure = self.failure.take().or(Some(failure))).ok()
+    }
+
+    /// A CA is kept for signing only after it has been published.
+    async fn advance(&mut self, keeper: &Keeper<'_>, secrets: &[Option<Stored>]) -> Result<(), Failure> {
+        if keeper.tls.issuer_ref.is_some() {
+            let files = secrets.iter().filter_map(|stored| stored.as_ref()?.text(CA));
+            let wanted = files.flat_map(|pem| trust::valid(keeper, pem)).collect();
+            return self.trust.advance(keeper, wanted).await;
+        }
+        let authorities = Authorities::keep(keeper, &self.trust).await?;
+        self.trust.advance(keeper, vec![authorities.current.certificate().clone()]).await?;
+        self.authorities = Some(authorities);
+        Ok(())
+    }
+
+    async fn renew(&self, keeper: &Keeper<'_>, holder: &Holder, stored: &mut Stored) -> Result<(), Failure> {
+        if let Some(issuer) = &keeper.tls.issuer_ref {
+            return cert_manager::request(keeper, issuer, holder, stored).await;
+        }
+        let Some(authorities) = &self.authorities else { return Ok(()) };
+        cert_manager::release(keeper, holder, stored).await?;
+        let (authority, is_established) = authorities.signer(&self.trust);
+        let ca = authority.certificate();
+        let signer = Signer { fingerprint: &ca.fingerprint, expires: seconds(ca.not_after), is_established };
+        // The Secret of a client is its whole directory of credentials.
+        let trusted = (CA, matches!(holder.name.role, Role::Client(_)).then_some(self.trust.pem.as_str()));
+        let names = holder.names().collect();
+        if self.usable(holder, stored).is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, keeper.now)) {
+            return stored.write(keeper, &[trusted], &[]).await;
+        }
+        let pair =
+            authority.issue(&holder.name, &holder.hosts, SystemTime::now(), Duration::from_secs(LIFETIME))?;
+        stored
+            .write(keeper, &[trusted, (CERTIFICATE, Some(&pair.certificate)), (KEY, Some(&pair.key))], &[])
+            .await
+    }
+
+    /// Checks a Secret as its holder will.
+    fn usable(&self, holder: &Holder, stored: &Stored) -> Result<(Leaf, Credentials), Failure> {
+        let check = || {
+            let missing = || Failure::Unusable("it has no certificate yet".to_owned());
+            let pair = stored.pair([CERTIFICATE, KEY]).ok_or_else(missing)?;
+            let credentials = Credentials::new(pair.with_ca(&self.trust.pem))?;
+            let own = Certificate::from_der(credentials.chain().first().ok_or_else(missing)?)?;
+            let leaf = Leaf {
+                issuer: credentials.issuer_of(credentials.chain())?.to_owned(),
+                expires: seconds(own.not_after),
+                fingerprint: own.fingerprint,
+                names: own.names.into_iter().collect(),
+            };
+            Ok((leaf, credentials))
+        };
+        check().map_err(|why: Failure| Failure::Unusable(format!("Secret {}: {why}", holder.secret)))
+    }
+}

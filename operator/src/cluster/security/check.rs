@@ -1,0 +1,111 @@
+//! Checks `spec.tls` and `spec.access`.
+
+use super::cert_manager::GROUP;
+use super::holder::is_free;
+use crate::api::Namespaced;
+use dtkv_crds::{AccessMode, DtKvCluster, DtKvClusterSpec, TlsMode, names};
+use kube::ResourceExt;
+
+/// The first version of the nodes with TLS. Earlier ones refuse its settings.
+const SINCE: (u64, u64) = (0, 8);
+
+/// Whether neither the version nor the tag of the image names nodes without TLS.
+pub fn has_tls(spec: &DtKvClusterSpec) -> bool {
+    let minor = |version: &str| {
+        let mut parts = version.trim_start_matches('v').split(['.', '-']);
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    };
+    let tag = spec.image.as_deref().and_then(|image| Some(image.split('@').next()?.rsplit_once(':')?.1));
+    tag.into_iter().chain([spec.version.as_str()]).filter_map(minor).all(|version| version >= SINCE)
+}
+
+/// All mistakes that the specification itself shows.
+pub fn faults(cluster: &DtKvCluster) -> Vec<String> {
+    let (spec, mut faults) = (&cluster.spec, Vec::new());
+    let is_new = cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none());
+    let is_on = cluster.tls_mode() != TlsMode::Disabled || (is_new && spec.tls.is_none() && has_tls(spec));
+    if is_on && !has_tls(spec) {
+        let (major, minor) = SINCE;
+        faults.push(format!("TLS requires version and image {major}.{minor}.0 or later: upgrade the nodes, or set tls.mode to Disabled"));
+    }
+    // Without a certificate, the operator would lock itself out.
+    let closes = spec.settings.get("access.open_operate").is_some_and(|value| value != "true");
+    for (is_set, what) in
+        [(cluster.access_mode() != AccessMode::Off, "access.mode"), (closes, "settings: access.open_operate")]
+    {
+        if is_set && !is_on {
+            faults.push(format!("{what} requires TLS: set tls.mode to Optional or Required"));
+        }
+    }
+    let tls = spec.tls.clone().unwrap_or_default();
+    for name in tls.extra_names.iter().filter(|name| !is_free(name)) {
+        faults.push(format!("tls.extraNames: {name:?} must be an IP address or a DNS name outside dtkv.internal, without a port"));
+    }
+    let own = cluster.name_any();
+    if let Some(name) =
+        tls.ca_secret_name.filter(|name| names::is_own_secret(&own, name) && *name != names::ca_secret(&own))
+    {
+        faults.push(format!(
+            "tls.caSecretName: the cluster itself needs the Secret {name}; choose another name"
+        ));
+    }
+    faults
+}
+
+/// Checks the issuer of cert-manager, if it can be read.
+///
+/// # Errors
+/// If it is an ACME issuer.
+pub async fn issuer(api: &Namespaced, cluster: &DtKvCluster) -> Result<(), String> {
+    let issuer = cluster.spec.tls.as_ref().and_then(|tls| tls.issuer_ref.as_ref());
+    let Some(issuer) = issuer.filter(|it| it.group.as_deref().is_none_or(|group| group == GROUP)) else {
+        return Ok(());
+    };
+    if !issuer.name.split('.').all(dtkv_credentials::names::is_label) {
+        return Err(format!("tls.issuerRef.name: {:?} is not a valid name", issuer.name));
+    }
+    let all = match issuer.kind.as_deref() {
+        Some("ClusterIssuer") => format!("/apis/{GROUP}/v1/clusterissuers"),
+        _ => format!("/apis/{GROUP}/v1/namespaces/{}/issuers", cluster.namespace().unwrap_or_default()),
+    };
+    match api.document(&all, &issuer.name).await {
+        Ok(found) if found["spec"]["acme"].is_object() => Err(format!(
+            "tls.issuerRef: {} is an ACME issuer, which cannot sign internal names; use an issuer with a private CA",
+            issuer.name
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn specifications_that_would_stop_nodes_or_lock_the_operator_out_are_refused() {
+        let off = json!({"mode": "Disabled"});
+        for (mut spec, expected) in [
+            (json!({"access": {"mode": "Enforce"}}), None),
+            (
+                json!({"image": "registry:5000/node", "tls": {"extraNames": ["*.example.com", "fd00::1"]}}),
+                None,
+            ),
+            (json!({"image": "node:v0.7.1@sha256:0", "tls": {}}), Some("0.8.0 or later")),
+            (json!({"image": "node:0.7.1", "access": {"mode": "Log"}}), Some("access.mode requires TLS")),
+            (
+                json!({"tls": off, "settings": {"access.open_operate": "false"}}),
+                Some("open_operate requires TLS"),
+            ),
+            (json!({"tls": {"extraNames": ["kv:9332"]}}), Some("without a port")),
+            (json!({"tls": {"extraNames": ["*.c.DTKV.internal."]}}), Some("outside dtkv.internal")),
+            (json!({"tls": {"caSecretName": "orders-7-tls"}}), Some("another name")),
+        ] {
+            spec["version"] = json!("0.8.0");
+            let found =
+                faults(&DtKvCluster::new("orders", serde_json::from_value(spec.clone()).expect("valid")))
+                    .join("; ");
+            assert!(expected.map_or(found.is_empty(), |text| found.contains(text)), "{spec}: {found}");
+        }
+    }
+}

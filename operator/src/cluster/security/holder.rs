@@ -1,0 +1,78 @@
+//! Who gets a certificate, and for which names.
+
+use super::keeper::{Keeper, owner};
+use super::secret::{self, Stored};
+use crate::failure::Failure;
+use dtkv_crds::{DtKvAccess, DtKvNode, names};
+use dtkv_credentials::issue::check_host;
+use dtkv_credentials::names::{Name, Role};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+pub struct Holder {
+    pub name: Name,
+    /// Further DNS names and IP addresses.
+    pub hosts: Vec<String>,
+    pub secret: String,
+    /// The Secret is deleted with this object.
+    pub owner: OwnerReference,
+}
+
+impl Holder {
+    fn new(keeper: &Keeper<'_>, role: Role, secret: String, owner: OwnerReference) -> Holder {
+        Holder { name: Name::new(role, &keeper.cluster_id), hosts: Vec::new(), secret, owner }
+    }
+
+    pub fn operator(keeper: &Keeper<'_>) -> Holder {
+        Holder::new(
+            keeper,
+            Role::Operator,
+            names::operator_secret(&keeper.name),
+            owner(&keeper.objects.cluster),
+        )
+    }
+
+    pub fn client(keeper: &Keeper<'_>, access: &DtKvAccess, secret: &str) -> Holder {
+        Holder::new(keeper, Role::Client(secret.to_owned()), secret.to_owned(), owner(access))
+    }
+
+    pub fn node(keeper: &Keeper<'_>, node: &DtKvNode) -> Holder {
+        let (id, Keeper { name, namespace, objects, .. }) = (node.spec.node_id, keeper);
+        let peers = names::peers_service(name);
+        let short = [format!("{}.{peers}", names::node(name, id)), names::client_service(name), peers];
+        let forms = |short: String| {
+            let long = ["", ".svc", ".svc.cluster.local"].map(|end| format!("{short}.{namespace}{end}"));
+            long.into_iter().chain([short])
+        };
+        let external = objects.external.nodes.get(&id).into_iter().chain(&objects.external.endpoints);
+        let external =
+            external.filter_map(|address| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']'])));
+        let others = external
+            .chain(["localhost", "127.0.0.1", "::1"])
+            .chain(keeper.tls.extra_names.iter().map(String::as_str));
+        let others = others.filter(|host| is_free(host)).map(canonical);
+        let hosts: BTreeSet<String> = short.into_iter().flat_map(forms).chain(others).collect();
+        let holder = Holder::new(keeper, Role::Node(id), names::node_secret(name, id), owner(node));
+        Holder { hosts: hosts.into_iter().collect(), ..holder }
+    }
+
+    /// All names of the certificate, its identity first.
+    pub fn names(&self) -> impl Iterator<Item = String> {
+        std::iter::once(self.name.to_string()).chain(self.hosts.clone())
+    }
+
+    pub async fn read(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
+        Stored::read(keeper, &self.secret, secret::TLS, self.owner.clone()).await
+    }
+}
+
+/// Whether a host is valid, and cannot be taken for an identity.
+pub fn is_free(host: &str) -> bool {
+    check_host(host).is_ok() && !canonical(host).ends_with(".dtkv.internal")
+}
+
+/// As it is read back from a certificate.
+fn canonical(host: &str) -> String {
+    host.parse().map_or_else(|_| host.trim_end_matches('.').to_ascii_lowercase(), |ip: IpAddr| ip.to_string())
+}

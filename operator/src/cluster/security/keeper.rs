@@ -1,0 +1,121 @@
+//! What all parts need to know during one reconcile.
+
+use crate::api::Namespaced;
+use crate::cluster::apply;
+use crate::cluster::objects::Objects;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::observed::{Loaded, NodeId, Seconds};
+use dtkv_crds::{Tls, TlsStage, names};
+use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::{Resource, ResourceExt};
+use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Secrets to read or write at the same time.
+pub const AT_ONCE: usize = 16;
+
+/// The nodes whose pods have TLS, with their last answers.
+pub type Answers = BTreeMap<NodeId, Option<Loaded>>;
+
+pub struct Keeper<'a> {
+    pub api: &'a Namespaced,
+    pub context: &'a Context,
+    pub objects: &'a Objects,
+    pub name: String,
+    pub namespace: String,
+    pub cluster_id: String,
+    pub tls: Tls,
+    pub nodes: Answers,
+    pub now: Seconds,
+}
+
+impl<'a> Keeper<'a> {
+    pub fn new(api: &'a Namespaced, context: &'a Context, objects: &'a Objects, cluster_id: String) -> Self {
+        Keeper {
+            api,
+            context,
+            objects,
+            name: objects.cluster.name_any(),
+            namespace: objects.cluster.namespace().unwrap_or_default(),
+            cluster_id,
+            tls: objects.cluster.spec.tls.clone().unwrap_or_default(),
+            nodes: answers(context, objects),
+            now: seconds(SystemTime::now()),
+        }
+    }
+
+    pub fn metadata(&self, name: &str, owner: &OwnerReference) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name.to_owned()),
+            namespace: Some(self.namespace.clone()),
+            labels: Some(names::cluster_labels(&self.name)),
+            owner_references: Some(vec![owner.clone()]),
+            ..ObjectMeta::default()
+        }
+    }
+
+    /// Refuses an object of somebody else. One without an owner is ours if it has the cluster's label.
+    pub fn check_owner<K: Resource<DynamicType = ()>>(
+        &self,
+        live: &K,
+        owner: &OwnerReference,
+    ) -> Result<(), Failure> {
+        let what = format!("{} {}", K::kind(&()), live.name_any());
+        let has_label = live.labels().get(names::LABEL_CLUSTER) == Some(&self.name);
+        match live.owner_references().iter().find(|other| other.controller == Some(true)) {
+            None if has_label => Ok(()),
+            Some(other) if other.uid == owner.uid => Ok(()),
+            // cert-manager can be configured to own its Secrets.
+            Some(other) if has_label && other.kind == "Certificate" => Ok(()),
+            Some(other) if (&other.kind, &other.name) == (&owner.kind, &owner.name) => Err(Failure::Waiting(
+                format!("{what} of a deleted {} with the same name still exists", owner.kind),
+            )),
+            _ => Err(Failure::Foreign(format!(
+                "{what} does not belong to {} {}; delete it, or choose another name",
+                owner.kind, owner.name
+            ))),
+        }
+    }
+
+    pub async fn read_map(&self, name: &str) -> Result<Option<ConfigMap>, Failure> {
+        let live = self.api.get::<ConfigMap>(name).await?;
+        live.iter().try_for_each(|live| self.check_owner(live, &owner(&self.objects.cluster)))?;
+        Ok(live)
+    }
+
+    /// Writes a ConfigMap if it differs, unless it has changed since it was read.
+    pub async fn write_map(
+        &self,
+        name: &str,
+        live: Option<&ConfigMap>,
+        files: &[(&str, &str)],
+    ) -> Result<(), Failure> {
+        let mut metadata = self.metadata(name, &owner(&self.objects.cluster));
+        metadata.resource_version = live.and_then(ResourceExt::resource_version);
+        let data = files.iter().map(|(key, text)| ((*key).to_owned(), (*text).to_owned())).collect();
+        let wanted = ConfigMap { metadata, data: Some(data), ..ConfigMap::default() };
+        apply::ensure_with(self.api, self.objects, &wanted, live, true).await.map(drop)
+    }
+}
+
+pub fn answers(context: &Context, objects: &Objects) -> Answers {
+    let with_tls = objects.pods.iter().filter(|(_, pod)| TlsStage::of_pod(pod) != TlsStage::Plaintext);
+    context.remember(objects.uid(), |known| {
+        with_tls.map(|(id, _)| (*id, known.loaded.get(id).cloned())).collect()
+    })
+}
+
+/// A file of a ConfigMap; empty if it is missing.
+pub fn file<'a>(map: Option<&'a ConfigMap>, key: &str) -> &'a str {
+    map.and_then(|map| map.data.as_ref()?.get(key)).map_or("", String::as_str)
+}
+
+pub fn owner<K: Resource<DynamicType = ()>>(object: &K) -> OwnerReference {
+    object.controller_owner_ref(&()).unwrap_or_default()
+}
+
+pub fn seconds(time: SystemTime) -> Seconds {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}

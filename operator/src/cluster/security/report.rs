@@ -1,0 +1,237 @@
+//! The conditions `TlsReady` and `AccessReady`, and the status of `DtKvAccess` objects.
+
+use super::keeper::{Answers, answers};
+use super::{Security, check, migration};
+use crate::api::Namespaced;
+use crate::cluster::objects::Objects;
+use crate::cluster::{apply, status};
+use crate::context::Context;
+use crate::decision::{Condition, Decision, Event, Truth};
+use crate::draft::{list, nodes};
+use crate::failure::Failure;
+use crate::observed::{Loaded, NodeId};
+use crate::security::stage::{QUIET, Wait};
+use crate::security::trust::Phase;
+use dtkv_crds::condition::{self, ACCESS_READY, READY, TLS_DISABLED, TLS_READY};
+use dtkv_crds::{AccessMode, DtKvAccess, TlsMode, TlsStage};
+use jiff::Timestamp;
+use kube::ResourceExt;
+
+/// Whether a condition holds, with its reason and message.
+type Verdict = (bool, &'static str, String);
+
+/// Compares what was written with what the nodes have loaded.
+pub struct Report<'a> {
+    security: &'a Security,
+    objects: &'a Objects,
+    answers: Answers,
+}
+
+impl<'a> Report<'a> {
+    /// Uses the answers that `context` remembers.
+    pub fn new(security: &'a Security, context: &Context, objects: &'a Objects) -> Self {
+        Report { security, objects, answers: answers(context, objects) }
+    }
+
+    /// Whether a node is about to load new files.
+    pub fn is_loading(&self) -> bool {
+        let file = self.security.rules.file.as_ref();
+        let lacks_rules = |node: &Loaded| file.is_some_and(|file| node.access_file != *file);
+        let mut willing =
+            self.answered().filter(|(_, it)| it.tls_problem.is_none() && it.access_problem.is_none());
+        willing.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
+    }
+
+    /// Why there are no certificates, for users.
+    pub fn obstacle(&self) -> Option<String> {
+        self.security.failure().map(|failure| self.failed(failure).2)
+    }
+
+    /// Adds conditions and warnings. `Ready` is false until the specified mode is reached.
+    pub fn add_to(&self, decision: &mut Decision) {
+        let cluster = &self.objects.cluster;
+        if cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none()) {
+            return;
+        }
+        let condition = |kind, (holds, reason, message): Verdict| Condition {
+            kind,
+            status: if holds { Truth::True } else { Truth::False },
+            reason,
+            message,
+        };
+        let tls = condition(TLS_READY, self.tls());
+        let is_unaware = tls.reason == TLS_DISABLED && cluster.spec.tls.is_none();
+        if is_unaware || self.security.failure().is_some_and(|failure| !failure.is_harmless()) {
+            let reason = if is_unaware { "NotEncrypted" } else { tls.reason };
+            decision.events.push(Event { reason, note: tls.message.clone(), warning: true });
+        }
+        if migration::is_specified(cluster) && cluster.tls_stage() != cluster.tls_mode().into() {
+            let is_misleading = |it: &Condition| it.status == Truth::True || !self.security.has_stage;
+            for ready in decision.conditions.iter_mut().filter(|it| it.kind == READY && is_misleading(it)) {
+                *ready = Condition { kind: READY, ..tls.clone() };
+            }
+        }
+        decision.conditions.push(tls);
+        if cluster.access_mode() != AccessMode::Off {
+            decision.conditions.push(condition(ACCESS_READY, self.access()));
+        }
+    }
+
+    /// Writes the status of each `DtKvAccess` if it has changed.
+    ///
+    /// # Errors
+    /// The first failure, after all have been tried.
+    pub async fn write_grants(&self, api: &Namespaced, now: Timestamp) -> Result<(), Failure> {
+        let mut outcome = Ok(());
+        for grant in &self.security.rules.grants {
+            let (object, generation) = (&grant.object, grant.object.metadata.generation);
+            let (holds, reason, message) =
+                grant.problem.clone().map_or_else(|| self.access(), |(reason, why)| (false, reason, why));
+            let mut wanted = object.status.clone().unwrap_or_default();
+            wanted.observed_generation = generation;
+            wanted.identities = grant.part.allow.first().map(|rule| rule.who.clone()).unwrap_or_default();
+            condition::set(&mut wanted.conditions, READY, holds.into(), reason, message, generation, now);
+            let live = object.status.as_ref().map(apply::json);
+            outcome = outcome.and(status::write::<DtKvAccess>(api, &object.name_any(), live, &wanted).await);
+        }
+        outcome
+    }
+
+    fn answered(&self) -> impl Iterator<Item = (NodeId, &Loaded)> {
+        self.answers.iter().filter_map(|(id, node)| Some((*id, node.as_ref()?)))
+    }
+
+    fn lacks_certificates(&self, id: NodeId, node: &Loaded) -> bool {
+        let certificates = &self.security.certificates;
+        let trusted = &certificates.trust.phases;
+        let has_trust = node.authorities.len() == trusted.len()
+            && node.authorities.iter().all(|ca| trusted.contains_key(ca));
+        let leaf = certificates.of_node(&self.objects.cluster.name_any(), id);
+        leaf.is_some_and(|leaf| leaf.fingerprint != node.certificate || !has_trust)
+    }
+
+    fn refusal(&self, problem: fn(&Loaded) -> Option<&String>) -> Option<Verdict> {
+        self.answered()
+            .find_map(|(id, node)| Some((false, "NotLoaded", format!("node {id}: {}", problem(node)?))))
+    }
+
+    fn tls(&self) -> Verdict {
+        let failed = self.security.failure().map(|failure| self.failed(failure));
+        if let Some(verdict) =
+            failed.or_else(|| self.refusal(|node| node.tls_problem.as_ref())).or_else(|| self.migration())
+        {
+            return verdict;
+        }
+        let cluster = &self.objects.cluster;
+        let state = match cluster.tls_mode() {
+            TlsMode::Disabled => {
+                let first = if check::has_tls(&cluster.spec) { "" } else { "upgrade the nodes and " };
+                let risk = "nothing is encrypted, and every client may operate the cluster";
+                return (
+                    false,
+                    TLS_DISABLED,
+                    format!("{risk}; {first}set spec.tls.mode to Optional or Required"),
+                );
+            }
+            _ if self.answered().next().is_none() => {
+                return (false, "NodesSilent", "no node has answered over TLS".to_owned());
+            }
+            TlsMode::Optional => "nodes use mutual TLS, and clients TLS or plaintext",
+            TlsMode::Required => "all connections use TLS",
+        };
+        let behind: Vec<NodeId> = self
+            .answered()
+            .filter(|(id, node)| self.lacks_certificates(*id, node))
+            .map(|(id, _)| id)
+            .collect();
+        match self.rotation() {
+            Some(step) => (true, "RotatingCa", format!("{state}; {step}")),
+            None if behind.is_empty() => (true, "Encrypted", state.to_owned()),
+            None => {
+                (true, "Renewing", format!("{state}; waiting for {} to load new certificates", nodes(behind)))
+            }
+        }
+    }
+
+    fn failed(&self, failure: &Failure) -> Verdict {
+        let (cluster, text) = (&self.objects.cluster, failure.to_string());
+        let is_open = self.security.has_stage && cluster.tls_stage() == TlsStage::Plaintext;
+        let risk = if is_open { "NOTHING IS ENCRYPTED: " } else { "" };
+        if !failure.is_not_permitted() || !text.contains("resource \"secrets\"") {
+            let reason = if failure.is_harmless() { "CertificatesPending" } else { "CertificatesFailed" };
+            return (false, reason, format!("{risk}{text}"));
+        }
+        let user =
+            text.split_once("User \"").and_then(|(_, rest)| rest.split('"').next()).unwrap_or("OPERATOR");
+        let create = format!("kubectl -n {} create", cluster.namespace().unwrap_or_default());
+        let message = format!(
+            "{risk}the operator may not keep certificates in Secrets; allow it: \
+             {create} role dtkv-secrets --verb=get,create,patch --resource=secrets && \
+             {create} rolebinding dtkv-secrets --role=dtkv-secrets --user={user}"
+        );
+        (false, "SecretsForbidden", message)
+    }
+
+    fn migration(&self) -> Option<Verdict> {
+        let cluster = &self.objects.cluster;
+        let (stage, mode) = (cluster.tls_stage(), cluster.tls_mode());
+        let members = migration::members(self.objects, &self.answers);
+        if stage == mode.into() && members.iter().all(|member| member.pod.is_none_or(|pod| pod == stage)) {
+            return None;
+        }
+        let Err(Wait::Clients(addresses)) = migration::next(cluster, stage, &members) else {
+            return Some((
+                false,
+                "Migrating",
+                format!("on the way to {mode:?}: waiting for all pods to run at stage {stage:?}"),
+            ));
+        };
+        let (reason, way, advice) = match mode {
+            TlsMode::Disabled => ("TlsClients", "TLS", "switch them to plaintext"),
+            _ => ("PlaintextClients", "plaintext", "give them credentials"),
+        };
+        let seen = if addresses.is_empty() {
+            String::new()
+        } else {
+            format!("clients speak {way}: {}; {advice}; ", list(addresses))
+        };
+        let (minutes, annotation) = (QUIET / 60, migration::annotation(cluster));
+        let wait = format!(
+            "waiting until no node has seen a {way} client for {minutes} minutes, or for the annotation {annotation}=true"
+        );
+        Some((false, reason, seen + &wait))
+    }
+
+    fn rotation(&self) -> Option<&'static str> {
+        let has = |test: fn(&Phase) -> bool| self.security.certificates.trust.phases.values().any(test);
+        if has(|phase| matches!(phase, Phase::Announced(_))) {
+            Some("ca.crt has a new CA, which signs when all nodes have loaded it and the overlap has passed")
+        } else if has(|phase| *phase == Phase::Replaced) {
+            Some("certificates of the old CA are being replaced")
+        } else {
+            has(|phase| *phase != Phase::Signing)
+                .then_some("the old CA leaves ca.crt when the overlap has passed")
+        }
+    }
+
+    fn access(&self) -> Verdict {
+        let rules = &self.security.rules;
+        let failed = rules.failure.as_ref().map(|failure| (false, "NotWritten", failure.to_string()));
+        if let Some(verdict) = failed.or_else(|| self.refusal(|node| node.access_problem.as_ref())) {
+            return verdict;
+        }
+        let loaded =
+            self.answered().filter(|(_, node)| rules.file.as_ref() == Some(&node.access_file)).count();
+        let all = self.objects.nodes.len();
+        let (reason, message) = match self.objects.cluster.access_mode() {
+            AccessMode::Enforce => ("InForce", format!("in force on {loaded} of {all} nodes")),
+            mode => (
+                "NotEnforced",
+                format!(
+                    "loaded on {loaded} of {all} nodes; not enforced, because spec.access.mode is {mode:?}"
+                ),
+            ),
+        };
+        if loaded >= all.max(1) { (true, reason, message) } else { (false, "Loading", message) }
+    }
+}

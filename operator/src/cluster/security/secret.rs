@@ -1,0 +1,105 @@
+//! Reads and changes the operator's Secrets.
+
+use super::keeper::Keeper;
+use crate::failure::Failure;
+use dtkv_credentials::issue::Pair;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::ResourceExt;
+use serde_json::json;
+
+/// The type of Secrets with a certificate.
+pub const TLS: &str = "kubernetes.io/tls";
+/// The type of Secrets with a token.
+pub const OPAQUE: &str = "Opaque";
+
+/// Keys with their new values; `None` removes one.
+pub type Changes<'a> = &'a [(&'a str, Option<&'a str>)];
+
+/// A Secret, which may not exist yet. It has no `Debug`, to keep it out of logs.
+pub struct Stored {
+    secret: Secret,
+    owner: OwnerReference,
+}
+
+impl Stored {
+    pub async fn read(
+        keeper: &Keeper<'_>,
+        name: &str,
+        kind: &str,
+        owner: OwnerReference,
+    ) -> Result<Stored, Failure> {
+        let blank = || Secret {
+            metadata: keeper.metadata(name, &owner),
+            type_: Some(kind.to_owned()),
+            ..Secret::default()
+        };
+        let secret = keeper.api.get::<Secret>(name).await?.unwrap_or_else(blank);
+        keeper.check_owner(&secret, &owner)?;
+        if secret.type_.as_deref() != Some(kind) {
+            return Err(Failure::Foreign(format!("Secret {name} is not of type {kind}; delete it")));
+        }
+        Ok(Stored { secret, owner })
+    }
+
+    pub fn exists(&self) -> bool {
+        self.secret.metadata.resource_version.is_some()
+    }
+
+    pub fn text(&self, key: &str) -> Option<&str> {
+        text(&self.secret, key)
+    }
+
+    pub fn pair(&self, keys: [&str; 2]) -> Option<Pair> {
+        pair(&self.secret, keys)
+    }
+
+    pub fn annotation(&self, key: &str) -> Option<&str> {
+        self.secret.annotations().get(key).map(String::as_str)
+    }
+
+    /// Writes what differs. It fails if the Secret has changed since it was read, so two operators never make two CAs.
+    pub async fn write(
+        &mut self,
+        keeper: &Keeper<'_>,
+        data: Changes<'_>,
+        annotations: Changes<'_>,
+    ) -> Result<(), Failure> {
+        let mut change = json!({});
+        for (key, value) in data.iter().filter(|(key, value)| self.text(key) != *value) {
+            change["data"][key] = json!(value.map(|text| ByteString(text.into())));
+        }
+        for (key, value) in annotations.iter().filter(|(key, value)| self.annotation(key) != *value) {
+            change["metadata"]["annotations"][key] = json!(value);
+        }
+        if self.secret.owner_references().is_empty() {
+            change["metadata"]["ownerReferences"] = json!([self.owner]);
+        }
+        if change == json!({}) {
+            return Ok(());
+        }
+        let name = self.secret.name_any();
+        self.secret = if self.exists() {
+            change["metadata"]["resourceVersion"] = json!(self.secret.resource_version());
+            keeper.api.merge(&name, &change).await?
+        } else {
+            let mut whole = json!(self.secret);
+            whole["data"] = change["data"].take();
+            whole["metadata"]["annotations"] = change["metadata"]["annotations"].take();
+            let created = keeper.api.create_from(&whole).await?;
+            created.ok_or_else(|| Failure::Outdated(format!("Secret {name} already exists")))?
+        };
+        tracing::info!(cluster = keeper.name, namespace = keeper.namespace, name, "wrote a Secret");
+        Ok(())
+    }
+}
+
+fn text<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
+    std::str::from_utf8(&secret.data.as_ref()?.get(key)?.0).ok()
+}
+
+/// The certificate and private key under these keys.
+pub fn pair(secret: &Secret, [certificate, key]: [&str; 2]) -> Option<Pair> {
+    Some(Pair { certificate: text(secret, certificate)?.to_owned(), key: text(secret, key)?.to_owned() })
+}

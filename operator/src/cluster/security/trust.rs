@@ -1,0 +1,71 @@
+//! The ConfigMap with the trusted CAs.
+
+use super::keeper::{Keeper, file, seconds};
+use crate::failure::Failure;
+use crate::security::trust::{Phase, Phases, Situation, advance};
+use dtkv_crds::names;
+use dtkv_credentials::CA;
+use dtkv_credentials::inspect::Certificate;
+use k8s_openapi::api::core::v1::ConfigMap;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// The key with the phase of each CA, from which another operator continues.
+const PHASES: &str = "phases.json";
+
+#[derive(Default)]
+pub struct Trust {
+    /// The content of `ca.crt`.
+    pub pem: String,
+    /// The CAs in it that have not expired.
+    pub phases: Phases,
+    live: Option<ConfigMap>,
+}
+
+impl Trust {
+    pub async fn read(keeper: &Keeper<'_>) -> Result<Trust, Failure> {
+        let live = keeper.read_map(&names::trust(&keeper.name)).await?;
+        let pem = file(live.as_ref(), CA).to_owned();
+        let recorded: Phases = serde_json::from_str(file(live.as_ref(), PHASES)).unwrap_or_default();
+        let phase = |ca: &Certificate| recorded.get(&ca.fingerprint).copied().unwrap_or(Phase::Replaced);
+        let phases = valid(keeper, &pem).iter().map(|ca| (ca.fingerprint.clone(), phase(ca))).collect();
+        Ok(Trust { pem, phases, live })
+    }
+
+    /// Takes the next step towards trusting only these CAs.
+    pub async fn advance(&mut self, keeper: &Keeper<'_>, wanted: Vec<Certificate>) -> Result<(), Failure> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let situation = Situation {
+            wanted: &wanted.iter().map(|ca| ca.fingerprint.clone()).collect(),
+            in_secrets: &keeper.context.remember(keeper.objects.uid(), |known| known.authorities.clone()),
+            nodes: &keeper.nodes.values().cloned().collect::<Vec<_>>(),
+            now: keeper.now,
+            overlap: keeper.context.ca_overlap,
+        };
+        let phases = advance(&self.phases, &situation);
+        // The wanted ones come first, so that a CA that was renewed with the same key counts as the issuer.
+        let all = wanted.into_iter().chain(valid(keeper, &self.pem));
+        let mut missing: BTreeSet<&String> = phases.keys().collect();
+        let pem: String = all.filter(|ca| missing.remove(&ca.fingerprint)).map(|ca| ca.pem()).collect();
+        let files = [(CA, pem.as_str()), (PHASES, &json!(phases).to_string())];
+        keeper.write_map(&names::trust(&keeper.name), self.live.as_ref(), &files).await?;
+        (self.pem, self.phases) = (pem, phases);
+        Ok(())
+    }
+
+    pub fn has(&self, ca: &Certificate) -> bool {
+        self.phases.contains_key(&ca.fingerprint)
+    }
+
+    pub fn signs(&self, ca: &Certificate) -> bool {
+        self.phases.get(&ca.fingerprint) == Some(&Phase::Signing)
+    }
+}
+
+/// The certificates in a `ca.crt` that have not expired.
+pub fn valid(keeper: &Keeper<'_>, pem: &str) -> Vec<Certificate> {
+    let all = Certificate::all(CA, pem).unwrap_or_default();
+    all.into_iter().filter(|ca| seconds(ca.not_after) > keeper.now).collect()
+}

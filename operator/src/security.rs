@@ -1,0 +1,10 @@
+//! Decisions about TLS, certificates and tokens. They are pure, and follow what nodes have loaded, not what Secrets
+//! hold. `cluster::security` carries them out.
+
+pub mod leaf;
+pub mod stage;
+pub mod token;
+pub mod trust;
+
+/// One day.
+pub const DAY: crate::observed::Seconds = 86_400;

@@ -1,0 +1,66 @@
+//! When the certificate of a node, a client or the operator is renewed.
+
+use super::DAY;
+use crate::observed::Seconds;
+use std::collections::BTreeSet;
+
+/// How long a certificate is valid.
+pub const LIFETIME: Seconds = 30 * DAY;
+/// It is renewed with this much left, so that a failure is noticed long before it matters.
+pub const RENEW_BEFORE: Seconds = 20 * DAY;
+/// With this much left, it does not wait for everybody to trust a new CA.
+const URGENT: Seconds = 3 * DAY;
+
+/// A certificate that is valid, trusted and fits its key.
+#[derive(Clone, Debug)]
+pub struct Leaf {
+    /// Its own fingerprint.
+    pub fingerprint: String,
+    /// The fingerprint of its CA.
+    pub issuer: String,
+    /// Its DNS names and IP addresses.
+    pub names: BTreeSet<String>,
+    /// When it expires.
+    pub expires: Seconds,
+}
+
+/// The CA that would sign.
+pub struct Signer<'a> {
+    /// Its fingerprint.
+    pub fingerprint: &'a str,
+    /// When it expires, and with it all that it signs.
+    pub expires: Seconds,
+    /// Whether everybody trusts it.
+    pub is_established: bool,
+}
+
+/// Whether to replace a certificate that should have these names.
+pub fn is_due(leaf: &Leaf, names: &BTreeSet<String>, signer: &Signer<'_>, now: Seconds) -> bool {
+    let margin = if signer.is_established { RENEW_BEFORE } else { URGENT };
+    let is_old = leaf.expires < now + margin && leaf.expires < signer.expires;
+    is_old || leaf.names != *names || (signer.is_established && leaf.issuer != signer.fingerprint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_names_and_another_ca_are_reasons_to_renew() {
+        let names = |name: &str| BTreeSet::from([name.to_owned()]);
+        let leaf =
+            Leaf { fingerprint: String::new(), issuer: "a".into(), names: names("n"), expires: LIFETIME };
+        for (what, day, name, fingerprint, last_day, is_established, expected) in [
+            ("young", 10, "n", "a", 999, true, false),
+            ("old", 11, "n", "a", 999, true, true),
+            ("a new one would not last longer", 29, "n", "a", 30, true, false),
+            ("other names", 0, "m", "a", 999, true, true),
+            ("another CA", 0, "n", "b", 999, true, true),
+            ("a CA that some do not trust yet", 27, "n", "b", 999, false, false),
+            ("no time to wait for them", 28, "n", "b", 999, false, true),
+        ] {
+            let signer = Signer { fingerprint, expires: last_day * DAY, is_established };
+            assert_eq!(is_due(&leaf, &names(name), &signer, day * DAY), expected, "{what}");
+        }
+    }
+}

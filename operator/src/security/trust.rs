@@ -1,0 +1,127 @@
+//! Which CAs are trusted, and which may sign. A new CA is trusted everywhere before it signs, and an old one stays
+//! until nothing uses it. The same steps apply wherever the new CA comes from.
+
+use crate::observed::{Loaded, Seconds};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How far a trusted CA is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    /// Trusted since this time; it does not sign yet.
+    Announced(Seconds),
+    /// It signs.
+    Signing,
+    /// It has a successor, and may still be in use.
+    Replaced,
+    /// Not in use since this time.
+    Unused(Seconds),
+}
+
+/// The trusted CAs, by fingerprint.
+pub type Phases = BTreeMap<String, Phase>;
+
+/// What the next step depends on.
+pub struct Situation<'a> {
+    /// The CAs that should sign, at least one.
+    pub wanted: &'a BTreeSet<String>,
+    /// The CAs of the certificates in Secrets.
+    pub in_secrets: &'a BTreeSet<String>,
+    /// The answers of the nodes that have a pod with TLS.
+    pub nodes: &'a [Option<Loaded>],
+    /// The current time.
+    pub now: Seconds,
+    /// Time that clients get for each step, because nobody knows what they have loaded.
+    pub overlap: Seconds,
+}
+
+/// The next step. `trusted` has no expired CAs, so nothing waits for those.
+pub fn advance(trusted: &Phases, situation: &Situation<'_>) -> Phases {
+    let Situation { wanted, in_secrets, nodes, now, overlap } = *situation;
+    let all_nodes = |test: &dyn Fn(&Loaded) -> bool| nodes.iter().all(|node| node.as_ref().is_some_and(test));
+    let old = || trusted.iter().filter(|(ca, _)| !wanted.contains(*ca));
+    let of_wanted = |ca: &String| match trusted.get(ca) {
+        _ if old().next().is_none() => Phase::Signing,
+        Some(Phase::Announced(since))
+            if now >= since.saturating_add(overlap) && all_nodes(&|node| node.authorities.contains(ca)) =>
+        {
+            Phase::Signing
+        }
+        Some(phase @ (Phase::Announced(_) | Phase::Signing)) => *phase,
+        _ => Phase::Announced(now),
+    };
+    let mut next: Phases = wanted.iter().map(|ca| (ca.clone(), of_wanted(ca))).collect();
+    let has_successor = next.values().all(|phase| *phase == Phase::Signing);
+    for (ca, phase) in old() {
+        let is_needed = !has_successor || in_secrets.contains(ca);
+        let is_gone = all_nodes(&|node| node.issuer != *ca);
+        let phase = match *phase {
+            _ if is_needed => Phase::Replaced,
+            Phase::Unused(since) if is_gone && now >= since.saturating_add(overlap) => continue,
+            Phase::Unused(since) => Phase::Unused(since),
+            _ if is_gone => Phase::Unused(now),
+            _ => Phase::Replaced,
+        };
+        next.insert(ca.clone(), phase);
+    }
+    next
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const OVERLAP: Seconds = 3;
+
+    fn step(trusted: &Phases, wanted: &str, signer: &str, nodes: &[Option<Loaded>], now: Seconds) -> Phases {
+        let (wanted, in_secrets) = (&[wanted.to_owned()].into(), &[signer.to_owned()].into());
+        advance(trusted, &Situation { wanted, in_secrets, nodes, now, overlap: OVERLAP })
+    }
+
+    fn load(trusted: &Phases, signer: &str) -> Loaded {
+        Loaded {
+            issuer: signer.to_owned(),
+            authorities: trusted.keys().cloned().collect(),
+            ..Loaded::default()
+        }
+    }
+
+    #[test]
+    fn clients_get_the_overlap_before_the_new_ca_signs_and_before_the_old_one_goes() {
+        let (mut trusted, mut signer) = (step(&Phases::new(), "old", "", &[None], 0), "old");
+        assert_eq!(trusted["old"], Phase::Signing, "the first CA waits for nobody");
+        let mut history = Vec::new();
+        for now in 0..8 {
+            trusted = step(&trusted, "new", signer, &[Some(load(&trusted, signer))], now);
+            signer = if trusted["new"] == Phase::Signing { "new" } else { "old" };
+            history.push((signer, trusted.len()));
+        }
+        assert_eq!(history, [&[("old", 2); 3][..], &[("new", 2); 4], &[("new", 1)]].concat());
+    }
+
+    proptest! {
+        #[test]
+        fn nodes_trust_each_other_however_late_they_load(events in prop::collection::vec((0..12, 0..3usize), 0..200)) {
+            let (mut wanted, mut signer) = ("first".to_owned(), "first".to_owned());
+            let mut trusted = step(&Phases::new(), &wanted, "", &[], 0);
+            let mut nodes = vec![load(&trusted, &signer); 3];
+            let calm = (0..20).map(|n| (1, n % 3));
+            for (now, (event, n)) in (1..).zip(events.into_iter().chain(calm)) {
+                match event {
+                    0 => wanted = now.to_string(),
+                    1..=6 => nodes[n] = load(&trusted, &signer),
+                    _ => {}
+                }
+                let answers: Vec<_> = (0..3).map(|at| (event < 9 || at != n).then(|| nodes[at].clone())).collect();
+                trusted = step(&trusted, &wanted, &signer, &answers, now);
+                if trusted[&wanted] == Phase::Signing {
+                    signer.clone_from(&wanted);
+                }
+                prop_assert!(nodes.iter().all(|a| nodes.iter().all(|b| a.authorities.contains(&b.issuer))), "{nodes:?}");
+            }
+            prop_assert_eq!(trusted, Phases::from([(wanted, Phase::Signing)]));
+        }
+    }
+}
