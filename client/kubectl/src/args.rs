@@ -190,6 +190,15 @@ Examples:
   kubectl dtkv restart orders
   kubectl dtkv restart --wait")]
     Restart(RestartArgs),
+    /// Replace the CA that the operator has created for a cluster
+    #[command(after_help = "\
+Sets the annotation dtkv.dev/rotate-ca. The operator adds a new CA to ca.crt, renews all
+certificates with it a day later, and removes the old CA after another day (--ca-overlap of the
+operator). No node restarts.
+
+Examples:
+  kubectl dtkv rotate-ca orders")]
+    RotateCa(ClusterArg),
     /// List the volumes of nodes, and delete those that no node uses
     #[command(after_help = "\
 Retired volumes belonged to nodes that were removed or replaced. They are kept unless
@@ -204,7 +213,7 @@ Examples:
     /// Stop the operator from changing a cluster
     #[command(after_help = "\
 Sets spec.paused. Kubernetes still restarts pods that fail, and the operator still updates the
-status.
+status, certificates and access rules.
 
 Examples:
   kubectl dtkv pause orders")]
@@ -218,13 +227,20 @@ Forwards a local port to each node. With COMMAND, it sets DTKV_ENDPOINTS and DTK
 runs the command and returns its exit code. Without, it prints these variables and forwards until
 interrupted. To reach nodes that were added later, connect again.
 
+If the cluster requires TLS, DTKV_CREDENTIALS is set to a temporary directory with its CA, unless
+you have set it. If it enforces access rules, reading and writing keys needs --secret.
+
 Examples:
+  kubectl dtkv connect orders --secret alice -- dtkv ls
   kubectl dtkv connect orders -- dtkv status
   kubectl dtkv connect orders -- sh -c 'dtkv mkdir user && dtkv put user.alice hello'
   kubectl dtkv connect orders -- bash")]
     Connect {
         #[command(flatten)]
         cluster: ClusterArg,
+        /// Use the certificate or token in this Secret of a DtKvAccess
+        #[arg(long, value_name = "NAME")]
+        secret: Option<String>,
         /// Command to run, with its arguments
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,

@@ -1,20 +1,31 @@
 //! `connect`: forwards ports of this machine to the nodes of a cluster.
 
+use crate::credentials;
 use crate::fault::{Exit, Fault};
 use crate::kubernetes::Kubernetes;
 use crate::output;
 use crate::store::{Tunnels, tunnels};
+use dtkv_credentials::Files;
 use std::process::ExitStatus;
+use tempfile::TempDir;
 
 /// Forwards ports while the command runs, or until interrupted.
-pub async fn run(kubernetes: &Kubernetes, name: Option<&str>, command: Vec<String>) -> Result<Exit, Fault> {
+pub async fn run(
+    kubernetes: &Kubernetes,
+    name: Option<&str>,
+    secret: Option<&str>,
+    command: Vec<String>,
+) -> Result<Exit, Fault> {
     let objects = kubernetes.objects(name).await?;
     let tunnels = tunnels(kubernetes, &objects).await?;
     if tunnels.is_empty() {
         let advice = format!("kubectl dtkv status {} shows why.", objects.name());
         return Err(Fault::failed(format!("{} has no pods to connect to", objects.name())).then(advice));
     }
-    let variables = variables(&tunnels);
+    let mut variables = variables(&tunnels).to_vec();
+    let directory =
+        credentials::find(kubernetes, &objects, secret).await?.map(|files| store(&files)).transpose()?;
+    variables.extend(directory.iter().map(|it| (credentials::VARIABLE, it.path().display().to_string())));
     let Some((program, arguments)) = command.split_first() else {
         output::write(page(&variables, &tunnels))?;
         tokio::signal::ctrl_c().await?;
@@ -34,6 +45,12 @@ pub async fn run(kubernetes: &Kubernetes, name: Option<&str>, command: Vec<Strin
     }
 }
 
+/// Writes credentials to a directory that is removed when it is dropped.
+fn store(files: &Files) -> std::io::Result<TempDir> {
+    let directory = TempDir::with_prefix("dtkv-credentials-")?;
+    files.write(directory.path()).map(|()| directory)
+}
+
 /// The variables with which clients find the forwarded ports by the addresses that the nodes advertise.
 fn variables(tunnels: &Tunnels) -> [(&'static str, String); 2] {
     let endpoints: Vec<&str> = tunnels.values().map(|(advertised, _)| advertised.as_str()).collect();
@@ -42,7 +59,7 @@ fn variables(tunnels: &Tunnels) -> [(&'static str, String); 2] {
     [("DTKV_ENDPOINTS", endpoints.join(",")), ("DTKV_ADDRESS_MAP", map.join(","))]
 }
 
-fn page(variables: &[(&'static str, String); 2], tunnels: &Tunnels) -> String {
+fn page(variables: &[(&'static str, String)], tunnels: &Tunnels) -> String {
     let mut text = String::new();
     for (id, (advertised, forward)) in tunnels {
         text += &format!("# n{id} at {} ({advertised})\n", forward.local());

@@ -3,6 +3,7 @@
 mod args;
 mod bundle;
 mod connect;
+mod credentials;
 mod drain;
 mod everywhere;
 mod fault;
@@ -15,6 +16,7 @@ mod output;
 mod paused;
 mod rebalance;
 mod restart;
+mod rotate_ca;
 mod run;
 mod status;
 mod store;

@@ -4,8 +4,8 @@ use crate::args::{Cli, Command, Global};
 use crate::fault::{Exit, Fault};
 use crate::kubernetes::Kubernetes;
 use crate::{
-    bundle, connect, drain, groups, moving, nodes, output, paused, rebalance, restart, status, transfer,
-    volumes,
+    bundle, connect, drain, groups, moving, nodes, output, paused, rebalance, restart, rotate_ca, status,
+    transfer, volumes,
 };
 use clap::{CommandFactory, Parser};
 
@@ -56,11 +56,12 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
         }
         Command::Rebalance(command) => rebalance::run(kubernetes, global, command).await,
         Command::Restart(args) => restart::run(kubernetes, global, args).await,
+        Command::RotateCa(cluster) => rotate_ca::run(kubernetes, global, cluster.name.as_deref()).await,
         Command::Volumes(args) => volumes::run(kubernetes, global, args).await,
         Command::Pause(cluster) => paused::run(kubernetes, global, cluster.name.as_deref(), true).await,
         Command::Resume(cluster) => paused::run(kubernetes, global, cluster.name.as_deref(), false).await,
-        Command::Connect { cluster, command } => {
-            connect::run(kubernetes, cluster.name.as_deref(), command).await
+        Command::Connect { cluster, secret, command } => {
+            connect::run(kubernetes, cluster.name.as_deref(), secret.as_deref(), command).await
         }
         Command::Bundle(args) => bundle::run(kubernetes, global, args).await,
         Command::Completions { .. } => Ok(Exit::Done),

@@ -1,12 +1,14 @@
 //! Connects to the store of a cluster, through the API server or directly.
 
 use crate::args::Global;
+use crate::credentials;
 use crate::fault::Fault;
 use crate::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_client::admin::{Admin, GroupView, NodeView};
 use dtkv_client::{Client, Error};
 use dtkv_crds::names;
+use dtkv_credentials::Credentials;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,6 +53,11 @@ impl Store {
     /// Prepares a client. It connects when it is first used.
     pub async fn open(kubernetes: &Kubernetes, objects: &Objects, global: &Global) -> Result<Store, Fault> {
         let mut builder = Client::builder().connect_timeout(global.timeout).request_timeout(global.timeout);
+        if let Some(files) = credentials::find(kubernetes, objects, None).await? {
+            let unusable =
+                |problem| Fault::failed(format!("ConfigMap {}: {problem}", names::trust(objects.name())));
+            builder = builder.fixed_credentials(Credentials::new(files).map_err(unusable)?.into());
+        }
         let status = objects.cluster.status.as_ref();
         if let Some(id) = status.and_then(|status| status.cluster_id.as_deref()) {
             // Pods that belong to another cluster refuse requests with this id.

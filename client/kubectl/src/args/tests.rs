@@ -68,7 +68,7 @@ fn nodes_are_named_in_three_ways() {
 #[test]
 fn words_after_two_dashes_are_the_command_to_run() {
     let cli = parse("connect orders -- dtkv -o json ls").expect("valid");
-    let Command::Connect { cluster, command } = cli.command else { panic!("another command") };
+    let Command::Connect { cluster, command, .. } = cli.command else { panic!("another command") };
     assert_eq!(cluster.name.as_deref(), Some("orders"));
     assert_eq!(command, ["dtkv", "-o", "json", "ls"]);
     assert_eq!(cli.global.output, Layout::Table);

@@ -11,7 +11,7 @@ use crate::output::Report;
 use crate::status::StatusPage;
 use crate::store::Store;
 use crate::view::{ClusterView, pod_containers};
-use dtkv_crds::{DtKvCluster, DtKvNode, DtKvRebalance, names};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, names};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -80,7 +80,7 @@ impl<'a> Collector<'a> {
         let ours = ListParams::default().labels(&format!("{}={name}", names::LABEL_CLUSTER));
         let all = ListParams::default();
         let is_cluster = |object: &Value| object["metadata"]["name"] == name.as_str();
-        let is_rebalance = |object: &Value| object["spec"]["clusterRef"]["name"] == name.as_str();
+        let refers_to_it = |object: &Value| object["spec"]["clusterRef"]["name"] == name.as_str();
         let is_event = |object: &Value| {
             let about = object["involvedObject"]["name"].as_str().unwrap_or_default();
             about == name
@@ -89,7 +89,8 @@ impl<'a> Collector<'a> {
         };
         self.add_list("cluster", kubernetes.api::<DtKvCluster>(), &all, is_cluster).await?;
         self.add_list("nodes", kubernetes.api::<DtKvNode>(), &ours, anything).await?;
-        self.add_list("rebalances", kubernetes.api::<DtKvRebalance>(), &all, is_rebalance).await?;
+        self.add_list("rebalances", kubernetes.api::<DtKvRebalance>(), &all, refers_to_it).await?;
+        self.add_list("accesses", kubernetes.api::<DtKvAccess>(), &all, refers_to_it).await?;
         self.add_list("pods", kubernetes.api::<Pod>(), &ours, anything).await?;
         self.add_list("volume-claims", kubernetes.api::<PersistentVolumeClaim>(), &ours, anything).await?;
         self.add_list("services", kubernetes.api::<Service>(), &ours, anything).await?;

@@ -9,7 +9,8 @@ pub const REMOVED: &str = "(removed)";
 const SECRET_WORDS: [&str; 8] =
     ["password", "passwd", "passphrase", "token", "secret", "credential", "privatekey", "apikey"];
 /// Fields that contain the name of a secret, not its value.
-const NAMES_ONLY: [&str; 6] = [
+const NAMES_ONLY: [&str; 7] = [
+    "casecretname",
     "secretname",
     "imagepullsecrets",
     "secretkeyref",

@@ -96,6 +96,8 @@ fn conditions(view: &ClusterView) -> Vec<String> {
         condition::PROGRESSING => condition.reason.contains("Stalled"),
         // A cluster may be balancing, or have more urgent work. Other warnings show why it is not ready.
         condition::BALANCED | condition::READY => false,
+        // Scripts that check a cluster without TLS rely on its exit code.
+        condition::TLS_READY if condition.reason == condition::TLS_DISABLED => false,
         _ => condition.status != "True",
     };
     view.conditions

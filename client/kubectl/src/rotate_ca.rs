@@ -1,0 +1,56 @@
+//! `rotate-ca`: has the operator replace the CA of a cluster.
+
+use crate::args::Global;
+use crate::fault::{Exit, Fault};
+use crate::kubernetes::Kubernetes;
+use crate::output::{self, Outcome};
+use dtkv_crds::{DtKvCluster, TlsMode, names};
+use jiff::Timestamp;
+use kube::ResourceExt;
+use serde_json::json;
+
+pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -> Result<Exit, Fault> {
+    let cluster = kubernetes.cluster(name).await?;
+    let name = cluster.name_any();
+    if let Some(advice) = instead(&cluster) {
+        return Err(Fault::usage(format!("{name} has no CA that the operator has created")).then(advice));
+    }
+    let now = Timestamp::now().to_string();
+    let change = json!({ "metadata": { "annotations": { names::ANNOTATION_ROTATE_CA: now } } });
+    kubernetes.patch::<DtKvCluster>(&name, &change).await?;
+    let text = format!(
+        "{name} gets a new CA; the condition TlsReady shows the progress. Clients with a copy of ca.crt need the new \
+         one from the ConfigMap {}",
+        names::trust(&name)
+    );
+    output::print(&Outcome::new(text, json!({ "cluster": name, "requested_at": now })), global.output)?;
+    Ok(Exit::Done)
+}
+
+/// What to do if the CA is not the operator's.
+fn instead(cluster: &DtKvCluster) -> Option<String> {
+    let tls = cluster.spec.tls.clone().unwrap_or_default();
+    if cluster.tls_mode() == TlsMode::Disabled {
+        return Some("Set spec.tls.mode to Optional or Required.".to_owned());
+    }
+    let given = tls.ca_secret_name.map(|secret| format!("Put the new CA into the Secret {secret}."));
+    given.or(tls.issuer_ref.map(|issuer| format!("Replace the CA of the issuer {}.", issuer.name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_ca_of_the_operator_is_rotated() {
+        for (tls, expected) in [
+            (json!({}), None),
+            (json!(null), Some("Set spec.tls.mode to Optional or Required.")),
+            (json!({"caSecretName": "ours"}), Some("Put the new CA into the Secret ours.")),
+            (json!({"issuerRef": {"name": "vault"}}), Some("Replace the CA of the issuer vault.")),
+        ] {
+            let spec = serde_json::from_value(json!({"version": "0.8.0", "tls": tls})).expect("valid");
+            assert_eq!(instead(&DtKvCluster::new("orders", spec)).as_deref(), expected);
+        }
+    }
+}
