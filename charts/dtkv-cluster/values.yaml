@@ -19,9 +19,17 @@ annotations: {}
 #   nodes: 5
 #   groups: {count: 64, replicas: 3}     # count can grow, never shrink
 #   storage: {size: 100Gi}               # can grow, never shrink
+#   tls: {mode: Required}                # clients must use TLS
+#   access: {mode: Enforce}              # and may do only what DtKvAccess objects allow
 spec:
   # Version of DtKV. Defaults to that of the chart.
   version: ""
+
+# Lets an operator that manages all namespaces keep certificates in Secrets of this one. TLS needs that.
+grantSecretsTo:
+  # Namespace of the operator. Empty grants nothing.
+  namespace: ""
+  serviceAccount: dtkv-operator
 
 networkPolicy:
   # Allow only the nodes themselves and the operator to connect to the port for other nodes.
@@ -29,7 +37,7 @@ networkPolicy:
   # Labels of the operator's pods, in any namespace.
   operatorLabels: {app.kubernetes.io/name: dtkv-operator}
   # Sources that may connect to the port for clients, as a list of NetworkPolicy peers. Empty: all. Every client that
-  # can connect can read and write all data.
+  # can connect can read and write all data, unless spec.access.mode is Enforce.
   clientsFrom: []
   # Sources that may connect to the port for clients outside the Kubernetes cluster, which is open with spec.external.
   # Empty: all. The policy sees the addresses of clients only with spec.external.trafficPolicy: Local.

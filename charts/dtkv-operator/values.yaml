@@ -46,7 +46,7 @@ extraVolumeMounts: []
 extraObjects: []
 
 crds:
-  # Install and update the definitions (CRDs) of DtKvCluster, DtKvNode and DtKvRebalance. They belong to one release;
+  # Install and update the definitions (CRDs) of DtKV's objects. They belong to one release;
   # with several operators, set this to false in the others.
   install: true
   # Keep the definitions, and with them all clusters, when the release is uninstalled.
@@ -57,7 +57,10 @@ rbac:
   # Let the operator read nodes, storage classes and persistent volumes of the Kubernetes cluster. Without this, it does
   # not know zones, cordoned or lost machines, or which volumes can grow.
   clusterReader: true
-  # Add permissions for DtKvClusters and DtKvRebalances to the roles view, edit and admin.
+  # Let the operator keep certificates in Secrets of the managed namespaces; it cannot list them. Without this, clusters
+  # have no TLS. With watchAllNamespaces, each namespace grants it instead: see operator/docs/security.md.
+  secrets: true
+  # Add permissions for DtKvClusters, DtKvAccesses and DtKvRebalances to the roles view, edit and admin.
   aggregate: true
 
 serviceAccount:

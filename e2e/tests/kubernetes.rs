@@ -24,6 +24,7 @@ mod kubernetes {
     mod operator_refusals;
     mod operator_rollout;
     mod operator_scale;
+    mod operator_security;
     mod store;
     mod workload;
 }

@@ -171,3 +171,39 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} is overloaded and refuses requests"
           description: Clients retry later. Add nodes to spread the load.
+  - name: dtkv-security
+    rules:
+      - alert: DtkvCertificateOverdue
+        # Certificates are renewed with 20 days left.
+        expr: (dtkv_tls_not_after_timestamp_seconds > 0) - time() < 15 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The {{ $labels.what }} of {{ $labels.pod }} was not renewed and expires within 15 days
+          description: The condition TlsReady of the DtKvCluster has the reason. A CA that you provide, you replace.
+      - alert: DtkvCertificateExpiring
+        expr: (dtkv_tls_not_after_timestamp_seconds > 0) - time() < 3 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: The {{ $labels.what }} of {{ $labels.pod }} expires within 3 days
+          description: Then the node stops serving. Check that the operator runs, and the condition TlsReady.
+      - alert: DtkvCertificateNotLoaded
+        expr: increase(dtkv_tls_reload_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pod }} cannot use its new certificate files"
+          description: It keeps the old ones. The condition TlsReady of the DtKvCluster has the reason.
+      - alert: DtkvAccessRulesNotLoaded
+        expr: increase(dtkv_access_reload_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pod }} cannot use its new access rules"
+          description: Rights that were withdrawn still apply there. The log of the node has the reason.
+      - alert: DtkvAuditLinesLost
+        expr: increase(dtkv_audit_lines_lost_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The audit log of {{ $labels.pod }} is incomplete
+          description: Its disk is full or slow, or rules audit more single writes than the limit allows.

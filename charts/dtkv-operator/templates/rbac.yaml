@@ -33,6 +33,18 @@ metadata:
     {{- $labels | nindent 4 }}
 rules:
   {{- include "dtkv-operator.rules" $ | nindent 2 }}
+  {{- /* Never in the ClusterRole. Values of an older chart lack rbac.secrets. */}}
+  {{- if ne (toString $.Values.rbac.secrets) "false" }}
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, patch]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -90,6 +102,9 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get, list]
+  - apiGroups: [cert-manager.io]
+    resources: [clusterissuers]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -114,7 +129,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
+    resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -127,7 +142,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters, dtkvrebalances]
+    resources: [dtkvaccesses, dtkvclusters, dtkvrebalances]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]

@@ -55,3 +55,15 @@ tests:
       - expr: sum by (group) (ALERTS{alertname="DtkvGroupWithoutLeader", alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{group="2"}', value: 1}, {labels: '{group="3"}', value: 1}]
+
+  - name: certificates raise alerts by the days that are left, and a node without TLS raises none
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_tls_not_after_timestamp_seconds{pod="20-days"}', values: 1728000x40}
+      - {series: 'dtkv_tls_not_after_timestamp_seconds{pod="14-days"}', values: 1209600x40}
+      - {series: 'dtkv_tls_not_after_timestamp_seconds{pod="2-days"}', values: 172800x40}
+      - {series: 'dtkv_tls_not_after_timestamp_seconds{pod="plaintext"}', values: 0x40}
+    promql_expr_test:
+      - expr: sum by (pod) (ALERTS{alertname=~"DtkvCertificate.*", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{pod="14-days"}', value: 1}, {labels: '{pod="2-days"}', value: 2}]

@@ -91,7 +91,19 @@ fn the_operator_may_do_no_more_than_it_has_to() {
     for values in value_files("dtkv-operator") {
         for role in roles(&objects(&template("dtkv-operator", &values).expect("is rendered"))) {
             let text = role["rules"].to_string();
-            for forbidden in ["\"*\"", "secrets", "pods/exec", "pods/portforward", "escalate", "bind"] {
+            for rule in role["rules"]
+                .as_array()
+                .expect("rules")
+                .iter()
+                .filter(|it| it.to_string().contains("secrets"))
+            {
+                assert_eq!(
+                    (&role["kind"], &rule["verbs"]),
+                    (&json!("Role"), &json!(["get", "create", "patch"]))
+                );
+                assert!(!values.ends_with("least.yaml"), "rbac.secrets is false");
+            }
+            for forbidden in ["\"*\"", "pods/exec", "pods/portforward", "escalate", "bind"] {
                 assert!(!text.contains(forbidden), "{}: {text}", values.display());
             }
         }

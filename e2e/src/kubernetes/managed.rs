@@ -11,6 +11,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, EvictParams, ListParams, ObjectMeta, PostParams};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -21,7 +22,12 @@ pub const LONG: Duration = Duration::from_secs(300);
 /// Name of the operator's Helm release in a test's namespace.
 pub const RELEASE: &str = "dtkv-operator";
 
-const WRITER: &str = "writer";
+/// Names of the custom resource definitions.
+pub const DEFINITIONS: [&str; 4] =
+    ["dtkvaccesses.dtkv.dev", "dtkvclusters.dtkv.dev", "dtkvnodes.dtkv.dev", "dtkvrebalances.dtkv.dev"];
+
+/// Name of the first writer's pod.
+pub const WRITER: &str = "writer";
 
 /// Path of a directory or file in the workspace.
 pub fn workspace(path: &str) -> PathBuf {
@@ -32,6 +38,8 @@ pub fn workspace(path: &str) -> PathBuf {
 pub struct Managed {
     /// Contains the operator, the cluster and the writer.
     pub namespace: Namespace,
+    /// The pod of the writer that is started, watched and verified.
+    pub writer: &'static str,
     name: String,
     image: String,
 }
@@ -57,7 +65,7 @@ impl Managed {
     pub async fn without_operator(namespace: Namespace, name: &str) -> Result<Managed> {
         namespace.cluster().definitions().await?;
         let image = namespace.cluster().image(Kind::Node).await?;
-        Ok(Managed { namespace, name: name.to_owned(), image })
+        Ok(Managed { namespace, writer: WRITER, name: name.to_owned(), image })
     }
 
     /// Runs `helm install` or `helm upgrade` for the operator's chart, and waits until the operator is ready.
@@ -184,13 +192,21 @@ impl Managed {
     /// # Errors
     /// When it does not start, or no writes are acknowledged.
     pub async fn start_writer(&self) -> Result<()> {
+        self.start_writer_with(&[]).await
+    }
+
+    /// Like [`Managed::start_writer`], with the sources of a projected volume as credentials.
+    ///
+    /// # Errors
+    /// When it does not start, or no writes are acknowledged.
+    pub async fn start_writer_with(&self, credentials: &[Value]) -> Result<()> {
         let image = self.namespace.cluster().image(Kind::Sample).await?;
         let groups = self.object().await?.spec.groups.count.to_string();
         let endpoint = format!("{}:{}", names::client_service(&self.name), names::PORT_CLIENT);
-        let pod: Pod = serde_json::from_value(serde_json::json!({
+        let mut pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": WRITER },
+            "metadata": { "name": self.writer },
             "spec": {
                 "automountServiceAccountToken": false,
                 "securityContext": {
@@ -201,7 +217,7 @@ impl Managed {
                     "name": WRITER,
                     "image": image,
                     "imagePullPolicy": "IfNotPresent",
-                    "args": ["write", "--groups", groups],
+                    "args": ["write", "--groups", groups, "--name", self.writer],
                     "env": [{ "name": "DTKV_ENDPOINTS", "value": endpoint }],
                     "securityContext": {
                         "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
@@ -209,7 +225,13 @@ impl Managed {
                     },
                 }],
             },
-        }))?;
+        });
+        if !credentials.is_empty() {
+            pod["spec"]["volumes"] = json!([{ "name": "dtkv", "projected": { "sources": credentials } }]);
+            pod["spec"]["containers"][0]["volumeMounts"] =
+                json!([{ "name": "dtkv", "mountPath": "/var/run/secrets/dtkv" }]);
+        }
+        let pod: Pod = serde_json::from_value(pod)?;
         self.namespace.api::<Pod>().create(&PostParams::default(), &pod).await?;
         self.more_writes(5).await
     }
@@ -219,7 +241,7 @@ impl Managed {
     /// # Errors
     /// When it has no output yet.
     pub async fn record(&self) -> Result<Record> {
-        Record::parse(&self.namespace.pod_log(WRITER, false).await?)
+        Record::parse(&self.namespace.pod_log(self.writer, false).await?)
     }
 
     /// Waits until every group of the writer has acknowledged `count` further writes.
@@ -271,9 +293,17 @@ impl Managed {
     /// # Errors
     /// When one is missing.
     pub async fn verify(&self) -> Result<()> {
-        let log = self.namespace.pod_log(WRITER, false).await?;
+        self.verify_writes_of(self.writer).await
+    }
+
+    /// Like [`Managed::verify`], for the writes of a writer that may no longer be able to connect.
+    ///
+    /// # Errors
+    /// When one is missing.
+    pub async fn verify_writes_of(&self, writer: &str) -> Result<()> {
+        let log = self.namespace.pod_log(writer, false).await?;
         let total = Record::parse(&log)?.total();
-        let command = ["exec", "-i", WRITER, "--", "dtkv-sample", "verify"];
+        let command = ["exec", "-i", self.writer, "--", "dtkv-sample", "verify", "--name", writer];
         let verdict = self.namespace.run("kubectl", &command, &log).await?.success()?;
         ensure!(verdict.contains("\"missing\":{}"), "{verdict}");
         println!("{total} acknowledged writes, none missing");
@@ -340,9 +370,9 @@ impl Managed {
         ensure!(cluster.is_ours(), "the definitions in an existing cluster must not be deleted");
         let image = cluster.image(Kind::Node).await?;
         let mut delete = vec!["delete", "crd", "--ignore-not-found", "--timeout=120s"];
-        delete.extend(["dtkvclusters.dtkv.dev", "dtkvnodes.dtkv.dev", "dtkvrebalances.dtkv.dev"]);
+        delete.extend(DEFINITIONS);
         namespace.kubectl(&delete).await?;
-        Ok(Managed { namespace, name: name.to_owned(), image })
+        Ok(Managed { namespace, writer: WRITER, name: name.to_owned(), image })
     }
 
     /// Runs `helm install` or `helm upgrade` for the chart of clusters. The release has the name of the cluster.

@@ -248,11 +248,10 @@ impl Namespace {
     fn save_all(&self) -> PathBuf {
         let directory = self.cluster.logs().join(&self.name);
         let _ = std::fs::create_dir_all(directory.join("pods"));
-        let overview =
-            "all,pvc,pdb,cm,endpointslices,networkpolicies,leases,dtkvclusters,dtkvnodes,dtkvrebalances";
+        let overview = "all,pvc,pdb,cm,endpointslices,networkpolicies,leases,dtkv-all";
         self.save(&directory, "objects.txt", &["get", overview, "-o", "wide", "--ignore-not-found"]);
         self.save(&directory, "objects.yaml", &["get", "all,pvc,pdb,cm", "-o", "yaml"]);
-        self.save(&directory, "dtkv.yaml", &["get", "dtkvclusters,dtkvnodes,dtkvrebalances", "-o", "yaml"]);
+        self.save(&directory, "dtkv.yaml", &["get", "dtkv-all", "-o", "yaml"]);
         self.save(&directory, "events.txt", &["get", "events", "--sort-by=.lastTimestamp"]);
         self.save(&directory, "pods.txt", &["describe", "pods"]);
         let names = self.kubectl_now(&["get", "pods", "-o", "name"]).unwrap_or_default();

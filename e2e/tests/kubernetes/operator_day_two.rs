@@ -522,7 +522,9 @@ async fn users_manage_a_cluster_with_kubectl_dtkv_and_approved_plans() -> Result
     managed.under_writer("drain and undrain", step).await?;
     let step = async || the_command_line_reaches_the_store_through_it(&managed, value).await;
     managed.under_writer("connect", step).await?;
-    let step = async || a_bundle_has_everything_but_secrets(&managed, &[password, value, "note.alice"]).await;
+    let step = async || {
+        a_bundle_has_everything_but_secrets(&managed, &[password, value, "note.alice", "PRIVATE KEY"]).await
+    };
     managed.under_writer("bundle", step).await?;
     managed.verify().await?;
     managed.namespace.finish().await

@@ -25,3 +25,4 @@ networkPolicy:
   metricsFrom:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
+grantSecretsTo: {namespace: dtkv}

@@ -4,6 +4,7 @@ crds:
   install: false
 rbac:
   clusterReader: false
+  secrets: false
   aggregate: false
 networkPolicy:
   enabled: false

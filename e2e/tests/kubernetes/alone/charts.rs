@@ -6,13 +6,11 @@ mod earlier;
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, names};
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, RELEASE, workspace};
+use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed, RELEASE, workspace};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use std::collections::{BTreeMap, BTreeSet};
-
-const DEFINITIONS: [&str; 3] = ["dtkvclusters.dtkv.dev", "dtkvnodes.dtkv.dev", "dtkvrebalances.dtkv.dev"];
 
 /// Values for a small cluster.
 const SMALL: &str = "spec.groups.count=4,spec.storage.size=1Gi,spec.upgrade.minReadySeconds=1";
@@ -125,7 +123,7 @@ async fn helm_installs_upgrades_uninstalls_and_installs_again_while_the_store_is
     managed.wait_settled().await?;
     managed.start_writer().await?;
     let before = uids(&managed).await?;
-    ensure!(before.len() == 7, "{before:?}");
+    ensure!(before.len() == DEFINITIONS.len() + 4, "{before:?}");
 
     let upgrade = async || {
         upgrade_operator(&managed).await?;

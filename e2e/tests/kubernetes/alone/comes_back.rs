@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::DtKvCluster;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed};
+use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually};
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -45,8 +45,7 @@ async fn clusters_are_reconciled_soon_after_definitions_or_permissions_are_resto
     let process = operator(&managed).await?;
     let log = async || managed.namespace.pod_log(&process, false).await;
 
-    let definitions = ["dtkvclusters.dtkv.dev", "dtkvnodes.dtkv.dev", "dtkvrebalances.dtkv.dev"];
-    managed.namespace.kubectl(&[&["delete", "crd"], &definitions[..]].concat()).await?;
+    managed.namespace.kubectl(&[&["delete", "crd"], &DEFINITIONS[..]].concat()).await?;
     let is_noticed = async || Ok(log().await?.contains("cannot read clusters").then_some(()));
     eventually("the operator misses the definitions", LONG, is_noticed).await?;
     managed.helm("upgrade", &["--set", &watched]).await?;

@@ -1,0 +1,34 @@
+{{- $operator := default dict .Values.grantSecretsTo }}
+{{- if and $operator.namespace (include "dtkv-cluster.isEnabled" .) }}
+{{- $name := printf "%s-dtkv-secrets" (include "dtkv-cluster.name" .) }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "dtkv-cluster.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, patch]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "dtkv-cluster.labels" . | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - kind: ServiceAccount
+    name: {{ default "dtkv-operator" $operator.serviceAccount | quote }}
+    namespace: {{ quote $operator.namespace }}
+{{- end }}

@@ -1,0 +1,55 @@
+//! TLS and access rules in clusters that the operator manages.
+
+mod migration;
+mod rights;
+
+use anyhow::{Context, Result, ensure};
+use dtkv_crds::{DtKvCluster, condition, names};
+use dtkv_e2e::cluster::place;
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_settled};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+/// The pod of the writer that has credentials.
+const SECURE: &str = "secure";
+
+/// The source of `ca.crt` for a projected volume.
+fn trust(managed: &Managed) -> Value {
+    json!({"configMap": {"name": names::trust(managed.name())}})
+}
+
+/// Waits until the cluster is settled and `TlsReady` has this reason, and a message that contains `part`.
+async fn wait_tls(managed: &Managed, reason: &str, part: &str) -> Result<DtKvCluster> {
+    let is_reached = |object: &DtKvCluster| {
+        let tls = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::TLS_READY));
+        is_settled(object) && tls.is_some_and(|tls| tls.reason == reason && tls.message.contains(part))
+    };
+    managed.wait(LONG, is_reached).await.context(reason.to_owned())
+}
+
+/// Runs `kubectl dtkv` with the words of a line, and `dtkv` in its `PATH`.
+async fn plugin(managed: &Managed, line: &str) -> Result<String> {
+    let mut command = Command::new(place::program("kubectl-dtkv")?);
+    command.args(["--timeout", "30s", "--namespace", managed.namespace.name()]).args(line.split(' '));
+    let programs = place::program("dtkv")?.with_file_name("");
+    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH")?));
+    command.env("KUBECONFIG", managed.namespace.cluster().kubeconfig()).kill_on_drop(true);
+    let output = tokio::time::timeout(LONG, command.output()).await??;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Runs `dtkv` in a pod.
+async fn dtkv(managed: &Managed, pod: &str, line: &str) -> Result<String> {
+    let words: Vec<&str> = ["dtkv"].into_iter().chain(line.split(' ')).collect();
+    managed.namespace.exec(pod, &words).await
+}
+
+/// Checks that a command has failed for this reason.
+fn refused(outcome: Result<String>, why: &str) -> Result<()> {
+    ensure!(
+        outcome.as_ref().is_err_and(|error| format!("{error:#}").contains(why)),
+        "not {why:?}: {outcome:?}"
+    );
+    Ok(())
+}

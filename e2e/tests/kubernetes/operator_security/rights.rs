@@ -1,0 +1,148 @@
+//! The smallest example: what protects it from the start, access rules, a new CA, and expired certificates.
+
+use super::{SECURE, dtkv, plugin, refused, trust, wait_tls};
+use anyhow::{Context, Result, ensure};
+use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
+use dtkv_credentials::issue::{Authority, DAY};
+use dtkv_credentials::names::{Name, Role};
+use dtkv_credentials::{CA, CERTIFICATE, KEY};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, workspace};
+use dtkv_e2e::kubernetes::{Namespace, eventually};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use serde_json::{Value, json};
+use std::time::SystemTime;
+
+/// A command that needs the right to operate, and changes nothing.
+const OPERATE: &str = "node undrain 2";
+
+const FOR_WRITER: &str = "apiVersion: dtkv.dev/v1alpha1
+kind: DtKvAccess
+metadata: {name: writer}
+spec:
+  clusterRef: {name: orders}
+  who: [{serviceAccount: {name: default}}]
+  allow: [{prefix: sample, verbs: [read, write]}]
+";
+
+async fn apply_example(managed: &Managed, name: &str) -> Result<()> {
+    managed.namespace.apply(&std::fs::read_to_string(workspace("crds/examples").join(name))?).await
+}
+
+/// Uid and restarts of each node's pod.
+async fn processes(managed: &Managed) -> Result<String> {
+    let fields = "jsonpath={.items[*].metadata.uid} {.items[*].status.containerStatuses[*].restartCount}";
+    managed
+        .namespace
+        .kubectl(&["get", "pods", "-l", &names::node_selector_text("orders"), "-o", fields])
+        .await
+}
+
+async fn only_insiders_operate(managed: &Managed) -> Result<()> {
+    let path = format!("/api/v1/namespaces/{}/pods/orders-1:9333/proxy/metrics", managed.namespace.name());
+    let metrics = managed.namespace.kubectl(&["get", "--raw", &path]).await?;
+    let has_peers = |tls: bool| {
+        let series = format!("dtkv_connections{{port=\"peer\",tls=\"{tls}\"}} ");
+        metrics.lines().any(|line| line.strip_prefix(&series).is_some_and(|count| count != "0"))
+    };
+    ensure!(has_peers(true) && !has_peers(false), "{metrics}");
+    refused(dtkv(managed, WRITER, OPERATE).await, "may not")?;
+    dtkv(managed, "orders-1", OPERATE).await?;
+    plugin(managed, &format!("connect -- dtkv {OPERATE}")).await.map(drop)
+}
+
+async fn enforce(managed: &Managed) -> Result<()> {
+    managed.namespace.apply(FOR_WRITER).await?;
+    apply_example(managed, "access.yaml").await?;
+    managed.edit(|spec| spec.access = Some(Access::new(AccessMode::Enforce))).await?;
+    let is_in_force = |access: &DtKvAccess| {
+        access.status.iter().flat_map(|it| &it.conditions).any(|it| it.message == "in force on 3 of 3 nodes")
+    };
+    managed.namespace.wait_for("checkout", LONG, is_in_force).await.map(drop)
+}
+
+async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
+    let account = format!("sa:{}/default may not write", managed.namespace.name());
+    refused(dtkv(managed, SECURE, "put order x").await, &account)?;
+    for secret in ["alice", "legacy"] {
+        let run = async |line| plugin(managed, &format!("connect --secret {secret} -- dtkv {line}")).await;
+        run("put order x").await?;
+        refused(run("put price 0").await, "may not write")?;
+    }
+    refused(plugin(managed, "connect -- dtkv get order").await, "credentials")?;
+    dtkv(managed, "orders-1", "get order").await?;
+    eventually("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
+        .await
+        .map(drop)
+}
+
+async fn rotate(managed: &Managed) -> Result<()> {
+    let ca = |map: &ConfigMap| map.data.as_ref().and_then(|data| data.get(CA).cloned()).unwrap_or_default();
+    let token = |secret: &Secret| secret.data.as_ref().and_then(|data| data.get("token").cloned());
+    let namespace = &managed.namespace;
+    let (old_ca, old_token) =
+        (ca(&namespace.get("orders-trust").await?), token(&namespace.get("legacy").await?));
+    plugin(managed, "rotate-ca").await?;
+    namespace
+        .kubectl(&["annotate", "dtkvaccess", "checkout", &format!("{}=1", names::ANNOTATION_ROTATE_TOKENS)])
+        .await?;
+    namespace.wait_for("legacy", LONG, |secret| token(secret) != old_token).await?;
+    namespace.wait_for("orders-trust", LONG, |map| !ca(map).contains(&old_ca)).await?;
+    wait_tls(managed, "Encrypted", "").await.map(drop)
+}
+
+/// Stops operator and nodes, and leaves the certificates as they would be years later.
+async fn stop_for_years(managed: &Managed) -> Result<()> {
+    managed.scale_operator(0).await?;
+    let nodes = names::node_selector_text("orders");
+    managed.namespace.kubectl(&["delete", "pods", "-l", &nodes, "--grace-period=1"]).await?;
+    let id = managed.object().await?.status.and_then(|status| status.cluster_id).context("an id")?;
+    let then = SystemTime::now() - 2_000 * DAY;
+    let ca = Authority::create(&id, then, 1_825 * DAY)?;
+    let patch = async |kind, name: &str, change: Value| {
+        managed.namespace.kubectl(&["patch", kind, name, "-p", &change.to_string()]).await
+    };
+    let mut pairs = vec![(names::ca_secret("orders"), ca.pair().clone())];
+    let holders = (1..=3).map(|node| (names::node_secret("orders", node), Role::Node(node)));
+    for (secret, role) in holders.chain([(names::operator_secret("orders"), Role::Operator)]) {
+        pairs.push((secret, ca.issue(&Name::new(role, &id), &[], then, 30 * DAY)?));
+    }
+    for (secret, pair) in pairs {
+        patch("secret", &secret, json!({"stringData": {CERTIFICATE: pair.certificate, KEY: pair.key}}))
+            .await?;
+    }
+    patch("configmap", "orders-trust", json!({"data": {CA: ca.certificate().pem()}})).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificates() -> Result<()> {
+    let values = ["--set", "replicaCount=1,extraArgs={--ca-overlap=10s}"];
+    let mut managed = Managed::install(Namespace::create("rights").await?, "orders", &values).await?;
+    apply_example(&managed, "minimal.yaml").await?;
+    wait_tls(&managed, "Encrypted", "mutual TLS").await?;
+    let before = processes(&managed).await?;
+    managed.start_writer().await?;
+    only_insiders_operate(&managed).await?;
+    managed.namespace.kubectl(&["delete", "pod", WRITER, "--wait=false"]).await?;
+
+    let audience = names::audience("orders", managed.namespace.name());
+    managed.writer = SECURE;
+    let token = json!({"serviceAccountToken": {"audience": audience, "path": "token"}});
+    managed.start_writer_with(&[trust(&managed), token]).await?;
+    managed.under_writer("rules enforced", async || enforce(&managed).await).await?;
+    everybody_has_only_their_rights(&managed).await?;
+    managed.under_writer("CA and token replaced", async || rotate(&managed).await).await?;
+    everybody_has_only_their_rights(&managed).await?;
+    ensure!(processes(&managed).await? == before, "a node was restarted");
+
+    stop_for_years(&managed).await?;
+    let back = async || {
+        managed.scale_operator(1).await?;
+        for id in 1..=3 {
+            managed.namespace.wait_ready(&managed.pod(id), LONG).await?;
+        }
+        wait_tls(&managed, "Encrypted", "").await
+    };
+    managed.under_writer("back from expired certificates", back).await?;
+    managed.verify().await?;
+    managed.namespace.finish().await
+}
