@@ -9,7 +9,7 @@ use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use dtkv_credentials::Credentials;
-use dtkv_credentials::connect::{Connector, Refusal};
+use dtkv_credentials::connect::{Connector, Refusal, WANTS_TLS};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
@@ -64,12 +64,21 @@ impl Channels {
         if let Some(open) = open.get(address) {
             return Ok(open.connection.clone());
         }
+        let channel = self.channel(address)?;
+        Ok(open.entry(address.clone()).or_insert(self.opened(channel)).connection.clone())
+    }
+
+    /// A new channel, which adds no metadata.
+    pub fn channel(&self, address: &Address) -> Result<Channel, Error> {
         let endpoint = self.endpoint(address)?;
-        let channel = match self.connector(address) {
+        Ok(match self.connector(address) {
             Some(connector) => endpoint.connect_with_connector_lazy(connector),
             None => endpoint.connect_lazy(),
-        };
-        Ok(open.entry(address.clone()).or_insert(self.opened(channel)).connection.clone())
+        })
+    }
+
+    pub fn credentials(&self) -> Arc<Credentials> {
+        self.reach.keyring.current()
     }
 
     fn opened(&self, channel: Channel) -> Open {
@@ -176,6 +185,9 @@ pub(crate) fn call_error(address: &str, status: &tonic::Status) -> Error {
             if is_refused { Reason::Unauthenticated } else { Reason::Unspecified },
             message,
         );
+    }
+    if deepest(status).contains(WANTS_TLS) {
+        return Error::did_not_happen(Reason::Unauthenticated, format!("{address}: {WANTS_TLS}"));
     }
     Error::from(status).context(address)
 }
