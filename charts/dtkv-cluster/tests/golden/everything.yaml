@@ -60,6 +60,45 @@ spec:
             matchLabels:
               kubernetes.io/metadata.name: monitoring
 ---
+# Source: dtkv-cluster/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: orders-dtkv-secrets
+  namespace: prod
+  labels:
+    app.kubernetes.io/name: dtkv
+    app.kubernetes.io/instance: orders
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-cluster-0.8.0
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, patch]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
+---
+# Source: dtkv-cluster/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: orders-dtkv-secrets
+  namespace: prod
+  labels:
+    app.kubernetes.io/name: dtkv
+    app.kubernetes.io/instance: orders
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-cluster-0.8.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: orders-dtkv-secrets}
+subjects:
+  - kind: ServiceAccount
+    name: "dtkv-operator"
+    namespace: "dtkv"
+---
 # Source: dtkv-cluster/templates/cluster.yaml
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster

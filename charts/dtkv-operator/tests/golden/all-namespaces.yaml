@@ -82,14 +82,14 @@ rules:
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvrebalances]
+    resources: [dtkvaccesses, dtkvrebalances]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+    resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
     verbs: [patch]
   # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters/finalizers, dtkvnodes/finalizers]
+    resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -133,6 +133,9 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get, list]
+  - apiGroups: [cert-manager.io]
+    resources: [clusterissuers]
+    verbs: [get]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -151,7 +154,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
+    resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -170,7 +173,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters, dtkvrebalances]
+    resources: [dtkvaccesses, dtkvclusters, dtkvrebalances]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]

@@ -1029,6 +1029,9 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get, list]
+  - apiGroups: [cert-manager.io]
+    resources: [clusterissuers]
+    verbs: [get]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1047,7 +1050,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
+    resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -1066,7 +1069,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters, dtkvrebalances]
+    resources: [dtkvaccesses, dtkvclusters, dtkvrebalances]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]
@@ -1113,14 +1116,14 @@ rules:
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvrebalances]
+    resources: [dtkvaccesses, dtkvrebalances]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+    resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
     verbs: [patch]
   # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters/finalizers, dtkvnodes/finalizers]
+    resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -1141,6 +1144,15 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, patch]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1163,14 +1175,14 @@ rules:
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvrebalances]
+    resources: [dtkvaccesses, dtkvrebalances]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+    resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
     verbs: [patch]
   # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters/finalizers, dtkvnodes/finalizers]
+    resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -1191,6 +1203,15 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, patch]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1621,3 +1642,39 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} is overloaded and refuses requests"
             description: Clients retry later. Add nodes to spread the load.
+    - name: dtkv-security
+      rules:
+        - alert: DtkvCertificateOverdue
+          # Certificates are renewed with 20 days left.
+          expr: (dtkv_tls_not_after_timestamp_seconds > 0) - time() < 15 * 86400
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: The {{ $labels.what }} of {{ $labels.pod }} was not renewed and expires within 15 days
+            description: The condition TlsReady of the DtKvCluster has the reason. A CA that you provide, you replace.
+        - alert: DtkvCertificateExpiring
+          expr: (dtkv_tls_not_after_timestamp_seconds > 0) - time() < 3 * 86400
+          labels: {severity: critical}
+          annotations:
+            summary: The {{ $labels.what }} of {{ $labels.pod }} expires within 3 days
+            description: Then the node stops serving. Check that the operator runs, and the condition TlsReady.
+        - alert: DtkvCertificateNotLoaded
+          expr: increase(dtkv_tls_reload_failures_total[5m]) > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.pod }} cannot use its new certificate files"
+            description: It keeps the old ones. The condition TlsReady of the DtKvCluster has the reason.
+        - alert: DtkvAccessRulesNotLoaded
+          expr: increase(dtkv_access_reload_failures_total[5m]) > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.pod }} cannot use its new access rules"
+            description: Rights that were withdrawn still apply there. The log of the node has the reason.
+        - alert: DtkvAuditLinesLost
+          expr: increase(dtkv_audit_lines_lost_total[15m]) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: The audit log of {{ $labels.pod }} is incomplete
+            description: Its disk is full or slow, or rules audit more single writes than the limit allows.
