@@ -193,6 +193,11 @@ impl Metrics {
         self.condition.with_label_values(&[namespace, cluster, condition]).set(value);
     }
 
+    /// Stops reporting a condition that a cluster no longer has.
+    pub fn remove_condition(&self, namespace: &str, cluster: &str, condition: &str) {
+        let _ = self.condition.remove_label_values(&[namespace, cluster, condition]);
+    }
+
     /// Reports the number of groups in a state.
     pub fn groups(&self, namespace: &str, cluster: &str, state: &str, number: usize) {
         self.groups.with_label_values(&[namespace, cluster, state]).set(saturated(number));

@@ -5,7 +5,7 @@ use dtkv_crds::{DtKvCluster, External, ExternalType, names};
 use dtkv_e2e::cluster::place;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually};
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::ResourceExt;
 use std::collections::BTreeSet;
 
@@ -62,6 +62,17 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     let shown = outside(cluster, &endpoint, &["nodes"])?;
     ensure!(addresses.iter().all(|address| shown.contains(address)), "{addresses:?}\n{shown}");
     ensure!(!shown.contains(".svc:9332"), "an inner address is shown outside:\n{shown}");
+
+    // The certificates name the external addresses.
+    let trust: ConfigMap = managed.namespace.get(&names::trust(managed.name())).await?;
+    let directory = tempfile::tempdir_in(place::scratch_directory()?)?;
+    std::fs::write(directory.path().join("ca.crt"), &trust.data.context("a CA")?["ca.crt"])?;
+    let credentials = directory.path().display().to_string();
+    for address in &addresses {
+        let get =
+            async || outside(cluster, address, &["--credentials", &credentials, "get", "outside"]).map(Some);
+        eventually("a client outside connects with TLS", LONG, get).await?;
+    }
 
     managed.edit(|spec| spec.external = None).await?;
     let own = [names::client_service(managed.name()), names::peers_service(managed.name())];

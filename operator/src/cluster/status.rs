@@ -287,6 +287,9 @@ pub fn count(metrics: &Metrics, namespace: &str, name: &str, decision: &Decision
         };
         metrics.condition(namespace, name, condition.kind, status);
     }
+    if decision.conditions.iter().all(|found| found.kind != condition::ACCESS_READY) {
+        metrics.remove_condition(namespace, name, condition::ACCESS_READY);
+    }
     metrics.condition(namespace, name, condition::VALID, if is_valid { "True" } else { "False" });
     let groups = &decision.groups;
     for (state, number) in [

@@ -12,9 +12,6 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 use std::time::SystemTime;
 
-/// A command that needs the right to operate, and changes nothing.
-const OPERATE: &str = "node undrain 2";
-
 const FOR_WRITER: &str = "apiVersion: dtkv.dev/v1alpha1
 kind: DtKvAccess
 metadata: {name: writer}
@@ -45,9 +42,14 @@ async fn only_insiders_operate(managed: &Managed) -> Result<()> {
         metrics.lines().any(|line| line.strip_prefix(&series).is_some_and(|count| count != "0"))
     };
     ensure!(has_peers(true) && !has_peers(false), "{metrics}");
-    refused(dtkv(managed, WRITER, OPERATE).await, "may not")?;
-    dtkv(managed, "orders-1", OPERATE).await?;
-    plugin(managed, &format!("connect -- dtkv {OPERATE}")).await.map(drop)
+    refused(dtkv(managed, WRITER, "node undrain 2").await, "may not")?;
+    // It has the right, and fails only the next check: `dtkv` does not compete with an operator.
+    refused(dtkv(managed, "orders-1", "node undrain 2").await, "operator epoch")?;
+    // At least one of them does not lead yet.
+    for line in ["transfer 1 orders-2", "transfer 1 orders-3"] {
+        eventually(line, LONG, async || plugin(managed, line).await.map(Some)).await?;
+    }
+    Ok(())
 }
 
 async fn enforce(managed: &Managed) -> Result<()> {
