@@ -157,6 +157,7 @@ impl Group {
     fn is_at_rest(&self) -> bool {
         self.0.replica.unsaved_bytes() == 0
             && self.0.replica.is_settled()
+            && !self.is_purge_due()
             && self.0.proposals.in_flight() == 0
             && self.0.reads.is_idle()
             && self.has_leader()

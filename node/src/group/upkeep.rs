@@ -18,7 +18,7 @@ const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
 /// The last checkpoint and purge, and whether the replica has recovered.
 pub struct Upkeep {
     last_checkpoint: Mutex<Instant>,
-    purged: Mutex<u64>,
+    is_purge_due: AtomicBool,
     /// The applied index at the last upkeep.
     applied: AtomicU64,
     recovered: AtomicBool,
@@ -31,7 +31,7 @@ impl Upkeep {
     pub fn new(now: Instant, recover_to: u64) -> Upkeep {
         Upkeep {
             last_checkpoint: Mutex::new(now),
-            purged: Mutex::new(0),
+            is_purge_due: AtomicBool::new(false),
             applied: AtomicU64::new(0),
             recovered: AtomicBool::new(recover_to == 0),
             recover_to,
@@ -99,15 +99,17 @@ impl Group {
         let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));
         let upto = purgeable(settled.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
             .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)));
-        let mut purged = self.0.upkeep.purged.lock();
-        if upto <= *purged {
-            return;
+        let is_due = upto > self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
+        self.0.upkeep.is_purge_due.store(is_due, Ordering::Relaxed);
+        if is_due {
+            // If openraft is busy, the next upkeep asks again.
+            let _ = tokio::task::unconstrained(self.raft().trigger().purge_log(upto)).now_or_never();
         }
-        let raft = self.raft();
-        let trigger = raft.trigger();
-        if tokio::task::unconstrained(trigger.purge_log(upto)).now_or_never().is_some() {
-            *purged = upto;
-        }
+    }
+
+    /// openraft puts a purge off until its next attempt to reach a lost follower, and forgets it when it rests.
+    pub(super) fn is_purge_due(&self) -> bool {
+        self.0.upkeep.is_purge_due.load(Ordering::Relaxed)
     }
 
     /// The index up to which every follower has the log. If the log has outgrown its limit, only followers that catch
