@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::definitions;
 use dtkv_e2e::cluster::Output;
-use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{Managed, workspace};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, workspace};
+use dtkv_e2e::kubernetes::{Namespace, eventually};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -65,7 +65,7 @@ async fn invalid_specifications_are_rejected_with_an_explanation() -> Result<()>
 }
 
 /// Test cases of the package `crds`. A real API server must give the same results.
-const CASES: [&str; 3] = ["cluster.yaml", "node.yaml", "rebalance.yaml"];
+const CASES: [&str; 4] = ["access.yaml", "cluster.yaml", "node.yaml", "rebalance.yaml"];
 
 #[derive(Deserialize)]
 struct Cases {
@@ -244,7 +244,8 @@ async fn kubectl_explains_the_fields_in_words() -> Result<()> {
     let managed = Managed::without_operator(Namespace::create("explain").await?, "store").await?;
     for (resource, path, sentence) in EXPLAINED {
         let field = [&[*resource], *path].concat().join(".");
-        let said = plain(&managed.namespace.kubectl(&["explain", &field]).await?);
+        let explain = async || managed.namespace.kubectl(&["explain", &field]).await.map(Some);
+        let said = plain(&eventually("the API server has published the schema", LONG, explain).await?);
         let texts = descriptions(resource, path)?;
         ensure!(texts.len() > 2 && said.contains(sentence), "{field}: {said}");
         for text in texts {

@@ -73,6 +73,16 @@ spec:
     loadBalancerClass: example.com/internal
     loadBalancerSourceRanges:
       - 192.0.2.0/24
+  tls:
+    mode: Required
+    issuerRef: # or caSecretName: company-ca; without both, the operator creates a CA
+      name: company
+      kind: ClusterIssuer
+      group: cert-manager.io
+    extraNames:
+      - kv.example.com
+  access:
+    mode: Enforce
   podTemplate:
     metadata:
       labels:

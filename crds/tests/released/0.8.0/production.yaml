@@ -19,3 +19,5 @@ spec:
     priorityClassName: stores
   recovery:
     replaceLostNodes: WhenDown
+  tls:
+    mode: Required
