@@ -97,7 +97,7 @@ async fn follower_that_was_paused_for_long_catches_up_by_snapshot() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_that_dies_while_it_receives_a_snapshot_starts_over() -> Result<()> {
-    // The leader is idle before it can purge, and must not be parked with its log.
+    // The leader is idle, but must not be parked before it has purged its log, or while it sends the snapshot.
     let slow =
         options(1).with("raft.snapshot_bytes_per_second", "\"8MiB\"").with("raft.park_after_ms", 1_000);
     let mut cluster =

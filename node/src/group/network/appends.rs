@@ -28,7 +28,7 @@ pub(super) struct Sent {
     pub at: Instant,
     prev: Option<LogId>,
     last: Option<LogId>,
-    /// The commit index in it.
+    /// The commit index in it, as far as the follower has the log. Even one that waits for a snapshot accepts heartbeats.
     pub told: u64,
     /// It only tells the commit index, so openraft learns nothing from its answer.
     only_tells: bool,
@@ -37,12 +37,13 @@ pub(super) struct Sent {
 impl Sent {
     /// Must be called before the request is sent.
     pub fn of(rpc: &AppendEntriesRequest<TypeConfig>, only_tells: bool) -> Sent {
+        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
         Sent {
             term: rpc.vote.leader_id.term,
             at: clock::now(),
             prev: rpc.prev_log_id,
-            last: rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id),
-            told: rpc.leader_commit.map_or(0, |id| id.index()),
+            last,
+            told: rpc.leader_commit.zip(last).map_or(0, |(commit, last)| commit.index().min(last.index())),
             only_tells,
         }
     }
