@@ -12,6 +12,8 @@ use crate::peer_v1::message::Body;
 use crate::planted::{Fault, Pause, Plot, Spot};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Consistency};
+use futures::FutureExt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -87,7 +89,9 @@ fn play<F: Future<Output = ()>>(
     let violations = runtime.block_on(async {
         let cluster = Cluster::start(setup.clone(), plot.clone()).await;
         let watch = tokio::spawn(cluster.clone().watch());
-        script(Play { cluster: cluster.clone(), fault }).await;
+        let played = AssertUnwindSafe(script(Play { cluster: cluster.clone(), fault })).catch_unwind().await;
+        // A fault may also break the cluster so that the script cannot go on. Only violations count as finding it.
+        assert!(played.is_ok() || fault.is_some(), "nothing was planted, and the script has failed");
         watch.abort();
         plot.plant(None);
         let violations = cluster.network.audit.violations();
@@ -292,16 +296,13 @@ fn a_disk_that_forgot_and_votes_is_found() {
         cluster.crash(3).await;
         cluster.crash(2).await;
         let older = tempfile::tempdir().expect("a directory");
-        let db = |id| cluster.directory(id).join("db");
-        copy(&db(2), older.path());
+        replace_databases(older.path(), &cluster.directory(2));
         play.restart(2).await;
         cluster.put_somewhere("key", b"kept").await;
         // The watermark is at most this old.
         sleep(Duration::from_millis(600)).await;
         cluster.crash(2).await;
-        std::fs::remove_dir_all(db(2)).expect("it is there");
-        std::fs::create_dir(db(2)).expect("it is gone");
-        copy(older.path(), &db(2));
+        replace_databases(&cluster.directory(2), older.path());
         cluster.crash(1).await;
         play.restart(3).await;
         match cluster.restart(2).await {
@@ -315,10 +316,15 @@ fn a_disk_that_forgot_and_votes_is_found() {
     });
 }
 
-fn copy(from: &std::path::Path, to: &std::path::Path) {
-    for entry in std::fs::read_dir(from).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        std::fs::copy(&path, to.join(path.file_name().expect("a name"))).expect("a copy");
+/// Log and state together, so that only the watermark can tell.
+fn replace_databases(of: &std::path::Path, with: &std::path::Path) {
+    for name in ["db", "state"] {
+        let _ = std::fs::remove_dir_all(of.join(name));
+        std::fs::create_dir(of.join(name)).expect("it is gone");
+        for entry in std::fs::read_dir(with.join(name)).expect("a directory") {
+            let entry = entry.expect("an entry");
+            std::fs::copy(entry.path(), of.join(name).join(entry.file_name())).expect("a copy");
+        }
     }
 }
 
