@@ -494,8 +494,13 @@ fn a_replica_that_starts_again_too_early_is_found() {
         let _ = cluster.write(1, Op::new(Kind::Remove, b"key", b""), PATIENCE).await;
         let _ = first.await;
         sleep(Duration::from_secs(1)).await;
-        cluster.put_somewhere("another key", b"1").await;
-        cluster.wait_equal(&[1, 2, 3]).await;
+        let goes_on = async {
+            cluster.put_somewhere("another key", b"1").await;
+            cluster.wait_equal(&[1, 2, 3]).await;
+        };
+        if tokio::time::timeout(Duration::from_secs(40), goes_on).await.is_err() {
+            play.violation("a replica has stopped applying entries");
+        }
     });
 }
 
