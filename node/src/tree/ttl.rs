@@ -54,9 +54,9 @@ impl Ttl {
         is_behind(clock_ms, self.deadline_ms())
     }
 
-    /// Time left until the deadline, in ms.
+    /// Time left until the deadline, in ms. A replica's clock may be a little behind the start.
     pub fn remaining_ms(&self, clock_ms: u64) -> u64 {
-        self.deadline_ms().saturating_sub(clock_ms)
+        self.deadline_ms().saturating_sub(clock_ms).min(self.ttl_ms)
     }
 }
 

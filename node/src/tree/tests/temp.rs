@@ -310,8 +310,9 @@ fn readers_see_owner_and_what_is_left() {
     let mut packed = Vec::new();
     f.tree.pack_get(b"t", 5_040, &mut packed);
     f.tree.pack_get(b"t", 9_999, &mut packed);
+    f.tree.pack_get(b"t", 4_999, &mut packed);
     let mut reader = dtkv_contract::packed::results(&packed);
-    for left in [60, 0] {
+    for left in [60, 0, 100] {
         let Ok(dtkv_contract::packed::PackedResult::Node(node)) = reader.next(Kind::Get) else { panic!() };
         assert_eq!((node.temp, node.lease), (true, Some((left, ME))));
     }
