@@ -75,6 +75,8 @@ impl Heard {
             return;
         }
         if state.leader.replace(leader) != Some(leader) {
+            // A replica that is new or behind may not know it as a member.
+            self.nodes.watch(leader);
             self.nodes.note_role();
         }
     }

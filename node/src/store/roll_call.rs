@@ -27,7 +27,7 @@ pub struct RollCallOptions {
     pub silence_max: Duration,
 }
 
-/// How often the nodes that are no longer members of any group here are forgotten.
+/// How often the nodes that are no longer members or leaders of any group here are forgotten.
 const FORGET_EVERY: Duration = Duration::from_secs(60);
 
 /// What the replicas of this node do, as of a number of role changes. Reading it from thousands of replicas several
@@ -170,7 +170,7 @@ impl Store {
     }
 
     fn forget_strangers(&self) {
-        let mut members = BTreeSet::new();
+        let mut members: BTreeSet<NodeId> = self.roles().followed.keys().copied().collect();
         self.0.groups.read().values().for_each(|group| members.extend(group.member_nodes()));
         self.0.nodes.retain(|node| members.contains(&node));
     }

@@ -2,13 +2,14 @@
 
 use super::cluster::{Cluster, GROUP, PATIENCE, Setup, eventually, runtime};
 use super::nemesis::change_members;
-use super::network::Flow;
+use super::network::{Fate, Flow};
 use super::stream::Stream;
 use crate::clock;
 use crate::engine::WriteOp;
 use crate::group::propose::WriteFrame;
 use crate::ids::GroupId;
 use crate::keyspace::{self, Family};
+use crate::peer_v1::message::Body;
 use crate::planted::{Plot, Spot};
 use crate::storage_v1 as pb;
 use crate::store::records;
@@ -38,6 +39,34 @@ fn play_with<F: Future<Output = ()>>(setup: Setup, script: impl FnOnce(Arc<Clust
         cluster.stop().await;
     });
     runtime.shutdown_timeout(Duration::from_secs(10));
+}
+
+/// n2 has heard its leader, but has no entry yet, so it does not know the members.
+#[test]
+fn a_replica_without_a_configuration_notices_the_loss_of_its_leader() {
+    play(async |cluster: Arc<Cluster>| {
+        for id in [1, 2, 3] {
+            let request =
+                v1::DestroyGroupRequest { group_id: GROUP.0, cluster_id: "c".into(), ..Default::default() };
+            cluster.store(id).expect("it runs").destroy_group(request).await.expect("it is destroyed");
+        }
+        // So that it watches no node.
+        cluster.crash(2).await;
+        cluster.restart(2).await.expect("it starts");
+        cluster.network.catch(|_, to, message| match &message.body {
+            Some(Body::Append(append)) if to == 2 && !append.entries.is_empty() => Fate::Lose,
+            _ => Fate::Pass,
+        });
+        cluster.bootstrap("another layout").await;
+        cluster.put_somewhere("key", b"kept").await;
+        eventually("n2 follows", || async {
+            cluster.group(2).is_some_and(|group| group.follows().is_some())
+        })
+        .await;
+        cluster.crash(cluster.leader().await).await;
+        cluster.network.caught();
+        cluster.put_somewhere("key", b"under the next leader").await;
+    });
 }
 
 /// n4 has no replica. The state of one that it destroyed has come back, as after a crash.
