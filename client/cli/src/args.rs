@@ -237,7 +237,7 @@ Examples:
 Temporary directories are removed with everything below them.
 
 With a token or certificate, --owner is mapped to an id of this identity. ID is never mapped, so
-whoever may operate the cluster can clean up after others with it.
+anyone who may operate the cluster can clean up after others with it.
 
 Examples:
   dtkv drop-owner --owner 000102030405060708090a0b0c0d0e0f

@@ -90,7 +90,7 @@ impl Policy {
         }
     }
 
-    /// Whoever has the key of a node has its data, so no rule could keep anything from it.
+    /// Anyone who has the key of a node has its data, so no rule could keep anything from it.
     pub fn insider(&self, identity: &str) -> Arc<Holder> {
         let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
         let everything =

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub enum CertCommand {
     /// Make the CA of a cluster
     #[command(after_help = "\
-Writes tls.crt, tls.key and ca.crt, and never overwrites them. Whoever has this tls.key can do
+Writes tls.crt, tls.key and ca.crt, and never overwrites them. Anyone who has this tls.key can do
 everything in the cluster; nodes do not need it. Clients need a copy of ca.crt.
 
 To replace a CA without a gap, make a new one with the same --cluster-id. Then take these steps,
