@@ -1,5 +1,6 @@
-//! Tables, sizes and ages in the output of the command lines.
+//! Tables, sizes and times as people read and write them.
 
+use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
 
 /// Blanks between two columns.
@@ -71,6 +72,24 @@ pub fn age(ms: u64) -> String {
         3_600_000..86_400_000 => format!("{h} h {:02} m", m % 60),
         _ => format!("{} d {:02} h", h / 24, h % 24),
     }
+}
+
+/// Reads `500ms`, `5s`, `2m` or `1h`.
+///
+/// # Errors
+/// What was expected instead.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let seconds = match unit {
+        "ms" => 0.001,
+        "s" => 1.0,
+        "m" => 60.0,
+        "h" => 3600.0,
+        _ => return Err("use a number and a unit: 500ms, 5s, 2m, 1h".into()),
+    };
+    let number: f64 = number.parse().map_err(|_| format!("`{number}` is not a number"))?;
+    Duration::try_from_secs_f64(number * seconds).map_err(|e| e.to_string())
 }
 
 /// `1 replica`, `3 replicas`.

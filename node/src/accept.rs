@@ -8,6 +8,7 @@ mod census;
 mod connection;
 mod entrance;
 mod origin;
+mod plaintext;
 
 pub use connection::Connection;
 pub use entrance::Entrance;
@@ -215,7 +216,7 @@ mod tests {
         let (address, metrics, _passed) = port(8, 8, Duration::from_millis(200)).await;
         closed(TcpStream::connect(address).await.expect("connected")).await;
         let mut stranger = TcpStream::connect(address).await.expect("connected");
-        stranger.write_all(b"GET / HTTP/1.1\r\nHost: somebody\r\n\r\n").await.expect("sent");
+        stranger.write_all(b"*1\r\n$4\r\nPING\r\n").await.expect("sent");
         closed(stranger).await;
         while metrics.refused.get() < 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;

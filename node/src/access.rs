@@ -13,6 +13,7 @@ mod pass;
 mod policy;
 mod writes;
 
+pub use grants::Right;
 pub use needs::{Need, needs};
 pub use pass::Pass;
 pub use writes::Writes;

@@ -112,7 +112,8 @@ settings! {
     listen: ListenConfig {
         /// Address for connections from other nodes.
         peer: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9331)),
-        /// Address for clients and administrators (gRPC, with reflection and health checks).
+        /// Address for clients and administrators (gRPC with reflection and health checks, the HTTP API
+        /// and the console).
         client: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9332)),
         /// Address for /metrics, /healthz, /readyz and the status page.
         http: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9333)),
@@ -126,6 +127,10 @@ settings! {
         /// host:port that this node advertises to clients. Default: listen.client. Required if that is
         /// 0.0.0.0 or `[::]`.
         advertised_client: Option<String> = None,
+        /// Host names under which browsers may use the HTTP API and the console, like "kv.example.com". Always
+        /// allowed: IP addresses, localhost, the advertised and the external name of this node, and the names
+        /// in its certificate. Other programs may use any name.
+        browser_hosts: Vec<String> = Vec::new(),
         /// Allow addresses beyond loopback although tls.mode is not "required".
         insecure_plaintext: bool = false,
     }

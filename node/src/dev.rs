@@ -243,7 +243,8 @@ fn announce(configs: &[Config], credentials: Option<&Path>) {
     println!("\nIn another terminal, run:\n");
     credentials.iter().for_each(|directory| println!("  export DTKV_CREDENTIALS={}", directory.display()));
     println!("  dtkv -e {first} put hello world");
-    println!("  dtkv -e {first} get hello\n");
+    println!("  dtkv -e {first} get hello");
+    println!("  dtkv -e {first} console\n");
     println!(
         "Ctrl-C stops the cluster. The same command with --data {} continues with it.",
         shown_data(configs)

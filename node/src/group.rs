@@ -75,7 +75,7 @@ use crate::group::state_machine::StateMachine;
 use crate::group::upkeep::Upkeep;
 use crate::ids::{GroupId, NodeId};
 use crate::transport::Transport;
-use crate::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery};
+use crate::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery, Tree};
 use crate::watch::WatchOptions;
 use dtkv_contract::v1;
 use openraft::async_runtime::WatchReceiver;
@@ -263,6 +263,24 @@ impl Group {
     ) -> Result<(usize, Answer), Failure> {
         let page = |lag_ms| read::answer_page(&self.0.replica, &request.keys, lag_ms);
         self.read_with(request.consistency(), deadline, page).await
+    }
+
+    /// Calls `read` with the tree and the group clock. Returns its result, the applied index, and the lag of a stale
+    /// read.
+    ///
+    /// # Errors
+    /// When this replica cannot answer.
+    pub async fn read_tree<T>(
+        &self,
+        consistency: v1::Consistency,
+        deadline: Instant,
+        read: impl Fn(&Tree, u64) -> T,
+    ) -> Result<(T, u64, Option<u64>), Failure> {
+        let read = |lag_ms| {
+            let (clock_ms, state) = (self.0.replica.clock_ms(), self.0.replica.state()?);
+            Ok((read(&state.machine.tree, clock_ms), state.applied_index(), lag_ms))
+        };
+        self.read_with(consistency, deadline, read).await
     }
 
     /// Calls `read` when the tree is fresh enough, with the lag of a stale read.

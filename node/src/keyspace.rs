@@ -11,10 +11,14 @@ pub use record::{
 
 /// The newest data format. A node writes it as soon as all nodes of its cluster know it, so that an upgrade can be taken
 /// back until then.
-pub const FORMAT_VERSION: u32 = STATE_APART;
+pub const FORMAT_VERSION: u32 = OWNER_APART;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const STATE_APART: u32 = 2;
+
+/// Since this format, an operation in the log may name another client than its scope. Earlier releases would apply it
+/// with the wrong owner.
+pub const OWNER_APART: u32 = 3;
 
 /// The column families, shared by all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -135,7 +135,7 @@ impl Machine {
                 for _ in 0..scope.operations {
                     ahead.step(&self.tree);
                     let mut op = next_covered(ops)?;
-                    op.session = session;
+                    op.session = op.session.or(session);
                     self.tree.apply_op(at, &op, &mut outcome.results);
                 }
                 self.sessions.record(moment, &scope, &outcome.results[offset..]);

@@ -7,6 +7,9 @@
 //! for operators, `http` and `page` for people and metrics collectors. `server` owns the client ports; there, `gate`
 //! reads what the `caller` wants and checks its `rights`, `cluster` refuses clients of other clusters, and `audience`
 //! chooses the node addresses that the port's clients can reach.
+//!
+//! `web` is the HTTP API and the console on the client ports. Besides the calls of gRPC it uses `scan`, the `overview` of
+//! the cluster and the `history` of its load.
 
 pub mod admin;
 pub mod admission;
@@ -18,9 +21,11 @@ mod forward;
 mod gate;
 pub mod group_gauges;
 pub mod health;
+mod history;
 pub mod http;
 pub mod kv;
 pub mod metrics;
+mod overview;
 pub mod page;
 pub mod pipe;
 mod plain_watch;
@@ -28,12 +33,14 @@ mod reflection;
 mod request;
 mod rights;
 pub mod rules;
+mod scan;
 pub mod scope;
 pub mod server;
 pub mod status;
 mod txn;
 mod unary;
 pub mod watch;
+mod web;
 
 use crate::access::{AccessControl, Pass, Writes};
 use crate::clock;
@@ -52,6 +59,7 @@ use admission::{Access, Budget, Checked, Hold, Partly};
 use audience::Audience;
 use bytes::Bytes;
 use dtkv_contract::packed::Kind;
+use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::{self, Code, Consistency};
 use forward::Directory;
 use metrics::ServiceMetrics;
@@ -81,6 +89,8 @@ pub struct ServiceOptions {
     pub handshake_timeout: Duration,
     /// Deadline for requests that do not set one.
     pub request_timeout: Duration,
+    /// The names under which browsers may use this node, besides those that it finds out itself.
+    pub browser_hosts: Vec<String>,
     /// Limits for watches.
     pub watch: WatchLimits,
     /// Metrics of watches, for the whole node.
@@ -93,6 +103,8 @@ struct Inner {
     transport: Transport,
     access: Arc<AccessControl>,
     directory: Directory,
+    history: history::History,
+    overview: overview::Cache,
     options: ServiceOptions,
     budget: Arc<Budget>,
     metrics: ServiceMetrics,
@@ -117,6 +129,8 @@ struct Submission {
     deadline: Instant,
     /// Generation of the group for which the scope's sequence was issued; 0: not known.
     generation: u64,
+    /// The only operation names another client than its scope, which frames must not do; see `unary::Once`.
+    has_other_owner: bool,
 }
 
 /// Memory that a request takes besides its operations, for its places in queues.
@@ -142,6 +156,8 @@ impl Service {
             transport,
             access,
             directory,
+            history: history::History::default(),
+            overview: overview::Cache::default(),
             options,
             budget,
             metrics,
@@ -219,7 +235,8 @@ impl Service {
     ) -> Result<(Checked, Group, Hold, Writes), Failure> {
         let Submission { ref ops, count, access, .. } = *submission;
         let group = self.0.store.group(submission.group)?;
-        let (mut checked, mut writes) = (admission::check(ops, count, access)?, Writes::default());
+        let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
+        let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
         if access == Access::Write {
             self.check_disk(ops)?;
         }

@@ -155,9 +155,11 @@ impl Tls {
 impl Loaded {
     fn new(files: Files, node: u64, cluster_id: &str) -> Result<Loaded, Problem> {
         let credentials = Credentials::new(files)?;
+        let mut for_clients = credentials.server_config(ClientCertificate::Optional, "h2")?;
+        Arc::make_mut(&mut for_clients).alpn_protocols.push(b"http/1.1".to_vec());
         let ports = [
             credentials.server_config(ClientCertificate::Required, "h2")?,
-            credentials.server_config(ClientCertificate::Optional, "h2")?,
+            for_clients,
             credentials.server_config(ClientCertificate::Ignored, "http/1.1")?,
         ];
         let label = (!cluster_id.is_empty()).then(|| cluster_label(cluster_id));

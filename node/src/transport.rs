@@ -87,6 +87,8 @@ pub struct Transport(Arc<Shared>);
 
 pub(crate) struct Shared {
     identity: RwLock<Identity>,
+    /// The data format that this node writes.
+    own_format: AtomicU32,
     options: TransportOptions,
     book: AddressBook,
     metrics: TransportMetrics,
@@ -141,6 +143,7 @@ impl Transport {
     ) -> Transport {
         let shared = Arc::new(Shared {
             identity: RwLock::new(identity),
+            own_format: AtomicU32::new(0),
             snapshot_rate: RateLimit::new(options.snapshot_bytes_per_second),
             snapshots_incoming: Semaphore::new(options.snapshots_incoming_max),
             snapshots_outgoing: Mutex::default(),
@@ -178,6 +181,11 @@ impl Transport {
     pub fn set_cluster_id(&self, cluster_id: &str) {
         self.0.identity.write().cluster_id = cluster_id.to_owned();
         self.0.book.touch();
+    }
+
+    /// This node writes this data format from now on, and refuses peers that could not apply its log.
+    pub fn set_own_format(&self, format: u32) {
+        self.0.own_format.store(format, Ordering::Relaxed);
     }
 
     /// The address book, which contains every known node.
@@ -402,6 +410,7 @@ impl Shared {
 
     /// Checks a hello and stores what is new in it.
     fn meet(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
+        hello::knows_format(self.own_format.load(Ordering::Relaxed), theirs)?;
         let learned = hello::judge(&self.identity(), &self.book, theirs)?;
         let node = NodeId(theirs.node_id);
         self.heard(node);

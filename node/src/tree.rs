@@ -22,6 +22,7 @@ mod owner;
 mod place;
 mod record;
 mod remove;
+mod scan;
 mod segment;
 mod slab;
 mod spare;
@@ -41,6 +42,7 @@ pub use list::{ListPage, ListQuery};
 pub use node::{ListedNode, Meta, NodeView};
 pub use owner::OwnedQuery;
 pub use record::{BadRecord, NodeRecord};
+pub use scan::{ScanPage, ScanQuery};
 pub use spare::Spares;
 pub use ttl::{ClientId, Due, Ttl};
 

@@ -143,6 +143,7 @@ impl Node {
             book,
             TransportMetrics::register(&registry),
         );
+        transport.set_own_format(engine.format());
         let listeners =
             Listeners::<Reserved>::bind(&config, files.http, access.entrance.clone(), &registry).await?;
         let watch_metrics = WatchMetrics::register(&registry);
@@ -193,6 +194,7 @@ impl Node {
         let failed = tokio::select! {
             () = shutdown => Ok(()),
             never = security::keep_reading(&config, access.clone(), store.clone()) => match never {},
+            never = service.keep_history() => match never {},
             Some(ended) = ports.join_next() => ended.unwrap_or_else(|e| stopped("unknown", Err(e))),
             broken = store.broken_replica(STEADY_AFTER) => Err(NodeError::Replica(broken)),
         };
@@ -311,6 +313,7 @@ fn service_options(config: &Config, watch_metrics: WatchMetrics) -> ServiceOptio
         handshakes_max: limits.handshakes_max,
         handshake_timeout: Duration::from_millis(limits.handshake_timeout_ms),
         request_timeout: Duration::from_millis(limits.request_timeout_ms),
+        browser_hosts: [&config.listen.browser_hosts[..], &[config.client_address()]].concat(),
         watch: WatchLimits {
             window_bytes: watch.window_bytes.0 as u64,
             watches_per_stream_max: watch.watches_per_stream_max as usize,

@@ -2,6 +2,7 @@
 
 use super::census::Member;
 use super::{Origin, Place};
+use bytes::Bytes;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,9 +18,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 /// A connection that has completed its handshake.
 pub struct Connection {
     pub(super) stream: Box<dyn Duplex>,
-    /// The part of the preface that the protocol has yet to read: the handshake has taken it off the stream.
-    pub(super) replay: &'static [u8],
-    /// With TLS, the node speaks first. The caller must then send this many bytes before the timer fires.
+    /// The first bytes, which the protocol has yet to read: the handshake has taken them off the stream.
+    pub(super) replay: Bytes,
+    /// Whether the caller speaks HTTP/1, not HTTP/2.
+    pub is_http1: bool,
+    /// With TLS and HTTP/2, the node speaks first. The caller must then send this many bytes before the timer fires.
     pub(super) awaited: Option<(usize, Pin<Box<Sleep>>)>,
     pub(super) member: Member,
     /// Declared after the stream, so that the place becomes free only when the stream is closed.
@@ -66,9 +69,8 @@ impl AsyncRead for Connection {
         if self.replay.is_empty() {
             return self.poll_stream(context, buffer);
         }
-        let (now, later) = self.replay.split_at(self.replay.len().min(buffer.remaining()));
-        buffer.put_slice(now);
-        self.replay = later;
+        let length = self.replay.len().min(buffer.remaining());
+        buffer.put_slice(&self.replay.split_to(length));
         Poll::Ready(Ok(()))
     }
 }

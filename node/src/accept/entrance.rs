@@ -1,22 +1,23 @@
-//! The handshake on every port. The first byte tells TLS from plaintext.
+//! The handshake on every port. The first bytes distinguish TLS from plaintext, and HTTP/1 from HTTP/2.
 
 use super::census::Census;
+use super::plaintext::ask_for_tls;
 use super::{Connection, Origin, Place, Shown};
 use crate::audit::{Audit, Line};
 use crate::config::Config;
 use crate::telemetry::registered;
 use crate::tls::{PortKind, Tls};
+use bytes::Bytes;
 use dtkv_credentials::Socket;
 use dtkv_credentials::access_file::ANYONE;
-use dtkv_credentials::connect::{WANTS_TLS, tls_error};
+use dtkv_credentials::connect::tls_error;
 use prometheus::{IntCounterVec, Opts, Registry};
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -77,28 +78,29 @@ impl Entrance {
         place: Place,
         patience: Duration,
     ) -> Result<Connection, &'static str> {
-        let preface = if port == PortKind::Http { &[] } else { PREFACE };
         let mut first = [0];
         if socket.set_nodelay(true).is_err() || !matches!(socket.peek(&mut first).await, Ok(1)) {
             return Err("closed");
         }
         if first == [TLS_HANDSHAKE] {
-            let (stream, certificate) = self.accept_tls(socket, port, from).await?;
+            let (mut stream, certificate) = self.accept_tls(socket, port, from).await?;
+            let (replay, awaited, is_http1) = if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
+                (Bytes::new(), Some((PREFACE.len(), Box::pin(sleep(patience)))), false)
+            } else {
+                let (replay, is_http1) = read_opening(&mut stream, port).await?;
+                (replay, None, is_http1)
+            };
             let member = self.census.enter(Origin::new(port, from, true, certificate));
-            let awaited = Some((preface.len().max(1), Box::pin(sleep(patience))));
-            return Ok(Connection { stream: Box::new(stream), replay: &[], awaited, member, place });
+            return Ok(Connection { stream: Box::new(stream), replay, awaited, is_http1, member, place });
         }
-        let mut received = vec![0; preface.len()];
-        if socket.read_exact(&mut received).await.is_err() || received != preface {
-            return Err("protocol");
-        }
+        let (replay, is_http1) = read_opening(&mut socket, port).await?;
         if !self.tls.allows_plaintext(port) {
             self.failed_login(None, port, from, "plaintext is not accepted");
-            let _ = ask_for_tls(socket, patience / 3).await;
+            let _ = ask_for_tls(socket, is_http1, patience / 3).await;
             return Err("plaintext");
         }
         let member = self.census.enter(Origin::new(port, from, false, None));
-        Ok(Connection { stream: Box::new(socket), replay: preface, awaited: None, member, place })
+        Ok(Connection { stream: Box::new(socket), replay, awaited: None, is_http1, member, place })
     }
 
     async fn accept_tls(
@@ -142,31 +144,21 @@ impl Entrance {
     }
 }
 
-/// Speaks just enough HTTP/2 for a client to show why it is refused.
-async fn ask_for_tls(mut socket: TcpStream, patience: Duration) -> io::Result<()> {
-    const HEADERS: u8 = 1;
-    const SETTINGS: u8 = 4;
-    const GOAWAY: u8 = 7;
-    const INADEQUATE_SECURITY: u8 = 12;
-    const READ_BYTES_MAX: u64 = 256 << 10;
-    let frame =
-        |kind: u8, payload: &[u8]| [&[0, 0, payload.len() as u8, kind, 0, 0, 0, 0, 0], payload].concat();
-    let (reader, mut writer) = socket.split();
-    let (mut reader, mut sink) = (reader.take(READ_BYTES_MAX), tokio::io::sink());
-    writer.write_all(&frame(SETTINGS, &[])).await?;
-    // Clients show the text only if they have a call that fails with it.
-    let first_call = async {
-        let mut head = [0; 9];
-        while head[3] != HEADERS {
-            reader.read_exact(&mut head).await?;
-            let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
-            tokio::io::copy(&mut (&mut reader).take(length.into()), &mut sink).await?;
+/// Reads until the protocol is clear. Returns the bytes, and whether they begin a request of HTTP/1.
+async fn read_opening(
+    stream: &mut (impl AsyncRead + Unpin),
+    port: PortKind,
+) -> Result<(Bytes, bool), &'static str> {
+    let mut opening = Vec::with_capacity(PREFACE.len());
+    while opening.len() < PREFACE.len() && PREFACE.starts_with(&opening) {
+        if !matches!(stream.read_buf(&mut opening).await, Ok(1..)) {
+            return Err("protocol");
         }
-        io::Result::Ok(())
-    };
-    let _ = timeout(patience, first_call).await;
-    let payload = [&[0, 0, 0, 0, 0, 0, 0, INADEQUATE_SECURITY], WANTS_TLS.as_bytes()].concat();
-    writer.write_all(&frame(GOAWAY, &payload)).await?;
-    // Closing with unread bytes would reset the connection, and the text with it.
-    timeout(patience, tokio::io::copy(&mut reader, &mut sink)).await?.map(drop)
+    }
+    let is_http1 = !opening.starts_with(PREFACE);
+    let begins_with_method = opening.iter().take(3).all(u8::is_ascii_uppercase);
+    if is_http1 && (port == PortKind::Peer || !begins_with_method) {
+        return Err("protocol");
+    }
+    Ok((opening.into(), is_http1))
 }

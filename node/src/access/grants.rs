@@ -19,6 +19,22 @@ pub(super) struct Grant {
     pub text: String,
 }
 
+/// What a caller may do with a key and all below it.
+#[derive(Debug, serde::Serialize, schemars::JsonSchema)]
+pub struct Right {
+    /// Empty for all keys.
+    prefix: String,
+    /// Absent for all groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    groups: Option<Vec<u32>>,
+    read: bool,
+    write: bool,
+}
+
+impl Right {
+    pub(super) const ALL: Right = Right { prefix: String::new(), groups: None, read: true, write: true };
+}
+
 impl Grant {
     pub fn new(rule: &Rule) -> Grant {
         let mut groups = rule.groups.clone();
@@ -37,6 +53,13 @@ impl Grant {
             audits_each: rule.audit == Audit::Each,
             text,
         }
+    }
+
+    /// None for a rule that is not about keys.
+    pub fn right(&self) -> Option<Right> {
+        let [read, write, _] = self.verbs;
+        let prefix = String::from_utf8_lossy(&self.prefix).into_owned();
+        (read || write).then(|| Right { prefix, groups: self.groups.clone(), read, write })
     }
 
     #[inline]

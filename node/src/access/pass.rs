@@ -1,7 +1,7 @@
 //! Who a caller is. That is settled when its call begins, and again for a stream when the rules change.
 
-use super::AccessControl;
 use super::policy::{Holder, Login, Policy};
+use super::{AccessControl, Right};
 use crate::accept::{EXPIRY_GRACE_SECONDS, Origin};
 use crate::audit::{Line, shortened};
 use crate::clock;
@@ -193,6 +193,25 @@ impl Pass {
             owner_prefix: owner_prefix.into_iter().flatten().collect(),
             not_after: self.not_after.or(certificate.map(|shown| shown.not_after)).unwrap_or(0),
         }
+    }
+
+    /// What the caller may do with keys.
+    pub fn rights(&self) -> Vec<Right> {
+        match self.mode {
+            Mode::Enforce => self.holder.grants.all().iter().filter_map(|grant| grant.right()).collect(),
+            _ => vec![Right::ALL],
+        }
+    }
+
+    /// Ties a client id to the caller, as the Rust client does. The result stays the same when access is enforced.
+    pub fn bind(&self, id: [u8; 16]) -> [u8; 16] {
+        let identity = self.claimed().unwrap_or_else(|| self.identity().to_owned());
+        if identity == ANYONE { id } else { owner::bind(&identity, id) }
+    }
+
+    /// The same caller in another call.
+    pub fn for_call(&self, call: &'static str) -> Pass {
+        Pass { call, ..self.clone() }
     }
 
     /// A line of the audit about this caller.

@@ -70,6 +70,10 @@ impl Config {
                 }
             }
         }
+        for host in listen.browser_hosts.iter().filter(|host| !is_host_and_port(&format!("{host}:1"))) {
+            let problem = format!("{host:?} is not a host name; leave out scheme, port and wildcards");
+            problems.push(("listen.browser_hosts", problem));
+        }
         let advertised = [
             ("listen.advertised_peer", &listen.advertised_peer, listen.peer),
             ("listen.advertised_client", &listen.advertised_client, listen.client),

@@ -82,6 +82,11 @@ impl Group {
         }
     }
 
+    /// Number of temporary nodes and lock entries.
+    pub fn temporary_count(&self) -> u64 {
+        self.0.replica.state().map_or(0, |state| state.machine.tree.ttl_count())
+    }
+
     fn peers(&self, metrics: &RaftMetrics<TypeConfig>) -> Vec<v1::PeerProgress> {
         let Some(replication) = &metrics.replication else { return Vec::new() };
         let others = replication.iter().filter(|(node, _)| **node != self.node_id());

@@ -268,7 +268,7 @@ impl Service {
 
     /// Problems that keep the node as a whole from accepting writes or from being ready. A nearly full disk
     /// and replicas that are not ready have fields of their own.
-    fn problems(&self) -> Vec<String> {
+    pub(super) fn problems(&self) -> Vec<String> {
         let mut problems: Vec<String> = self.file_problems().collect();
         if self.0.stopping.is_cancelled() {
             problems
@@ -293,7 +293,7 @@ impl Service {
         problems
     }
 
-    fn limits_response(&self) -> v1::LimitsResponse {
+    pub(super) fn limits_response(&self) -> v1::LimitsResponse {
         let options = &self.0.options;
         v1::LimitsResponse {
             key_bytes_max: limits::KEY_BYTES_MAX as u32,

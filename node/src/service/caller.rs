@@ -4,6 +4,7 @@
 use crate::clock;
 use crate::failure::Failure;
 use crate::service::status::{self, Details};
+use crate::service::unary::Once;
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
@@ -35,6 +36,7 @@ pub(super) struct Caller {
     pub deadline: Option<Instant>,
     /// A little later: when the caller gets a timeout, even if the work has not ended.
     pub cutoff: Option<Instant>,
+    pub once: Once,
 }
 
 impl Caller {
@@ -57,7 +59,7 @@ impl Caller {
         let (now, timeout) = (clock::now(), timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX)));
         let deadline = timeout.map(|timeout| now + timeout - margin(timeout));
         let cutoff = timeout.map(|timeout| now + timeout - margin(timeout) / 2);
-        (Caller { forwarding, details, deadline, cutoff }, forwards.and(is_standard).err())
+        (Caller { forwarding, details, deadline, cutoff, once: None }, forwards.and(is_standard).err())
     }
 
     /// The caller that the gate has attached to a request.

@@ -7,7 +7,8 @@ use crate::ids::GroupId;
 use crate::service::Service;
 use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::service::rights::{Audited, Guarded};
-use crate::service::unary::{items, owned, put_item};
+use crate::service::scan::{ScanRequest, ScanResponse};
+use crate::service::unary::{Once, items, owned, put_item};
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;
@@ -51,6 +52,7 @@ pub(super) trait Call {
         service: &Service,
         request: &Self::Request,
         deadline: Instant,
+        once: Once,
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
 }
 
@@ -60,16 +62,19 @@ impl Service {
         &self,
         request: &C::Request,
         deadline: Instant,
+        once: Once,
     ) -> Result<C::Response, Failure> {
         // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
-        let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline)).await;
+        let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, once)).await;
         answer.unwrap_or_else(|_| Err(late(C::destination(request))))
     }
 }
 
 fn late((group, needs): (GroupId, Needs)) -> Failure {
     let (what, advice) = match needs {
-        Needs::Write => ("commit the write", "retry it with its sequence, or read before you retry"),
+        Needs::Write => {
+            ("commit the write", "retry it with its sequence or idempotency key, or read before you retry")
+        }
         Needs::FreshRead | Needs::AnyReplica => ("answer the read", "try again"),
     };
     let message = format!("{group} did not {what} before its deadline; {advice}");
@@ -85,26 +90,27 @@ pub(super) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure>
 /// Defines a type for each call, and `answer_encoded` for all of them, so that none can be left out of forwarding.
 macro_rules! calls {
     (
-        |$service:ident, $request:ident, $deadline:ident|
-        $($method:ident($input:ident) -> $output:ident, $needs:expr => $run:block)*
+        |$service:ident, $request:ident, $deadline:ident, $once:ident|
+        $($method:ident($input:ty) -> $output:ty, $needs:expr => $run:block)*
     ) => {
         $(
             pub(super) struct $method;
 
             impl Call for $method {
                 const METHOD: &str = stringify!($method);
-                type Request = v1::$input;
-                type Response = v1::$output;
+                type Request = $input;
+                type Response = $output;
 
-                fn destination($request: &v1::$input) -> (GroupId, Needs) {
+                fn destination($request: &$input) -> (GroupId, Needs) {
                     (GroupId($request.group_id), $needs)
                 }
 
                 async fn run(
                     $service: &Service,
-                    $request: &v1::$input,
+                    $request: &$input,
                     $deadline: Instant,
-                ) -> Result<v1::$output, Failure> $run
+                    #[allow(unused_variables, reason = "only writes use it")] $once: Once,
+                ) -> Result<$output, Failure> $run
             }
         )*
 
@@ -115,12 +121,13 @@ macro_rules! calls {
             identity: &str,
             request: Bytes,
             deadline: Instant,
+            once: Once,
         ) -> Result<Vec<u8>, Failure> {
             match method {
                 $($method::METHOD => {
                     let request = decode(request)?;
                     $method::check(&service.0.access.vouched($method::METHOD, identity), &request)?.discard();
-                    Ok(service.answer_here::<$method>(&request, deadline).await?.encode_to_vec())
+                    Ok(service.answer_here::<$method>(&request, deadline, once).await?.encode_to_vec())
                 })*
                 _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
             }
@@ -129,96 +136,100 @@ macro_rules! calls {
 }
 
 calls! {
-    |service, request, deadline|
+    |service, request, deadline, once|
 
-    Put(PutRequest) -> WriteResponse, Needs::Write => {
-        let write = owned(put_op(request), &request.session, &request.guard)?;
+    Put(v1::PutRequest) -> v1::WriteResponse, Needs::Write => {
+        let write = owned(put_op(request), &request.session, &request.guard, once)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Get(GetRequest) -> GetResponse, Needs::read(request.consistency()) => {
+    Get(v1::GetRequest) -> v1::GetResponse, Needs::read(request.consistency()) => {
         let keys = std::slice::from_ref(&request.key);
         let (answer, _hold) = service.read(request.group_id, deadline, keys, request.consistency).await?;
         let (code, node) = items(&answer, keys)?.pop().unwrap_or_default();
         Ok(v1::GetResponse { code: code.into(), index: answer.index, node, lag_ms: answer.lag_ms })
     }
 
-    List(ListRequest) -> ListResponse, Needs::read(request.consistency()) => {
+    List(v1::ListRequest) -> v1::ListResponse, Needs::read(request.consistency()) => {
         service.list_page(deadline, request).await
     }
 
-    Remove(RemoveRequest) -> WriteResponse, Needs::Write => {
-        let write = owned(remove_op(request), &request.session, &request.guard)?;
+    Scan(ScanRequest) -> ScanResponse, Needs::read(request.consistency()) => {
+        service.scan(deadline, request).await
+    }
+
+    Remove(v1::RemoveRequest) -> v1::WriteResponse, Needs::Write => {
+        let write = owned(remove_op(request), &request.session, &request.guard, once)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Mkdir(MkdirRequest) -> WriteResponse, Needs::Write => {
-        let write = owned(mkdir_op(request), &request.session, &request.guard)?;
+    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, Needs::Write => {
+        let write = owned(mkdir_op(request), &request.session, &request.guard, once)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    BatchPut(BatchPutRequest) -> BatchWriteResponse, Needs::Write => {
+    BatchPut(v1::BatchPutRequest) -> v1::BatchWriteResponse, Needs::Write => {
         let item = |item| put_item(item, request.create_parents);
         let items: Vec<Op<'_>> = request.items.iter().map(item).collect();
-        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard)?;
+        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, once)?;
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    BatchGet(BatchGetRequest) -> BatchGetResponse, Needs::read(request.consistency()) => {
+    BatchGet(v1::BatchGetRequest) -> v1::BatchGetResponse, Needs::read(request.consistency()) => {
         service.read_batch(deadline, request).await
     }
 
-    BatchGetPage(BatchGetRequest) -> BatchGetResponse, Needs::read(request.consistency()) => {
+    BatchGetPage(v1::BatchGetRequest) -> v1::BatchGetResponse, Needs::read(request.consistency()) => {
         service.read_batch_page(deadline, request).await
     }
 
-    BatchRemove(BatchRemoveRequest) -> BatchWriteResponse, Needs::Write => {
+    BatchRemove(v1::BatchRemoveRequest) -> v1::BatchWriteResponse, Needs::Write => {
         let items: Vec<Op<'_>> = request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")).collect();
-        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard)?;
+        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, once)?;
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    CompareAndSet(CompareAndSetRequest) -> WriteResponse, Needs::Write => {
-        let write = owned(compare_and_set_op(request), &request.session, &request.guard)?;
+    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, Needs::Write => {
+        let write = owned(compare_and_set_op(request), &request.session, &request.guard, once)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateTtl(UpdateTtlRequest) -> WriteResponse, Needs::Write => {
-        let write = owned(update_ttl_op(request), &request.session, &request.guard)?;
+    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, Needs::Write => {
+        let write = owned(update_ttl_op(request), &request.session, &request.guard, once)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    KeepAlive(KeepAliveRequest) -> OwnedResponse, Needs::Write => {
-        let op = owned(Op::new(Kind::KeepAlive, b"", b""), &request.session, &None)?;
+    KeepAlive(v1::KeepAliveRequest) -> v1::OwnedResponse, Needs::Write => {
+        let op = owned(Op::new(Kind::KeepAlive, b"", b""), &request.session, &None, once)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 
-    DropOwner(DropOwnerRequest) -> OwnedResponse, Needs::Write => {
-        let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None)?;
+    DropOwner(v1::DropOwnerRequest) -> v1::OwnedResponse, Needs::Write => {
+        let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None, once)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 
-    ListOwned(ListOwnedRequest) -> ListResponse, Needs::read(request.consistency()) => {
+    ListOwned(v1::ListOwnedRequest) -> v1::ListResponse, Needs::read(request.consistency()) => {
         service.owned_page(deadline, request).await
     }
 
-    TryLock(TryLockRequest) -> LockResponse, Needs::Write => {
+    TryLock(v1::TryLockRequest) -> v1::LockResponse, Needs::Write => {
         let wait = request.wait_ms.to_le_bytes();
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
-        service.write_lock(request.group_id, deadline, owned(op, &request.session, &None)?).await
+        service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, once)?).await
     }
 
-    Unlock(UnlockRequest) -> WriteResponse, Needs::Write => {
-        let write = owned(Op::new(Kind::Unlock, &request.key, b""), &request.session, &request.guard)?;
+    Unlock(v1::UnlockRequest) -> v1::WriteResponse, Needs::Write => {
+        let write = owned(Op::new(Kind::Unlock, &request.key, b""), &request.session, &request.guard, once)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateLease(UpdateLeaseRequest) -> LockResponse, Needs::Write => {
+    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, Needs::Write => {
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
-        service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard)?).await
+        service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, once)?).await
     }
 
-    Txn(TxnRequest) -> TxnResponse, Needs::Write => {
-        service.transact(deadline, request).await
+    Txn(v1::TxnRequest) -> v1::TxnResponse, Needs::Write => {
+        service.transact(deadline, request, once).await
     }
 }

@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 /// Whether a node of cluster `own` serves a client of cluster `wanted`. Only this function decides it. So a
 /// cluster that was restored from a backup can also serve the clients of the original one, because an
 /// accepted client does not compare the ids itself.
-fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
+pub(super) fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
     // Clients of earlier releases name no cluster.
     let is_unchecked = wanted.is_empty();
     // A node without a cluster has no keys yet, and waits for an administrator to add it to one.

@@ -16,6 +16,7 @@ use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
 use crate::service::caller::{Caller, Forwarding, margin};
 use crate::service::calls::Call;
+use crate::service::unary::Once;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -29,6 +30,7 @@ pub(super) struct Hop<'a> {
     /// Of the caller.
     pub identity: &'a str,
     pub group: GroupId,
+    pub once: Once,
     /// How long the peer may take.
     pub timeout: Duration,
     /// When this node stops waiting.
@@ -48,7 +50,7 @@ impl Service {
         let mut target = route.first().await?;
         loop {
             let result = match target {
-                Target::Here => self.answer_here::<C>(request, deadline).await,
+                Target::Here => self.answer_here::<C>(request, deadline, caller.once).await,
                 Target::Peer(to) => {
                     let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
                     let left = deadline.saturating_duration_since(clock::now());
@@ -57,6 +59,7 @@ impl Service {
                         method: C::METHOD,
                         identity,
                         group,
+                        once: caller.once,
                         timeout: left - margin(left),
                         deadline,
                     };
@@ -77,10 +80,15 @@ impl Service {
         request: &impl Message,
     ) -> Result<A, Failure> {
         let _hold = self.0.budget.take(request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
+        self.send(hop, request).await
+    }
+
+    async fn send<A: Message + Default>(&self, hop: Hop<'_>, request: &impl Message) -> Result<A, Failure> {
         let call = pb::ForwardedCall {
             method: hop.method.to_owned(),
             request: request.encode_to_vec().into(),
             identity: hop.identity.to_owned(),
+            once: hop.once.into_iter().flatten().collect(),
             timeout_us: hop.timeout.as_micros() as u64,
         };
         let answer = self.ask_peer(hop.to, hop.group, Body::Forwarded(call), hop.deadline).await;
@@ -89,6 +97,26 @@ impl Service {
             Body::ForwardedResponse(response) => A::decode(response).map_err(|_| garbled(hop.to)),
             _ => Err(garbled(hop.to)),
         }
+    }
+
+    /// Asks another node about itself, even while this one is overloaded.
+    pub(super) async fn ask_node<A: Message + Default>(
+        &self,
+        to: NodeId,
+        method: &'static str,
+    ) -> Result<A, Failure> {
+        let timeout = 2 * self.0.transport.options().connect_timeout;
+        let deadline = clock::now() + timeout;
+        self.send(Hop { to, method, identity: "", group: GroupId(0), once: None, timeout, deadline }, &())
+            .await
+    }
+
+    /// The nodes of the cluster, sorted by id.
+    pub(super) fn nodes(&self) -> Vec<v1::NodeAddress> {
+        let known = self.0.store.list_nodes().nodes.into_iter().filter(|node| !node.tombstone);
+        let mut nodes: Vec<_> = known.filter_map(|node| node.address).collect();
+        nodes.sort_by_key(|node| node.node_id);
+        nodes
     }
 
     async fn ask_peer(

@@ -1,5 +1,6 @@
 //! Every call passes the gate. It attaches the [`Caller`] and its pass, refuses what the call's row does not allow, and
 //! replaces the errors that tonic would return by itself, so that all errors come from the table in `status`.
+//! Requests other than gRPC go to `web`.
 
 use crate::accept::Origin;
 use crate::access::Need;
@@ -9,9 +10,10 @@ use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::rights::{self, Row};
 use crate::service::status::{self, Details};
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{Request, Response};
 use dtkv_contract::v1::failure::Reason;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,11 +27,13 @@ use tonic::{Code, Status};
 pub(super) struct Gate<S> {
     pub service: Service,
     pub routes: S,
+    /// The connections are beyond the limit.
+    pub is_late: bool,
 }
 
 impl<S> tower::Service<Request<Body>> for Gate<S>
 where
-    S: tower::Service<Request<Body>, Response = Response<Body>, Future: Send + 'static>,
+    S: tower::Service<Request<Body>, Response = Response<Body>, Error: 'static, Future: Send + 'static>,
 {
     type Response = Response<Body>;
     type Error = S::Error;
@@ -40,6 +44,9 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if !is_grpc(&request) {
+            return Box::pin(self.service.clone().answer_http(request, self.is_late).map(Ok));
+        }
         let (caller, invalid) = Caller::read(request.headers());
         // Health and reflection have the errors that their standards prescribe.
         let is_ours = request.uri().path().starts_with("/dtkv.");
@@ -72,6 +79,13 @@ where
                 .name_cluster(result.unwrap_or_else(|failure| service.status(caller, failure).into_http())))
         })
     }
+}
+
+/// A call of the contract needs no content type, unless it comes from a browser: any page can send one without.
+fn is_grpc(request: &Request<Body>) -> bool {
+    let headers = request.headers();
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        || !headers.contains_key(ORIGIN) && rights::row(request.uri().path()).is_some()
 }
 
 /// Runs a call until the cutoff. The clock decides, because on a busy node tonic's timer may fire together with ours.

@@ -3,8 +3,9 @@
 use crate::access::Pass;
 use crate::failure::Failure;
 use crate::service::Service;
+use crate::service::admission::Access;
 use crate::service::caller::Caller;
-use crate::service::calls::{self, Call};
+use crate::service::calls::{self, Call, Needs};
 use crate::service::plain_watch::StateWatch;
 use crate::service::rights::Audited;
 use dtkv_contract::v1;
@@ -16,12 +17,24 @@ type Answer<A> = Result<Response<A>, Status>;
 pub(super) type Answers<A> = Answer<BoxStream<'static, Result<A, Status>>>;
 
 impl Service {
-    /// Measures a call, and converts its failure into a status.
     async fn unary<C: Call>(&self, request: Request<C::Request>) -> Answer<C::Response> {
-        let (mut call, caller) = (self.0.metrics.call(C::METHOD), Caller::of(&request));
-        let result = self.answer_allowed::<C>(caller, &Pass::of(&request), &request.into_inner()).await;
-        call.ended(&result);
+        let caller = Caller::of(&request);
+        let result = self.answer_measured::<C>(caller, &Pass::of(&request), &request.into_inner()).await;
         result.map(Response::new).map_err(|failure| self.status(caller, failure))
+    }
+
+    /// Answers a client's call, whether it came by gRPC or HTTP.
+    pub(super) async fn answer_measured<C: Call>(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        request: &C::Request,
+    ) -> Result<C::Response, Failure> {
+        let mut call = self.0.metrics.call(C::METHOD);
+        let result = self.answer_allowed::<C>(caller, pass, request).await;
+        call.ended(&result);
+        call.access = result.is_ok().then(|| Access::of(C::destination(request).1 != Needs::Write));
+        result
     }
 
     /// Rights are checked, and writes audited, where the call enters.

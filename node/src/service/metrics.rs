@@ -4,12 +4,14 @@ use crate::accept::AcceptMetrics;
 use crate::clock;
 use crate::failure::Failure;
 use crate::service::admission::Access;
+use crate::service::history::Tally;
 use crate::service::status;
 use crate::telemetry::register;
 use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
 };
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Buckets from 50 us to 10 s.
@@ -29,6 +31,8 @@ pub struct ServiceMetrics {
     pub forward_seconds: HistogramVec,
     /// How often this node has asked its peers where a group is.
     pub lookups: IntCounter,
+    /// Responses of the HTTP API, by status.
+    pub http_responses: IntCounterVec,
     /// Connections of clients.
     pub accept: AcceptMetrics,
     /// Bytes of requests and responses in flight; set at each scrape.
@@ -40,6 +44,7 @@ struct FrameMetrics {
     frames: IntCounter,
     operations: IntCounter,
     seconds: Histogram,
+    tally: Arc<Tally>,
 }
 
 /// Counts one in a gauge until it is dropped.
@@ -64,6 +69,8 @@ pub struct Call<'a> {
     method: &'static str,
     started: Instant,
     outcome: &'static str,
+    /// Set for a call on keys that the store has answered.
+    pub(super) access: Option<Access>,
 }
 
 impl Call<'_> {
@@ -82,6 +89,7 @@ impl Drop for Call<'_> {
         let seconds = clock::now().duration_since(self.started).as_secs_f64();
         self.metrics.requests.with_label_values(&[self.method, self.outcome]).inc();
         self.metrics.request_seconds.with_label_values(&[self.method]).observe(seconds);
+        self.access.into_iter().for_each(|access| self.metrics.tally(access).add(1, seconds));
     }
 }
 
@@ -103,6 +111,7 @@ impl ServiceMetrics {
             frames: frames.with_label_values(&[access]),
             operations: operations.with_label_values(&[access]),
             seconds: seconds.with_label_values(&[access]),
+            tally: Arc::default(),
         };
         let metrics = ServiceMetrics {
             requests: counters(
@@ -132,6 +141,11 @@ impl ServiceMetrics {
                 "dtkv_service_group_lookups_total",
                 "Times that this node asked the others where a group is.",
             ),
+            http_responses: counters(
+                "dtkv_service_http_responses_total",
+                "Responses of the HTTP API and the console, by status.",
+                &["status"],
+            ),
             accept: AcceptMetrics {
                 open: gauge("dtkv_service_connections", "Open client connections."),
                 refused: counter(
@@ -152,7 +166,8 @@ impl ServiceMetrics {
     }
 
     fn register_own(&self, registry: &Registry) {
-        let all: [Box<dyn Collector>; 10] = [
+        let all: [Box<dyn Collector>; 11] = [
+            Box::new(self.http_responses.clone()),
             Box::new(self.requests.clone()),
             Box::new(self.request_seconds.clone()),
             Box::new(self.frames_refused.clone()),
@@ -171,7 +186,7 @@ impl ServiceMetrics {
 
     /// Starts to measure a unary call.
     pub fn call(&self, method: &'static str) -> Call<'_> {
-        Call { metrics: self, method, started: clock::now(), outcome: "cancelled" }
+        Call { metrics: self, method, started: clock::now(), outcome: "cancelled", access: None }
     }
 
     /// Counts an attempt to forward a call.
@@ -188,7 +203,14 @@ impl ServiceMetrics {
         let metrics = &self.frames[usize::from(access == Access::Read)];
         metrics.frames.inc();
         metrics.operations.inc_by(count.into());
-        metrics.seconds.observe(clock::now().duration_since(started).as_secs_f64());
+        let seconds = clock::now().duration_since(started).as_secs_f64();
+        metrics.seconds.observe(seconds);
+        metrics.tally.add(count, seconds);
+    }
+
+    /// The operations in frames and unary calls since the last sample of the history.
+    pub(super) fn tally(&self, access: Access) -> &Tally {
+        &self.frames[usize::from(access == Access::Read)].tally
     }
 
     /// Counts an open stream until the result is dropped.

@@ -139,6 +139,7 @@ impl Service {
             consistency,
             deadline: self.deadline(timeout),
             generation: frame.generation,
+            has_other_owner: false,
         })
     }
 }

@@ -25,11 +25,14 @@ use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
 use dtkv_contract::v1::{self, Code};
 use feed::{Changes, Feed};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use permit::Permit;
 use prost::Message;
 use std::time::{Duration, Instant};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
+
+/// The responses of a watch. The first one is ready at once.
+pub(super) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
 
 /// The request of a plain watch.
 pub(super) trait Plain: Message + Default + 'static {
@@ -71,18 +74,29 @@ struct Watcher<W> {
 }
 
 impl Service {
-    /// Opens a stream. It ends when the client is gone, when the node stops, and when no replica can serve it.
     pub(super) async fn open_plain_watch<W: Plain>(&self, request: Request<W>) -> Answers<W::Response> {
-        let (caller, pass, mut request) = (Caller::of(&request), Pass::of(&request), request.into_inner());
-        let permit = request.prepare().and_then(|()| Permit::new(pass, &request));
-        let mut permit = permit.map_err(|failure| self.status(caller, failure))?;
+        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
+        let status = move |failure| service.status(caller, failure);
+        let responses = self.plain_watch(caller, pass, request.into_inner()).await.map_err(&status)?;
+        Ok(Response::new(responses.map_err(status).boxed()))
+    }
+
+    /// Opens a stream. It ends when the client is gone, when the node stops, and when no replica can serve it.
+    pub(super) async fn plain_watch<W: Plain>(
+        &self,
+        caller: Caller,
+        pass: Pass,
+        mut request: W,
+    ) -> Result<Responses<W::Response>, Failure> {
+        request.prepare()?;
+        let mut permit = Permit::new(pass, &request)?;
         let (service, identity) = (self.clone(), String::new());
         let mut watcher = Watcher { service, caller, identity, request, source: None, is_over: false };
         let first = watcher.next(&mut permit).await?;
         let rest = stream::unfold((watcher, permit), |(mut watcher, mut permit)| async move {
             if watcher.is_over { None } else { Some((watcher.next(&mut permit).await, (watcher, permit))) }
         });
-        Ok(Response::new(stream::iter([Ok(first)]).chain(rest).boxed()))
+        Ok(stream::iter([Ok(first)]).chain(rest).boxed())
     }
 
     /// The next response to a request that a peer has forwarded.
@@ -111,12 +125,12 @@ impl Service {
 }
 
 impl<W: Plain> Watcher<W> {
-    async fn next(&mut self, permit: &mut Permit) -> Result<W::Response, Status> {
+    async fn next(&mut self, permit: &mut Permit) -> Result<W::Response, Failure> {
         let service = self.service.clone();
         permit.identity().clone_into(&mut self.identity);
         let result = service.unless_stopping(permit.during(self.find_next())).await;
         self.is_over = !result.as_ref().is_ok_and(|response| W::end(response).is_none());
-        result.map_err(|failure| service.status(self.caller, Failure { outcome_unknown: false, ..failure }))
+        result.map_err(|failure| Failure { outcome_unknown: false, ..failure })
     }
 
     async fn find_next(&mut self) -> Result<W::Response, Failure> {
@@ -195,6 +209,7 @@ impl<W: Plain> Watcher<W> {
                     method: W::METHOD,
                     identity: &self.identity,
                     group: self.request.group(),
+                    once: None,
                     timeout: wait,
                     deadline,
                 };

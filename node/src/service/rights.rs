@@ -2,6 +2,7 @@
 
 use crate::access::{Need, needs};
 use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::service::scan::{ScanRequest, ScanResponse};
 use crate::service::txn::read_op;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
@@ -84,6 +85,12 @@ guarded! {
     TxnRequest [compares, then_ops, else_ops, guard, session] => need(Need::Group);
 }
 
+impl Guarded for ScanRequest {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        need(Need::Read(&self.key));
+    }
+}
+
 /// The response of a unary call, as the audit sees it.
 pub(super) trait Audited {
     /// The index and the code of a write.
@@ -92,6 +99,7 @@ pub(super) trait Audited {
     }
 }
 
+impl Audited for ScanResponse {}
 impl Audited for v1::GetResponse {}
 impl Audited for v1::ListResponse {}
 impl Audited for v1::BatchGetResponse {}

@@ -9,12 +9,18 @@ use crate::service::reflection;
 use crate::tls::PortKind;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::kv_server::KvServer;
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::body::Body;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
@@ -28,6 +34,10 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
+/// Room for two of the longest keys in a URL, with every byte escaped.
+const HTTP1_HEAD_BYTES_MAX: usize = 64 << 10;
+/// Time until the head of the next request. Proxies usually close idle connections sooner, after 60 s.
+const HTTP1_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Health checks are the only requests that are read before the caller is known.
 const HEALTH_BYTES_MAX: usize = 1 << 10;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
@@ -63,20 +73,28 @@ impl Service {
         // A connection counts for its certificate or address even if it never makes a call.
         let has_room = |connection: &Connection| access.pass("", connection.connect_info(), None).is_ok();
         let incoming = port.incoming().try_filter(|connection| std::future::ready(has_room(connection)));
-        let (in_time, late) = apart(incoming);
+        // Every HTTP/1 connection keeps a sender until it ends.
+        let (http1_open, mut http1_ended) = mpsc::channel::<()>(1);
+        let service = self.clone();
+        let (in_time, late) = apart(incoming, move |connection| {
+            let open = http1_open.clone();
+            tokio::spawn(service.clone().serve_http1(connection).map(|()| drop(open)));
+        });
         // Responses may be larger than requests, for example for a batch of gets.
         let kv = KvServer::new(self.clone())
             .accept_compressed(Gzip)
             .max_decoding_message_size(options.request_bytes_max);
         let service = self.clone();
         let kv = InterceptedService::new(kv, move |request| service.check_cluster(request, false));
-        let service = self.clone();
-        let gate = layer_fn(move |routes: Routes| Gate { service: service.clone(), routes });
-        let mut server = self.configure(Server::builder().layer(gate.clone()));
+        let gate = |is_late| {
+            let service = self.clone();
+            layer_fn(move |routes: Routes| Gate { service: service.clone(), routes, is_late })
+        };
+        let mut server = self.configure(Server::builder().layer(gate(false)));
         let everything = self.with_administration(server.add_service(kv));
         let no_kv = KvServer::with_interceptor(self.clone(), self.refuse_late());
         let mut late_server = self
-            .configure(Server::builder().layer(gate))
+            .configure(Server::builder().layer(gate(true)))
             .max_connection_age(LATE_AGE_MAX)
             .max_connection_age_grace(LATE_GRACE);
         let administration = self.with_administration(late_server.add_service(no_kv));
@@ -84,16 +102,41 @@ impl Service {
             everything.serve_with_incoming_shutdown(in_time, stop.cancelled()),
             administration.serve_with_incoming_shutdown(late, stop.cancelled()),
         )?;
+        http1_ended.recv().await;
         Ok(())
     }
 
-    /// Refuses operations on late connections.
+    async fn serve_http1(self, connection: Connection) {
+        let (origin, is_late) = (connection.connect_info(), connection.is_late());
+        let answer = service_fn(|mut request: hyper::Request<Incoming>| {
+            request.extensions_mut().insert(origin.clone());
+            self.clone().answer_http(request.map(Body::new), is_late).map(Ok::<_, Infallible>)
+        });
+        let served = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(if is_late { LATE_AGE_MAX } else { HTTP1_IDLE_MAX })
+            .max_buf_size(HTTP1_HEAD_BYTES_MAX)
+            .keep_alive(!is_late)
+            .serve_connection(TokioIo::new(connection), answer);
+        let mut served = std::pin::pin!(served);
+        // An error means that the client has gone, or has sent something other than HTTP.
+        if self.0.stop.run_until_cancelled(served.as_mut()).await.is_none() {
+            served.as_mut().graceful_shutdown();
+            let _ = served.await;
+        }
+    }
+
+    /// The answer to operations on late connections.
+    pub(super) fn too_many_connections(&self) -> Failure {
+        let limit = self.0.options.connections_max;
+        Failure::overloaded(
+            format!("this node has {limit} client connections, which is its limit"),
+            LATE_RETRY_AFTER_MS,
+        )
+    }
+
     fn refuse_late(&self) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + use<> {
-        let message = format!(
-            "this node has {} client connections, which is its limit",
-            self.0.options.connections_max
-        );
-        let (service, failure) = (self.clone(), Failure::overloaded(message, LATE_RETRY_AFTER_MS));
+        let (service, failure) = (self.clone(), self.too_many_connections());
         move |request| Err(service.status(Caller::of(&request), failure.clone()))
     }
 
@@ -128,13 +171,18 @@ impl Service {
     }
 }
 
-/// Separates late connections from the others.
+/// Passes on the connections of HTTP/1, and separates the others into those in time and the late ones.
 fn apart(
     incoming: impl Stream<Item = io::Result<Connection>>,
+    serve_http1: impl Fn(Connection),
 ) -> (impl Stream<Item = io::Result<Connection>>, ReceiverStream<io::Result<Connection>>) {
     let (late, latecomers) = mpsc::channel(LATE_MAX as usize);
     let in_time = incoming.filter_map(move |connection| {
         std::future::ready(match connection {
+            Ok(connection) if connection.is_http1 => {
+                serve_http1(connection);
+                None
+            }
             Ok(connection) if connection.is_late() => {
                 // The channel has room for all late connections. Sending fails only when the service has
                 // stopped.

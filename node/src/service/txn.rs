@@ -5,7 +5,7 @@ use crate::group::reply::Answer;
 use crate::ids::GroupId;
 use crate::service::Service;
 use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
-use crate::service::unary::{node, not_a_result, owned};
+use crate::service::unary::{Once, node, not_a_result, owned};
 use bytes::Bytes;
 use dtkv_contract::check;
 use dtkv_contract::packed::txn::{self, Relation, Target, Txn, TxnResult};
@@ -19,6 +19,7 @@ impl Service {
         &self,
         deadline: Instant,
         request: &v1::TxnRequest,
+        once: Once,
     ) -> Result<v1::TxnResponse, Failure> {
         self.0.store.group(GroupId(request.group_id))?;
         let numbers: Vec<[u8; 8]> = request.compares.iter().map(number).collect();
@@ -28,7 +29,7 @@ impl Service {
             .collect::<Result<_, _>>()?;
         let then_ops = read_ops("then", request.group_id, &request.then_ops)?;
         let else_ops = read_ops("else", request.group_id, &request.else_ops)?;
-        let mut write = owned(Op::new(Kind::Txn, b"", b""), &request.session, &request.guard)?;
+        let mut write = owned(Op::new(Kind::Txn, b"", b""), &request.session, &request.guard, once)?;
         let caller = write.op.session.map(|(client, _)| client);
         // Checked before packing, because the layout cannot hold every key.
         if let Err(code) = check::check_rules(&write.op) {

@@ -23,7 +23,15 @@ pub(super) struct Write<'a> {
     generation: u64,
 }
 
+/// For a write with an idempotency key: the id of a session that holds only this write. The session of its owner cannot
+/// remember it, because idempotency keys have no order.
+pub(super) type Once = Option<[u8; 16]>;
+
 impl Write<'_> {
+    fn has_other_owner(&self) -> bool {
+        self.scope.zip(self.op.session).is_some_and(|(scope, (owner, _))| scope.client_id != owner)
+    }
+
     fn pack(&self) -> Vec<u8> {
         let mut ops = Vec::new();
         let Some(scope) = &self.scope else {
@@ -31,7 +39,7 @@ impl Write<'_> {
             return ops;
         };
         scope.pack(&mut ops);
-        Op { session: None, ..self.op }.pack(&mut ops);
+        Op { session: self.op.session.filter(|_| self.has_other_owner()), ..self.op }.pack(&mut ops);
         ops
     }
 }
@@ -138,6 +146,7 @@ impl Service {
             consistency: Consistency::Linearizable,
             deadline,
             generation: write.generation,
+            has_other_owner: write.has_other_owner(),
         })
         .await
     }
@@ -163,6 +172,7 @@ impl Service {
             consistency,
             deadline,
             generation: 0,
+            has_other_owner: false,
         })
         .await
     }
@@ -218,7 +228,7 @@ impl Service {
     }
 
     /// Reserves memory for a page of maximum size, because its size is not known yet.
-    fn hold_page(&self) -> Result<Hold, Failure> {
+    pub(super) fn hold_page(&self) -> Result<Hold, Failure> {
         self.0.budget.take(dtkv_contract::limits::LIST_BYTES_MAX + REQUEST_OVERHEAD_BYTES)
     }
 }
@@ -228,11 +238,15 @@ pub(super) fn owned<'a>(
     op: Op<'a>,
     session_of: &Option<v1::Session>,
     guard: &'a Option<v1::Guard>,
+    once: Once,
 ) -> Result<Write<'a>, Failure> {
     let (session, scope) = match session_of.as_ref().map(scope::of_session).transpose()? {
         None => (None, None),
         Some((client, scope)) => (Some((client, scope.map_or(0, |scope| scope.sequence))), scope),
     };
+    let only_write =
+        |client_id| Scope { client_id, sequence: 1, acknowledged_below: 0, operations: 1, is_retry: false };
+    let scope = once.map(only_write).or(scope);
     let guard = guard.as_ref().map(|guard| (guard.fencing_token, guard.lock.as_ref()));
     let generation = session_of.as_ref().map_or(0, |session| session.generation);
     Ok(Write { op: Op { session, guard, ..op }, scope, generation })
@@ -334,7 +348,7 @@ mod tests {
     #[test]
     fn a_session_needs_16_bytes() {
         let session = Some(v1::Session { client_id: Bytes::from_static(b"short"), ..Default::default() });
-        let failure = owned(put(), &session, &None).err().expect("must be refused");
+        let failure = owned(put(), &session, &None, None).err().expect("must be refused");
         assert!(failure.message.contains("5 bytes"), "{failure}");
     }
 
@@ -346,11 +360,11 @@ mod tests {
     fn a_request_with_a_sequence_gets_a_scope_of_its_own() {
         let client_id = Bytes::from_static(&[1; 16]);
         let session = v1::Session { client_id, retry: true, ..Default::default() };
-        let write = owned(put(), &Some(session.clone()), &None).expect("a write");
+        let write = owned(put(), &Some(session.clone()), &None, None).expect("a write");
         assert!(write.scope.is_none());
         assert_eq!(packed::ops(&write.pack()).next(), Some(Ok(Op { session: Some(([1; 16], 0)), ..put() })));
         let session = v1::Session { sequence: 7, acknowledged_below: 6, ..session };
-        let write = owned(put(), &Some(session.clone()), &None).expect("a write");
+        let write = owned(put(), &Some(session.clone()), &None, None).expect("a write");
         let scope =
             Scope { client_id: [1; 16], sequence: 7, acknowledged_below: 6, operations: 1, is_retry: true };
         assert_eq!(write.scope, Some(scope));
@@ -358,7 +372,7 @@ mod tests {
         let ops: Vec<_> = packed::ops(&packed).map(|op| op.expect("well formed")).collect();
         assert_eq!((Scope::read(&ops[0]), ops[1], ops.len()), (Some(scope), put(), 2));
         let session = v1::Session { acknowledged_below: 8, ..session };
-        let failure = owned(put(), &Some(session), &None).err().expect("must be refused");
+        let failure = owned(put(), &Some(session), &None, None).err().expect("must be refused");
         assert!(failure.message.contains("acknowledged_below is 8"), "{failure}");
     }
 }

@@ -15,7 +15,8 @@ pub(super) async fn run(store: Weak<Inner>) {
         if store.0.engine.format() >= FORMAT_VERSION {
             return;
         }
-        if store.all_know_newest_format() {
+        if store.all_know_newest_format().await {
+            store.0.transport.set_own_format(FORMAT_VERSION);
             let engine = store.0.engine.clone();
             match tokio::task::spawn_blocking(move || engine.upgrade_format()).await {
                 Ok(Ok(())) => {
@@ -28,7 +29,9 @@ pub(super) async fn run(store: Weak<Inner>) {
 }
 
 impl Store {
-    fn all_know_newest_format(&self) -> bool {
+    async fn all_know_newest_format(&self) -> bool {
+        // A node that is joining has its cluster id before it knows the other nodes.
+        let _changing = self.0.changing.lock().await;
         let others = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
         let others = others.map(|entry| entry.node).filter(|node| *node != self.node_id());
         // Asks all of them, because the first question connects to a node.

@@ -2,7 +2,7 @@
 
 use super::book::{AddressBook, NodeAddress};
 use crate::ids::NodeId;
-use crate::keyspace::FORMAT_VERSION;
+use crate::keyspace::{FORMAT_VERSION, OWNER_APART};
 use crate::peer_v1 as pb;
 
 /// Never changes. A new ability gets a new field in the hello; see `peer.proto`.
@@ -91,6 +91,18 @@ pub(super) fn judge(
     book.put(entry).map_err(|failure| Refusal::new("incarnation", failure.message))
 }
 
+/// Checks that the peer can apply the log of a node that writes this data format.
+pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
+    if own < OWNER_APART || hello.data_format >= OWNER_APART {
+        return Ok(());
+    }
+    let text = format!(
+        "n{} does not know data format {own} of this cluster; run 0.9.0 or later on it",
+        hello.node_id
+    );
+    Err(Refusal::new("version", text))
+}
+
 fn same_protocol(hello: &pb::Hello) -> Result<(), Refusal> {
     if hello.protocol_version == PROTOCOL_VERSION {
         return Ok(());
@@ -177,6 +189,14 @@ mod tests {
         let learned = judge(&identity(2), &book, &said).unwrap().unwrap();
         assert_eq!((learned.peer_address.as_str(), learned.incarnation.as_str()), ("h1:1", "i1"));
         assert_eq!(judge(&identity(2), &book, &said).unwrap(), None);
+    }
+
+    #[test]
+    fn an_earlier_release_is_refused_once_the_log_may_be_too_new_for_it() {
+        let new = hello(&identity(1), NodeId(2), pb::Lane::Append);
+        let old = pb::Hello { data_format: 2, ..new.clone() };
+        assert_eq!((knows_format(2, &old), knows_format(3, &new)), (Ok(()), Ok(())));
+        assert!(knows_format(3, &old).unwrap_err().message.contains("run 0.9.0 or later"));
     }
 
     #[test]

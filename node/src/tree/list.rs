@@ -6,7 +6,13 @@
 //! after that name, even if the node has been removed. A node that exists during the whole listing is
 //! therefore listed exactly once, whatever is created or removed in the meantime.
 //!
-//! Callers must treat the bytes as opaque. They contain the version (1 byte), the mode (1 byte: 0 direct,
+//! Callers must treat the bytes as opaque. They contain the version (1 byte), the mode (1 byte: 0 direct, 1
+//! recursive), the low half of the XXH3 of the directory's key (4 bytes, little endian), and the path of
+//! the last node relative to the directory. In a listing of the nodes that a client owns, they contain
+//! mode 2, the low half of the XXH3 of the client id, and the key of the last node.
+//!
+//! `keys_only` and `limit` may change from page to page. A continuation that is malformed, or belongs to
+//! another directory or mode, is refused with `INVALID_KEY`, even if the directory does not exist.
 
 use super::node::{ListedNode, Node, NodeView};
 use super::slab::Slot;
@@ -20,13 +26,7 @@ const TOKEN_VERSION: u8 = 1;
 const TOKEN_HEADER_BYTES: usize = 6;
 const MODE_OWNED: u8 = 2;
 
-/// recursive), the low half of the XXH3 of the directory's key (4 bytes, little endian), and the path of
-/// the last node relative to the directory. In a listing of the nodes that a client owns, they contain
-/// mode 2, the low half of the XXH3 of the client id, and the key of the last node.
-///
-/// `keys_only` and `limit` may change from page to page. A continuation that is malformed, or belongs to
-/// another directory or mode, is refused with `INVALID_KEY`, even if the directory does not exist.
-/// 1 Size that a listed node adds to a page besides its key and value.
+/// Size that a listed node adds to a page besides its key and value.
 const NODE_OVERHEAD_BYTES: usize = 64;
 
 /// Selects a directory and one page of its nodes.
@@ -74,7 +74,7 @@ impl Tree {
         Ok(fill_page(nodes, query.limit, query.keys_only, |last| token.write(&last.key[path_start..])))
     }
 
-    fn walk_from(&self, dir: Slot, after: Option<&[u8]>, deep: bool) -> Walk<'_> {
+    pub(super) fn walk_from(&self, dir: Slot, after: Option<&[u8]>, deep: bool) -> Walk<'_> {
         match after {
             Some(path) => Walk::after(self, dir, path, deep),
             None => Walk::new(self, dir, deep),
@@ -105,7 +105,7 @@ pub(super) fn fill_page<'a>(
     page
 }
 
-fn listed_bytes(node: &Node, keys_only: bool) -> usize {
+pub(super) fn listed_bytes(node: &Node, keys_only: bool) -> usize {
     let value = NodeView(node).value().filter(|_| !keys_only);
     NODE_OVERHEAD_BYTES + node.key.len() + value.map_or(0, |value| value.len())
 }

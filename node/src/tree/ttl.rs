@@ -94,6 +94,11 @@ impl Ttls {
         self.owned.get(owner)
     }
 
+    /// Returns all nodes with a TTL.
+    pub(super) fn all(&self) -> impl Iterator<Item = Slot> {
+        self.deadlines.iter().map(|(_, slot)| *slot)
+    }
+
     /// Returns the nodes with a TTL below a directory other than the root.
     pub(super) fn below(&self, dir: &[u8]) -> Vec<Slot> {
         let [from, to] = [b'.', b'.' + 1].map(|end| [dir, &[end]].concat());

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 use dtkv_client::LockToken;
+pub use dtkv_client::text::parse_duration;
 use dtkv_client::v1::Consistency;
 use serde::{Deserialize, Deserializer};
 use std::convert::Infallible;
@@ -71,21 +72,6 @@ impl FromStr for Rooted {
     fn from_str(text: &str) -> Result<Rooted, Infallible> {
         Ok(Rooted(if text == "." { String::new() } else { text.to_string() }))
     }
-}
-
-/// Reads `500ms`, `5s`, `2m` or `1h`.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let seconds = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err("use a number and a unit: 500ms, 5s, 2m, 1h".into()),
-    };
-    let number: f64 = number.parse().map_err(|_| format!("`{number}` is not a number"))?;
-    Duration::try_from_secs_f64(number * seconds).map_err(|e| e.to_string())
 }
 
 /// Writes a duration so that [`parse_duration`] can read it.

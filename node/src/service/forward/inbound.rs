@@ -6,7 +6,7 @@ use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
 use crate::service::audience::Audience;
 use crate::service::plain_watch::{Plain, StateWatch};
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX, calls, status};
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX, calls, history, overview, status};
 use crate::transport::ReplySender;
 use dtkv_contract::v1::WatchEventsRequest;
 use prost::Message;
@@ -50,9 +50,19 @@ impl Service {
             WatchEventsRequest::METHOD => {
                 self.watch_once::<WatchEventsRequest>(&call.identity, request, timeout).await
             }
+            overview::METHOD => Ok(self.report().encode_to_vec()),
+            history::METHOD => Ok(self.0.history.samples().encode_to_vec()),
             method => {
-                calls::answer_encoded(self, method, &call.identity, request, self.deadline(Some(timeout)))
-                    .await
+                let once = call.once[..].try_into().ok();
+                calls::answer_encoded(
+                    self,
+                    method,
+                    &call.identity,
+                    request,
+                    self.deadline(Some(timeout)),
+                    once,
+                )
+                .await
             }
         };
         Ok(Body::ForwardedResponse(response?.into()))

@@ -1,0 +1,60 @@
+//! The answer to a caller in plaintext on a port that requires TLS.
+
+use dtkv_credentials::connect::WANTS_TLS;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+const READ_BYTES_MAX: u64 = 256 << 10;
+
+/// Speaks just enough HTTP for a client to show why it is refused.
+pub(super) async fn ask_for_tls(mut socket: TcpStream, is_http1: bool, patience: Duration) -> io::Result<()> {
+    match is_http1 {
+        true => socket.write_all(bad_request().as_bytes()).await?,
+        false => go_away(&mut socket, patience).await?,
+    }
+    // Closing with unread bytes would reset the connection, and the text with it.
+    timeout(patience, tokio::io::copy(&mut socket.take(READ_BYTES_MAX), &mut tokio::io::sink()))
+        .await?
+        .map(drop)
+}
+
+fn bad_request() -> String {
+    let problem = serde_json::json!({
+        "title": "Bad Request",
+        "status": 400,
+        "code": "TLS_REQUIRED",
+        "detail": "this port requires TLS; use https://, and trust the ca.crt of the cluster",
+        "outcome": "did_not_happen",
+    });
+    let head = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/problem+json";
+    let body = format!("{problem}\n");
+    format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+async fn go_away(socket: &mut TcpStream, patience: Duration) -> io::Result<()> {
+    const HEADERS: u8 = 1;
+    const SETTINGS: u8 = 4;
+    const GOAWAY: u8 = 7;
+    const INADEQUATE_SECURITY: u8 = 12;
+    let frame =
+        |kind: u8, payload: &[u8]| [&[0, 0, payload.len() as u8, kind, 0, 0, 0, 0, 0], payload].concat();
+    let (reader, mut writer) = socket.split();
+    let (mut reader, mut sink) = (reader.take(READ_BYTES_MAX), tokio::io::sink());
+    writer.write_all(&frame(SETTINGS, &[])).await?;
+    // Clients show the text only if they have a call that fails with it.
+    let first_call = async {
+        let mut head = [0; 9];
+        while head[3] != HEADERS {
+            reader.read_exact(&mut head).await?;
+            let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+            tokio::io::copy(&mut (&mut reader).take(length.into()), &mut sink).await?;
+        }
+        io::Result::Ok(())
+    };
+    let _ = timeout(patience, first_call).await;
+    let payload = [&[0, 0, 0, 0, 0, 0, 0, INADEQUATE_SECURITY], WANTS_TLS.as_bytes()].concat();
+    writer.write_all(&frame(GOAWAY, &payload)).await
+}

@@ -1,0 +1,223 @@
+//! The load of the last 15 minutes. Each node keeps its own in memory, and the node that a client asks adds them up.
+
+mod tally;
+
+pub(super) use tally::Tally;
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::ids::NodeId;
+use crate::service::Service;
+use crate::service::admission::Access;
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+use tally::Sum;
+
+/// Under this name, nodes ask each other for their [`Samples`].
+pub const METHOD: &str = "History";
+
+const INTERVAL_MS: u64 = 5_000;
+const SAMPLES_MAX: usize = 180;
+
+/// One interval on one node.
+#[derive(Clone, prost::Message)]
+pub struct Sample {
+    /// Time since its end. Unlike a time of day, it means the same on every node.
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub length_ms: u64,
+    #[prost(uint32, repeated, tag = "3")]
+    pub writes: Vec<u32>,
+    #[prost(uint32, repeated, tag = "4")]
+    pub reads: Vec<u32>,
+    #[prost(uint64, tag = "5")]
+    pub disk_free_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub memory_bytes: u64,
+}
+
+/// The history of one node, oldest first.
+#[derive(prost::Message)]
+pub struct Samples {
+    #[prost(message, repeated, tag = "1")]
+    pub samples: Vec<Sample>,
+}
+
+/// This node's samples, each with its end.
+#[derive(Default)]
+pub struct History(Mutex<VecDeque<(Instant, Sample)>>);
+
+/// The load of the last 15 minutes on the nodes that respond.
+#[derive(Serialize, JsonSchema)]
+pub struct Load {
+    interval_ms: u64,
+    /// Wall clock of the node that answers, in ms since the Unix epoch.
+    time_ms: u64,
+    /// Oldest first.
+    samples: Vec<Interval>,
+}
+
+/// A batch or transaction counts as one operation. Percentiles are absent if there was none.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Interval {
+    /// The end of the interval.
+    time_ms: u64,
+    writes_per_second: f64,
+    reads_per_second: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    write_p50_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    write_p99_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read_p50_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read_p99_ms: Option<f64>,
+    /// Of the node with the least.
+    disk_free_bytes: u64,
+    /// Of the node with the most.
+    memory_bytes: u64,
+}
+
+impl History {
+    fn push(&self, end: Instant, sample: Sample) {
+        let mut samples = self.0.lock();
+        if samples.len() == SAMPLES_MAX {
+            samples.pop_front();
+        }
+        samples.push_back((end, sample));
+    }
+
+    pub fn samples(&self) -> Samples {
+        let now = clock::now();
+        let aged = |(end, sample): &(Instant, Sample)| Sample {
+            age_ms: (now - *end).as_millis() as u64,
+            ..sample.clone()
+        };
+        Samples { samples: self.0.lock().iter().map(aged).collect() }
+    }
+}
+
+impl Service {
+    /// Takes a sample at the end of every interval of the wall clock, so that all nodes do it at about the same time.
+    pub async fn keep_history(&self) -> Infallible {
+        loop {
+            let (start, now_ms) = (clock::now(), clock::wall_ms());
+            tokio::time::sleep(Duration::from_millis(nearest_end(now_ms) + INTERVAL_MS - now_ms)).await;
+            let end = clock::now();
+            let sample = Sample {
+                age_ms: 0,
+                length_ms: (end - start).as_millis() as u64,
+                writes: self.0.metrics.tally(Access::Write).take(),
+                reads: self.0.metrics.tally(Access::Read).take(),
+                disk_free_bytes: self.0.store.identity().disk_free_bytes,
+                memory_bytes: self.0.memory.bytes(),
+            };
+            self.0.history.push(end, sample);
+        }
+    }
+
+    /// The load of one node, or of all that respond.
+    pub(super) async fn load(&self, only: Option<NodeId>) -> Result<Load, Failure> {
+        let of = async |node: NodeId| -> Result<_, Failure> {
+            let is_own = node == self.0.store.node_id();
+            let samples = if is_own { self.0.history.samples() } else { self.ask_node(node, METHOD).await? };
+            Ok((samples, clock::wall_ms()))
+        };
+        let nodes: Vec<NodeId> = self.nodes().iter().map(|node| NodeId(node.node_id)).collect();
+        let histories = match only {
+            Some(node) if nodes.contains(&node) => vec![of(node).await?],
+            Some(node) => {
+                return Err(Failure::invalid(format!(
+                    "the cluster has no node {node}; /v1/status lists its nodes"
+                )));
+            }
+            None => {
+                futures::future::join_all(nodes.into_iter().map(&of)).await.into_iter().flatten().collect()
+            }
+        };
+        Ok(Load { interval_ms: INTERVAL_MS, time_ms: clock::wall_ms(), samples: merge(histories) })
+    }
+}
+
+fn nearest_end(time_ms: u64) -> u64 {
+    (time_ms + INTERVAL_MS / 2) / INTERVAL_MS * INTERVAL_MS
+}
+
+/// Each history comes with the time at which it arrived.
+fn merge(histories: Vec<(Samples, u64)>) -> Vec<Interval> {
+    let (mut intervals, mut complete_ms) = (BTreeMap::<u64, Vec<Sample>>::new(), u64::MAX);
+    for (Samples { samples }, arrived_ms) in histories {
+        let end = |sample: &Sample| nearest_end(arrived_ms.saturating_sub(sample.age_ms));
+        // An interval that some nodes have not ended yet would look like a drop.
+        complete_ms = complete_ms.min(samples.last().map_or(u64::MAX, end));
+        samples.into_iter().for_each(|sample| intervals.entry(end(&sample)).or_default().push(sample));
+    }
+    intervals.range(..=complete_ms).map(|(time_ms, samples)| Interval::of(*time_ms, samples)).collect()
+}
+
+impl Interval {
+    fn of(time_ms: u64, samples: &[Sample]) -> Interval {
+        let measure = |tally: fn(&Sample) -> &Vec<u32>| {
+            let per_ms = |sample| {
+                tally(sample).iter().copied().map(f64::from).sum::<f64>() / sample.length_ms.max(1) as f64
+            };
+            let (per_ms, sum) = (samples.iter().map(per_ms).sum::<f64>(), Sum::of(samples.iter().map(tally)));
+            ((per_ms * 1e4).round() / 10.0, sum.percentile_ms(50), sum.percentile_ms(99))
+        };
+        let (writes_per_second, write_p50_ms, write_p99_ms) = measure(|sample| &sample.writes);
+        let (reads_per_second, read_p50_ms, read_p99_ms) = measure(|sample| &sample.reads);
+        Interval {
+            time_ms,
+            writes_per_second,
+            reads_per_second,
+            write_p50_ms,
+            write_p99_ms,
+            read_p50_ms,
+            read_p99_ms,
+            disk_free_bytes: samples.iter().map(|sample| sample.disk_free_bytes).min().unwrap_or(0),
+            memory_bytes: samples.iter().map(|sample| sample.memory_bytes).max().unwrap_or(0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(age_ms: u64, writes: u32, seconds: f64) -> Sample {
+        let tally = Tally::default();
+        tally.add(writes, seconds);
+        Sample {
+            age_ms,
+            length_ms: INTERVAL_MS,
+            writes: tally.take(),
+            reads: tally.take(),
+            ..Sample::default()
+        }
+    }
+
+    #[test]
+    fn percentiles_are_those_of_all_operations_in_intervals_that_every_node_has_ended() {
+        let fast = Samples { samples: vec![sample(5_020, 980, 0.002), sample(20, 1, 0.0)] };
+        let slow = Samples { samples: vec![sample(4_900, 20, 0.3)] };
+        let merged = merge(vec![(fast, 100_030), (slow, 100_040), (Samples::default(), 100_000)]);
+        let [only] = &merged[..] else { panic!("{merged:?}") };
+        assert_eq!((only.time_ms, only.writes_per_second, only.read_p50_ms), (95_000, 200.0, None));
+        for (found, expected) in [(only.write_p50_ms, 2.0), (only.write_p99_ms, 300.0)] {
+            assert!((found.unwrap() / expected - 1.0).abs() < 0.1, "{only:?}");
+        }
+    }
+
+    #[test]
+    fn the_oldest_samples_make_room() {
+        let history = History::default();
+        (0..200).for_each(|writes| history.push(clock::now(), sample(0, writes, 1e9)));
+        let samples = history.samples().samples;
+        assert_eq!((samples.len(), samples[0].writes.last()), (SAMPLES_MAX, Some(&20)));
+    }
+}

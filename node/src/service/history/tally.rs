@@ -1,0 +1,53 @@
+//! Counts operations by their duration. Counts of several nodes can be added up, which percentiles cannot.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// The buckets reach from 10 us to 10 s, and a percentile is off by at most 9 %. Nodes exchange them, so they never change.
+const BUCKETS: usize = 80;
+const FIRST_SECONDS: f64 = 0.000_01;
+const BUCKETS_PER_DOUBLING: f64 = 4.0;
+
+/// The operations since the last [`Tally::take`].
+pub struct Tally([AtomicU32; BUCKETS]);
+
+impl Default for Tally {
+    fn default() -> Tally {
+        Tally([const { AtomicU32::new(0) }; BUCKETS])
+    }
+}
+
+impl Tally {
+    pub fn add(&self, operations: u32, seconds: f64) {
+        let bucket = ((seconds / FIRST_SECONDS).log2() * BUCKETS_PER_DOUBLING) as usize;
+        self.0[bucket.min(BUCKETS - 1)].fetch_add(operations, Ordering::Relaxed);
+    }
+
+    /// The count in each bucket.
+    pub fn take(&self) -> Vec<u32> {
+        self.0.iter().map(|count| count.swap(0, Ordering::Relaxed)).collect()
+    }
+}
+
+/// The sum of several tallies.
+pub struct Sum([u64; BUCKETS]);
+
+impl Sum {
+    pub fn of<'a>(tallies: impl Iterator<Item = &'a Vec<u32>>) -> Sum {
+        let mut sums = [0; BUCKETS];
+        for tally in tallies {
+            sums.iter_mut().zip(tally).for_each(|(sum, count)| *sum += u64::from(*count));
+        }
+        Sum(sums)
+    }
+
+    /// None without operations.
+    pub fn percentile_ms(&self, percent: u64) -> Option<f64> {
+        let (rank, mut seen) = ((self.0.iter().sum::<u64>() * percent).div_ceil(100).max(1), 0);
+        let bucket = self.0.iter().position(|count| {
+            seen += count;
+            seen >= rank
+        })?;
+        let middle = FIRST_SECONDS * ((bucket as f64 + 0.5) / BUCKETS_PER_DOUBLING).exp2();
+        Some((middle * 1e6).round() / 1e3)
+    }
+}

@@ -1,0 +1,130 @@
+//! Merges what the replicas of each group report.
+
+use super::{Answer, Answers};
+use dtkv_contract::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Under load, a healthy follower is a few dozen entries behind.
+const LAG_ENTRIES_MAX: u64 = 1_000;
+
+#[derive(Serialize, JsonSchema)]
+pub struct GroupStatus {
+    pub id: u32,
+    pub state: GroupState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<u64>,
+    /// Number of nodes in the tree, without the root.
+    keys: u64,
+    /// Size of the tree in memory.
+    bytes: u64,
+    /// Number of temporary nodes and lock entries.
+    temporary: u64,
+    pub replicas: Vec<ReplicaStatus>,
+    #[serde(skip)]
+    pub has_quorum: bool,
+}
+
+/// A `degraded` group serves, but one of its voters is not `ok`.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum GroupState {
+    Ok,
+    Degraded,
+    Unavailable,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct ReplicaStatus {
+    pub node: u64,
+    role: Role,
+    pub state: ReplicaState,
+    /// Number of committed entries that it lacks.
+    pub lag: u64,
+}
+
+#[derive(PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Role {
+    Leader,
+    Follower,
+    Learner,
+}
+
+/// A replica is `away` if its node does not respond, and `stopped` if it has failed or is missing there.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplicaState {
+    Ok,
+    Lagging,
+    Away,
+    Stopped,
+}
+
+pub(super) fn merge(answers: &Answers) -> Vec<GroupStatus> {
+    let mut groups = BTreeMap::<u32, Vec<&v1::GroupStatus>>::new();
+    for replica in answers.values().filter_map(Answer::report).flat_map(|report| &report.replicas) {
+        groups.entry(replica.group_id).or_default().push(replica);
+    }
+    groups.values().filter_map(|reported| group(answers, reported)).collect()
+}
+
+fn group(answers: &Answers, reported: &[&v1::GroupStatus]) -> Option<GroupStatus> {
+    // A replica that is cut off may have a higher term than the leader, and a new one has no configuration.
+    let best = reported.iter().max_by_key(|own| {
+        (!own.voters.is_empty(), own.config_index, own.ready, own.term, own.role() == v1::Role::Leader)
+    })?;
+    let members: BTreeSet<u64> = match best.voters.is_empty() {
+        true => reported.iter().map(|own| own.node_id).collect(),
+        false => best.voters.iter().chain(&best.outgoing_voters).chain(&best.learners).copied().collect(),
+    };
+    let own = |node: u64| reported.iter().find(|own| own.node_id == node).copied();
+    let replicas: Vec<_> =
+        members.into_iter().map(|node| replica(node, answers.get(&node), own(node), best)).collect();
+    let runs = |node: &&u64| replicas.iter().any(|replica| replica.node == **node && replica.state.runs());
+    let is_majority = |voters: &[u64]| 2 * voters.iter().filter(runs).count() > voters.len();
+    let has_quorum =
+        is_majority(&best.voters) && (best.outgoing_voters.is_empty() || is_majority(&best.outgoing_voters));
+    let leader = replicas.iter().find(|replica| replica.role == Role::Leader).map(|replica| replica.node);
+    let is_well =
+        |replica: &ReplicaStatus| replica.state == ReplicaState::Ok || replica.role == Role::Learner;
+    let state = match has_quorum && leader.is_some() {
+        true if replicas.iter().all(is_well) => GroupState::Ok,
+        true => GroupState::Degraded,
+        false => GroupState::Unavailable,
+    };
+    let temporary = answers.get(&best.node_id)?.report()?.temporary.get(&best.group_id).copied().unwrap_or(0);
+    let (id, keys, bytes) = (best.group_id, best.tree_nodes.saturating_sub(1), best.tree_bytes);
+    Some(GroupStatus { id, state, leader, keys, bytes, temporary, replicas, has_quorum })
+}
+
+fn replica(
+    node: u64,
+    answer: Option<&Answer>,
+    own: Option<&v1::GroupStatus>,
+    best: &v1::GroupStatus,
+) -> ReplicaStatus {
+    // From the leader's report alone, because reports are made at different times.
+    let progress = best.peers.iter().find(|peer| peer.node_id == node);
+    let lag = progress.map_or(0, |peer| best.commit_index.saturating_sub(peer.match_index));
+    let is_behind = lag > LAG_ENTRIES_MAX || progress.is_some_and(|peer| peer.snapshot_in_flight);
+    let state = match answer {
+        None | Some(Answer::Silent) => ReplicaState::Away,
+        Some(Answer::Report(_)) if own.is_none_or(|own| !own.failure.is_empty()) => ReplicaState::Stopped,
+        _ if is_behind || best.ready && own.is_some_and(|own| !own.ready) => ReplicaState::Lagging,
+        _ => ReplicaState::Ok,
+    };
+    let role = match best.learners.contains(&node) {
+        true => Role::Learner,
+        false if node == best.leader_id && best.ready && state.runs() => Role::Leader,
+        false => Role::Follower,
+    };
+    ReplicaStatus { node, role, state, lag }
+}
+
+impl ReplicaState {
+    fn runs(self) -> bool {
+        matches!(self, ReplicaState::Ok | ReplicaState::Lagging)
+    }
+}

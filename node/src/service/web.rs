@@ -1,0 +1,71 @@
+//! The HTTP API and the console, on the client ports. Requests become the calls of gRPC, so they have the same rights,
+//! audit, limits and forwarding.
+//!
+//! `browser` refuses foreign pages. `routes` lists what there is, with its `parameters`; both the dispatch and `openapi`
+//! read that list. A request is an `exchange`, with a `query`, a `body`, `conditions`, and for writes a `writer`. It ends in
+//! a `reply` or a `problem`. `read`, `events`, `write`, `batch`, `txn`, `locks`, `owners` and `cluster` answer it, and
+//! `node` shows a node of the tree. `console` serves static files.
+
+mod batch;
+mod body;
+mod browser;
+mod cluster;
+mod conditions;
+mod console;
+mod events;
+mod exchange;
+mod locks;
+mod node;
+mod openapi;
+mod owners;
+mod parameters;
+mod problem;
+mod query;
+mod read;
+mod reply;
+mod routes;
+mod txn;
+mod write;
+mod writer;
+
+use crate::service::Service;
+use axum::http::{HeaderValue, Method, Request, Response};
+use axum::response::IntoResponse;
+use exchange::Exchange;
+use reply::Reply;
+use tonic::body::Body;
+
+/// Unless a response has its own. A browser that opens a value neither runs it, nor keeps it, nor shows it to other pages.
+const PROTECTION: [(&str, &str); 5] = [
+    ("cache-control", "no-store"),
+    ("content-security-policy", "default-src 'none'; frame-ancestors 'none'; sandbox"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+impl Service {
+    /// Answers a request that is not gRPC.
+    pub(super) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
+        let is_head = request.method() == Method::HEAD;
+        let reply =
+            if is_late { Err(self.too_many_connections().into()) } else { self.dispatch(request).await };
+        let mut response = reply.into_response();
+        for (name, value) in PROTECTION {
+            response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+        }
+        self.0.metrics.http_responses.with_label_values(&[response.status().as_str()]).inc();
+        self.name_cluster(response.map(|body| if is_head { Body::empty() } else { Body::new(body) }))
+    }
+
+    async fn dispatch(&self, request: Request<Body>) -> Reply {
+        let (head, body) = request.into_parts();
+        let file = console::file(&head);
+        browser::check(&head, file.is_some(), |host| self.has_name(host))?;
+        if let Some(file) = file {
+            return Ok(file);
+        }
+        let route = routes::find(&head.method, head.uri.path())?;
+        (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await
+    }
+}

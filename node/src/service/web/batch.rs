@@ -1,0 +1,91 @@
+//! Many gets, puts or removes in one step.
+
+use super::body::{self, bounded};
+use super::exchange::Exchange;
+use super::node::ItemResult;
+use super::parameters::PARENTS;
+use super::problem::{Problem, accepted};
+use super::reply::{self, Headers, Reply};
+use crate::service::calls;
+use bytes::Bytes;
+use dtkv_contract::v1::{self, Code};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, bound = "T: Deserialize<'de>")]
+#[schemars(rename = "{T}Batch", bound = "T: JsonSchema")]
+pub struct Batch<T> {
+    /// 1 to 1,024.
+    #[serde(deserialize_with = "bounded")]
+    items: Vec<T>,
+}
+
+/// A key, either as text or in base64.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Key {
+    key: Option<String>,
+    key_base64: Option<String>,
+}
+
+/// A key and a value, each either as text or in base64.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct KeyValue {
+    key: Option<String>,
+    key_base64: Option<String>,
+    value: Option<String>,
+    value_base64: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct BatchResult {
+    index: u64,
+    /// One for each item, in order.
+    results: Vec<ItemResult>,
+}
+
+fn keys(exchange: &Exchange) -> Result<Vec<Bytes>, Problem> {
+    let Batch::<Key> { items } = body::json(&exchange.body)?;
+    body::each("items", items, |item| body::bytes("key", item.key, item.key_base64))
+}
+
+pub async fn get(exchange: Exchange) -> Reply {
+    let request = v1::BatchGetRequest {
+        group_id: exchange.group_id,
+        keys: keys(&exchange)?,
+        consistency: exchange.query.consistency(),
+    };
+    let v1::BatchGetResponse { index, items, lag_ms, .. } =
+        exchange.call::<calls::BatchGet>(&request).await?;
+    let results = items.iter().map(|item| ItemResult::new(item.code(), item.node.as_ref())).collect();
+    Ok(reply::json(&BatchResult { index, results }).with("dtkv-index", index).with_any("dtkv-lag-ms", lag_ms))
+}
+
+pub async fn put(exchange: Exchange) -> Reply {
+    let Batch::<KeyValue> { items } = body::json(&exchange.body)?;
+    let items = body::each("items", items, |item| {
+        let key = body::bytes("key", item.key, item.key_base64)?;
+        Ok(v1::KeyValue { key, value: body::bytes("value", item.value, item.value_base64)? })
+    })?;
+    let (group_id, create_parents, guard) =
+        (exchange.group_id, exchange.query.flag(PARENTS), exchange.guard()?);
+    let request = v1::BatchPutRequest { group_id, items, create_parents, session: None, guard };
+    written(&exchange.write::<calls::BatchPut>(&request).await?)
+}
+
+pub async fn remove(exchange: Exchange) -> Reply {
+    let (group_id, session, guard) = (exchange.group_id, exchange.owner()?.session(), exchange.guard()?);
+    let request = v1::BatchRemoveRequest { group_id, keys: keys(&exchange)?, session, guard };
+    written(&exchange.write::<calls::BatchRemove>(&request).await?)
+}
+
+/// The first item that was refused sets the status, so that `curl --fail` notices it.
+fn written(done: &v1::BatchWriteResponse) -> Reply {
+    accepted(done.code(), "")?;
+    let codes: Vec<Code> = done.codes().collect();
+    let result = |code| accepted(code, "").map(|()| ItemResult::new(code, None));
+    let results = body::each("items", codes.clone(), result).map_err(|problem| problem.in_batch(&codes))?;
+    Ok(reply::json(&BatchResult { index: done.index, results }).with("dtkv-index", done.index))
+}

@@ -1,0 +1,90 @@
+//! Keeps foreign pages from using a node through the browser of a visitor who can reach it.
+//!
+//! A browser sends the `Origin` of the page with every write, and it must be this port. That is not enough: a page can make
+//! its own name resolve to a node (DNS rebinding). So a browser must also use a name that is known to be this node's.
+
+use super::problem::Problem;
+use crate::service::Service;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use std::net::IpAddr;
+
+/// Other sites may link to a request that `is_public`.
+pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Result<(), Problem> {
+    let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let (origin, site) = (header("origin"), header("sec-fetch-site"));
+    if origin.is_none()
+        && site.is_none()
+        && !header("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"))
+    {
+        return Ok(());
+    }
+    let refuse = |detail: String| Err(Problem::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
+    let authority =
+        header("host").or(head.uri.authority().map(|authority| authority.as_str())).unwrap_or_default();
+    let name = host(authority);
+    if name.parse::<IpAddr>().is_err() && !name.eq_ignore_ascii_case("localhost") && !is_own(name) {
+        return refuse(format!(
+            "browsers may not use this node under the name {name:.255}; use its IP address or `dtkv console`, or add \
+             the name to the setting listen.browser_hosts"
+        ));
+    }
+    // Any scheme, because a proxy may have ended TLS.
+    let is_here =
+        |origin: &str| origin.split_once("://").is_some_and(|(_, from)| from.eq_ignore_ascii_case(authority));
+    if !origin.is_none_or(is_here) || !is_public && !matches!(site, None | Some("same-origin" | "none")) {
+        return refuse(
+            "pages of other sites may not use this node; a proxy must pass on the header Host".to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// Without port and brackets.
+fn host(authority: &str) -> &str {
+    match authority.strip_prefix('[') {
+        Some(rest) => rest.split_once(']').map_or(authority, |(address, _)| address),
+        None => authority.split_once(':').map_or(authority, |(name, _)| name),
+    }
+}
+
+impl Service {
+    pub(super) fn has_name(&self, name: &str) -> bool {
+        let is_same = |own: &String| host(own).eq_ignore_ascii_case(name);
+        self.0.options.browser_hosts.iter().any(is_same)
+            || self.0.store.external_address(self.0.store.node_id()).iter().any(is_same)
+            || self
+                .0
+                .access
+                .entrance
+                .tls
+                .loaded()
+                .is_some_and(|tls| tls.credentials.names().iter().any(is_same))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn browsers_need_a_known_name_and_a_page_of_this_port() {
+        for (host, name, value, is_allowed) in [
+            ("any.example", "user-agent", "curl/8.5.0", true),
+            ("any.example", "user-agent", "Mozilla/5.0", false),
+            ("any.example", "origin", "http://any.example", false),
+            ("127.0.0.1.any.example", "sec-fetch-site", "same-origin", false),
+            ("kv.example", "origin", "https://KV.example", true),
+            ("[::1]:9332", "origin", "http://[::1]:9332", true),
+            ("localhost:9332", "origin", "http://localhost:9332", true),
+            ("localhost:9332", "origin", "http://localhost:8080", false),
+            ("10.0.0.1:9332", "origin", "null", false),
+            ("10.0.0.1:9332", "sec-fetch-site", "none", true),
+            ("10.0.0.1:9332", "sec-fetch-site", "same-site", false),
+        ] {
+            let request = axum::http::Request::get("/").header("host", host).header(name, value);
+            let result = check(&request.body(()).unwrap().into_parts().0, false, |name| name == "kv.example");
+            assert_eq!(result.is_ok(), is_allowed, "{host}, {name}: {value}");
+        }
+    }
+}

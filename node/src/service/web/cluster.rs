@@ -1,0 +1,73 @@
+//! The calls that are not about keys.
+
+use super::exchange::Exchange;
+use super::parameters::NODE;
+use super::reply::{self, Reply};
+use crate::access::Right;
+use crate::failure::Failure;
+use crate::ids::NodeId;
+use dtkv_contract::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+#[derive(Serialize, JsonSchema)]
+pub struct Identity {
+    /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME` or, without credentials, `anyone`.
+    identity: String,
+    /// `off`, `log` or `enforce`.
+    mode: String,
+    may_operate: bool,
+    /// When the credentials expire, in ms since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_ms: Option<u64>,
+    rights: Vec<Right>,
+}
+
+/// Each idempotency key takes one session of its group.
+#[derive(Serialize, JsonSchema)]
+pub struct Limits {
+    key_bytes_max: u32,
+    lock_key_bytes_max: u32,
+    value_bytes_max: u32,
+    batch_items_max: u32,
+    batch_bytes_max: u32,
+    list_bytes_max: u32,
+    request_bytes_max: u32,
+    request_timeout_ms: u32,
+    sessions_max: u32,
+    session_idle_ms: u32,
+    ttl_ms_max: u64,
+}
+
+pub async fn status(exchange: Exchange) -> Reply {
+    Ok(reply::typed(reply::JSON, exchange.service.overview().await))
+}
+
+pub async fn history(exchange: Exchange) -> Reply {
+    let _hold = exchange.service.hold_page()?;
+    let load = exchange.service.load(exchange.query.number(NODE).map(NodeId)).await;
+    Ok(reply::json(&load.map_err(|failure| Failure { outcome_unknown: false, ..failure })?))
+}
+
+pub async fn who_am_i(exchange: Exchange) -> Reply {
+    let v1::WhoAmIResponse { identity, mode, may_operate, not_after, .. } = exchange.pass.describe();
+    let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
+    Ok(reply::json(&Identity { identity, mode, may_operate, expires_ms, rights: exchange.pass.rights() }))
+}
+
+pub async fn limits(exchange: Exchange) -> Reply {
+    let all = exchange.service.limits_response();
+    Ok(reply::json(&Limits {
+        key_bytes_max: all.key_bytes_max,
+        lock_key_bytes_max: all.lock_key_bytes_max,
+        value_bytes_max: all.value_bytes_max,
+        batch_items_max: all.batch_items_max,
+        batch_bytes_max: all.batch_bytes_max,
+        list_bytes_max: all.list_bytes_max,
+        request_bytes_max: all.request_bytes_max,
+        request_timeout_ms: all.request_timeout_ms,
+        sessions_max: all.sessions_max,
+        session_idle_ms: all.session_idle_ms,
+        ttl_ms_max: all.ttl_ms_max,
+    }))
+}

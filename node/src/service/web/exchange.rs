@@ -1,0 +1,131 @@
+//! A request that has been let in, and the calls that are made for it.
+
+use super::body;
+use super::parameters::{IF_MATCH, IF_NONE_MATCH, Parameter, TIMEOUT};
+use super::problem::Problem;
+use super::query::{self, Query};
+use super::routes::Route;
+use crate::accept::Origin;
+use crate::access::{Need, Pass};
+use crate::failure::Failure;
+use crate::service::admission::Hold;
+use crate::service::caller::Caller;
+use crate::service::calls::Call;
+use crate::service::cluster::is_accepted;
+use crate::service::plain_watch::{Plain, Responses};
+use crate::service::{Service, status};
+use axum::http::StatusCode;
+use axum::http::header::{ACCEPT, AUTHORIZATION};
+use axum::http::request::Parts;
+use bytes::Bytes;
+use dtkv_contract::cluster_id;
+use dtkv_credentials::access_file::ANYONE;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::body::Body;
+
+pub struct Exchange {
+    pub service: Service,
+    pub pass: Pass,
+    pub head: Parts,
+    pub group_id: u32,
+    /// The end of the path: a key or an owner.
+    pub key: Bytes,
+    pub query: Query,
+    pub body: Bytes,
+    _holds: Vec<Hold>,
+}
+
+impl Exchange {
+    /// Reads the body only for a caller that some rule names.
+    pub async fn begin(
+        service: Service,
+        route: &Route,
+        mut head: Parts,
+        body: Body,
+    ) -> Result<Exchange, Problem> {
+        let pass = let_in(&service, route, &mut head)?;
+        let (group, key) = route.matches(head.uri.path()).unwrap_or_default();
+        let group_id =
+            group.parse().map_err(|_| Problem::invalid("a group is a number, like 1").at(group))?;
+        let (key, query) =
+            (query::decode(key), Query::parse(head.uri.query().unwrap_or_default(), route.parameters())?);
+        for Parameter { name, .. } in [IF_MATCH, IF_NONE_MATCH] {
+            if head.headers.contains_key(name)
+                && !head.method.is_safe()
+                && route.parameters().all(|known| known.name != name)
+            {
+                return Err(Problem::invalid(format!(
+                    "this call cannot check {name}; use the conditions of a transaction"
+                )));
+            }
+        }
+        let (body, _holds) = body::read(&service, route.takes, &head.headers, body).await?;
+        Ok(Exchange { service, pass, head, group_id, key, query, body, _holds })
+    }
+
+    /// All lines of a header, as one list.
+    pub fn header(&self, header: Parameter) -> Option<String> {
+        let lines = self.head.headers.get_all(header.name).iter();
+        lines
+            .map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned())
+            .reduce(|all, line| all + "," + &line)
+    }
+
+    /// Whether `Accept` names JSON, and prefers nothing else to it.
+    pub fn wants_json(&self) -> bool {
+        let lines = self.head.headers.get_all(ACCEPT).iter().filter_map(|line| line.to_str().ok());
+        let ranges = lines.flat_map(|line| line.split(',')).map(|range| {
+            let mut parts = range.split(';').map(str::trim);
+            let is_json = parts.next().is_some_and(|kind| kind.eq_ignore_ascii_case(super::reply::JSON));
+            let quality: f32 = parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0);
+            ((quality * 1_000.0) as u32, is_json)
+        });
+        matches!(ranges.max(), Some((1.., true)))
+    }
+
+    /// For a call that begins now.
+    pub fn caller(&self) -> Caller {
+        let timeout = self.query.number(TIMEOUT).map(Duration::from_millis);
+        Caller { deadline: Some(self.service.deadline(timeout)), ..Caller::default() }
+    }
+
+    pub async fn call<C: Call>(&self, request: &C::Request) -> Result<C::Response, Failure> {
+        self.call_as::<C>(self.caller(), request).await
+    }
+
+    pub async fn call_as<C: Call>(
+        &self,
+        caller: Caller,
+        request: &C::Request,
+    ) -> Result<C::Response, Failure> {
+        let mut pass = self.pass.for_call(C::METHOD);
+        // The rules may have changed while the request waited for a lock or for its body.
+        pass.renew()?;
+        self.service.answer_measured::<C>(caller, &pass, request).await
+    }
+
+    pub async fn watch<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
+        self.service.plain_watch(self.caller(), self.pass.for_call(W::METHOD), request).await
+    }
+}
+
+fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Problem> {
+    let origin = head.extensions.remove::<Arc<Origin>>();
+    let origin = origin.ok_or_else(|| Failure::internal("the request has not come through a client port"))?;
+    let pass = service.0.access.pass(route.name, origin, head.headers.remove(AUTHORIZATION))?;
+    pass.require(0, Need::AnyRule).map_err(|failure| match pass.identity() {
+        ANYONE => {
+            let detail =
+                "this cluster needs credentials; send `Authorization: Bearer TOKEN`, or a client certificate";
+            Problem::new(StatusCode::UNAUTHORIZED, failure.reason.as_str_name(), detail)
+        }
+        _ => failure.into(),
+    })?;
+    let own = service.0.store.cluster_id();
+    let wanted = head.headers.get(cluster_id::METADATA).and_then(|id| id.to_str().ok()).unwrap_or_default();
+    if !is_accepted(&own, wanted, false) {
+        return Err(status::from_v1(cluster_id::mismatch(&own, wanted)).into());
+    }
+    Ok(pass)
+}

@@ -1,0 +1,173 @@
+//! Locks. Unlike a gRPC call, a request can wait for its grant: the node keeps its place in the queue.
+
+use super::exchange::Exchange;
+use super::node::Node;
+use super::parameters::{HOLD, WAIT};
+use super::problem::{Problem, accepted};
+use super::query::encode;
+use super::reply::{self, Headers, Reply};
+use super::write::written;
+use super::writer::Owner;
+use crate::clock;
+use crate::failure::Failure;
+use crate::service::TIMEOUT_MAX;
+use crate::service::calls::{self, Needs};
+use crate::service::forward::may_retry;
+use crate::service::plain_watch::StateWatch;
+use crate::service::scan::ScanRequest;
+use dtkv_contract::packed::lock::{LockEntry, entry_key};
+use dtkv_contract::v1::{self, Code};
+use futures::TryStreamExt;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+const HOLD_MS: u64 = 30_000;
+/// How long a place in the queue lasts, and a grant until its request has taken it. So a caller that has gone, or its
+/// node, holds up the others only briefly.
+const PLACE: Duration = Duration::from_secs(6);
+
+/// A lock that the caller holds.
+#[derive(Serialize, JsonSchema)]
+pub struct Grant {
+    code: &'static str,
+    index: u64,
+    /// Renews and releases the lock.
+    owner: String,
+    /// Higher with every grant.
+    fencing_token: u64,
+    /// For the parameter of this name, percent-encoded.
+    guard: String,
+}
+
+/// The queue of a lock.
+#[derive(Serialize, JsonSchema)]
+pub struct Queue {
+    /// Absent if the lock is free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder: Option<Node>,
+    /// The next holder first.
+    waiting: Vec<Node>,
+}
+
+pub async fn acquire(exchange: Exchange) -> Reply {
+    let (owner, wait) =
+        (exchange.contender()?, Duration::from_millis(exchange.query.number(WAIT).unwrap_or(0)));
+    if wait > TIMEOUT_MAX {
+        return Err(Problem::invalid("wait is at most 1h; repeat the request to wait longer"));
+    }
+    let (group_id, key, until) = (exchange.group_id, exchange.key.clone(), clock::now() + wait);
+    let take = v1::TryLockRequest {
+        group_id,
+        key,
+        hold_ms: hold_ms(&exchange),
+        wait_ms: 0,
+        session: owner.session(),
+    };
+    let mut answer = exchange.write::<calls::TryLock>(&take).await?;
+    if answer.code() == Code::LockByOther && !wait.is_zero() {
+        wait_in_queue(&exchange, owner, &take, until).await?;
+        answer = exchange.call::<calls::TryLock>(&take).await?;
+        if answer.code() == Code::LockBySelf {
+            answer.set_code(Code::Success);
+        }
+    }
+    granted(&exchange, owner, answer)
+}
+
+/// Returns when the owner holds the lock, or the time is over.
+async fn wait_in_queue(
+    exchange: &Exchange,
+    owner: Owner,
+    take: &v1::TryLockRequest,
+    until: Instant,
+) -> Result<(), Failure> {
+    loop {
+        let left = until.saturating_duration_since(clock::now());
+        let (hold_ms, wait_ms) = (PLACE.as_millis() as u64, left.min(PLACE).as_millis() as u64);
+        if wait_ms == 0 {
+            return Ok(());
+        }
+        match exchange.call::<calls::TryLock>(&v1::TryLockRequest { hold_ms, wait_ms, ..take.clone() }).await
+        {
+            Ok(answer) if answer.code() != Code::LockByOther => return Ok(()),
+            // Like a read, it can be repeated after a change of leader.
+            Err(failure) if !may_retry(Needs::FreshRead, &failure) => return Err(failure),
+            _ => {}
+        }
+        if let Ok(granted) = tokio::time::timeout(left.min(PLACE / 3), grant(exchange, owner)).await {
+            // The loop asks the leader, because the replica of the watch may still show an earlier grant.
+            granted?;
+        }
+    }
+}
+
+/// Waits until the owner's entry has a fencing token.
+async fn grant(exchange: &Exchange, owner: Owner) -> Result<(), Failure> {
+    let keys = vec![v1::WatchedKey { key: entry_key(&exchange.key, &owner.0).into(), index: None }];
+    let request = v1::WatchStateRequest { group_id: exchange.group_id, keys, ..Default::default() };
+    let mut responses = exchange.watch(StateWatch::new(request)).await?;
+    let is_granted =
+        |state: &v1::WatchedState| LockEntry::read(&state.value).is_some_and(|entry| entry.token != 0);
+    while responses.try_next().await?.is_some_and(|response| !response.states.iter().any(is_granted)) {}
+    Ok(())
+}
+
+pub async fn renew(exchange: Exchange) -> Reply {
+    let (group_id, key, owner, guard) =
+        (exchange.group_id, exchange.key.clone(), exchange.owner()?, exchange.guard()?);
+    let request = v1::UpdateLeaseRequest {
+        group_id,
+        key,
+        hold_ms: hold_ms(&exchange),
+        session: owner.session(),
+        guard,
+    };
+    granted(&exchange, owner, exchange.write::<calls::UpdateLease>(&request).await?)
+}
+
+pub async fn release(exchange: Exchange) -> Reply {
+    let (group_id, key, session) = (exchange.group_id, exchange.key.clone(), exchange.owner()?.session());
+    let done = exchange
+        .write::<calls::Unlock>(&v1::UnlockRequest { group_id, key, session, guard: exchange.guard()? })
+        .await?;
+    accepted(done.code(), &exchange.key).map(|()| written(done, None))
+}
+
+pub async fn show(exchange: Exchange) -> Reply {
+    let (group_id, key, consistency) =
+        (exchange.group_id, exchange.key.clone(), exchange.query.consistency());
+    let request =
+        ScanRequest { group_id, key, consistency, limit: u32::MAX, keys_only: true, ..Default::default() };
+    let page = exchange.call::<calls::Scan>(&request).await?;
+    match &page.directory {
+        None if page.code() == Code::NotFound => {}
+        Some(node) if !(node.lock && node.dir) => accepted(Code::NotLockNode, &exchange.key)?,
+        Some(_) if !page.next.is_empty() => {
+            return Err(Problem::invalid(
+                "the queue is larger than 1 MiB; list the lock in pages, under keys/",
+            ));
+        }
+        _ => accepted(page.code(), &exchange.key)?,
+    }
+    let mut entries: Vec<Node> = page.nodes.iter().map(Node::from).collect();
+    entries.sort_by_key(|entry| entry.ticket);
+    let mut entries = entries.into_iter();
+    Ok(reply::json(&Queue { holder: entries.next(), waiting: entries.collect() })
+        .with("dtkv-index", page.index))
+}
+
+fn hold_ms(exchange: &Exchange) -> u64 {
+    exchange.query.number(HOLD).unwrap_or(HOLD_MS)
+}
+
+fn granted(exchange: &Exchange, owner: Owner, answer: v1::LockResponse) -> Reply {
+    accepted(answer.code(), &exchange.key)?;
+    let v1::LockResponse { index, fencing_token, .. } = answer;
+    let guard = format!("{}:{fencing_token}", encode(&exchange.key));
+    let grant = Grant { code: answer.code().as_str_name(), index, owner: owner.text(), fencing_token, guard };
+    Ok(reply::json(&grant)
+        .with("dtkv-index", index)
+        .with("dtkv-owner", grant.owner)
+        .with("dtkv-guard", grant.guard))
+}

@@ -1,0 +1,110 @@
+//! The OpenAPI document, made from the routes and the types that answer them.
+
+use super::events::Event;
+use super::parameters::{Kind, Parameter, WATCH};
+use super::problem::Problem;
+use super::reply::{BYTES, EVENTS, JSON, PROBLEM, TEXT};
+use super::routes::{ROUTES, Route, Takes};
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+use std::sync::LazyLock;
+
+pub static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
+
+/// The calls on a group return those that apply.
+const HEADERS: [(&str, &str); 8] = [
+    ("ETag", "The update index of the node that was read, in quotes."),
+    ("Link", "The next page, with `rel=\"next\"`."),
+    ("Dtkv-Index", "The index that a read saw, or at which a write was applied."),
+    ("Dtkv-Kind", "The kind of the node that was read."),
+    ("Dtkv-Ttl-Ms", "The remaining TTL of the node that was read."),
+    ("Dtkv-Owner", "The id of the owner."),
+    ("Dtkv-Lag-Ms", "The highest possible age of the data of a stale read."),
+    ("Dtkv-Guard", "The guard of a lock that was granted."),
+];
+
+fn document() -> Value {
+    let settings = SchemaSettings::draft2020_12()
+        .with(|settings| settings.definitions_path = "/components/schemas".into());
+    let (mut schemas, mut paths) = (settings.into_generator(), json!({}));
+    for route in ROUTES {
+        paths[route.path][route.method.to_lowercase()] = operation(route, &mut schemas);
+    }
+    let header = |(name, about): (&str, &str)| {
+        (name.to_owned(), json!({"description": about, "schema": {"type": "string"}}))
+    };
+    json!({
+        "openapi": "3.1.0",
+        "info": {"title": "DtKV", "version": env!("CARGO_PKG_VERSION"), "summary": "Any node answers any call."},
+        "security": [{}, {"token": []}, {"certificate": []}],
+        "paths": paths,
+        "components": {
+            "schemas": schemas.take_definitions(true),
+            "headers": Map::from_iter(HEADERS.map(header)),
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}, "certificate": {"type": "mutualTLS"}},
+        },
+    })
+}
+
+fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
+    let in_path =
+        route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).map(|name| {
+            let kind = if name == "group" { Kind::Number(1, u32::MAX.into()) } else { Kind::Text };
+            json!({"name": name, "in": "path", "required": true, "schema": schema(kind)})
+        });
+    let mut operation = json!({
+        "operationId": route.name,
+        "summary": route.about,
+        "parameters": Vec::from_iter(in_path.chain(route.parameters().map(parameter))),
+        "responses": responses(route, schemas),
+    });
+    operation["requestBody"] = match route.takes {
+        Takes::Nothing => return operation,
+        Takes::Value => json!({"content": {BYTES: {"schema": {"type": "string", "format": "binary"}}}}),
+        Takes::Json(describe) => json!({"required": true, "content": {JSON: {"schema": describe(schemas)}}}),
+    };
+    operation
+}
+
+fn responses(route: &Route, schemas: &mut SchemaGenerator) -> Value {
+    let mut all = json!({
+        "200": {"description": "Done.", "content": {JSON: {"schema": (route.returns)(schemas)}}},
+        "default": {"description": "Failed.", "content": {PROBLEM: {"schema": schemas.subschema_for::<Problem>()}}},
+    });
+    if route.path.contains("{group}") {
+        for (name, _) in HEADERS {
+            all["200"]["headers"][name] = json!({"$ref": format!("#/components/headers/{name}")});
+        }
+    }
+    if matches!(route.takes, Takes::Value) {
+        all["201"] = all["200"].clone();
+        all["201"]["description"] = json!("Created.");
+    }
+    if route.parameters().any(|parameter| parameter.name == WATCH.name) {
+        all["304"] = json!({"description": "The node still has the ETag in If-None-Match."});
+        let content = &mut all["200"]["content"];
+        content[TEXT] =
+            json!({"schema": {"type": "string", "description": "A value, or a line for each node."}});
+        content[BYTES] = json!({});
+        // OpenAPI 3.1 cannot describe the items of a stream.
+        content[EVENTS] = json!({"x-data-schema": schemas.subschema_for::<Event>()});
+    }
+    all
+}
+
+fn parameter(Parameter { name, kind, is_required, about }: Parameter) -> Value {
+    let place = if kind == Kind::Header { "header" } else { "query" };
+    json!({"name": name, "in": place, "required": is_required, "description": about, "schema": schema(kind)})
+}
+
+fn schema(kind: Kind) -> Value {
+    match kind {
+        Kind::Flag => json!({"type": "boolean"}),
+        Kind::Number(from, u64::MAX) => json!({"type": "integer", "format": "uint64", "minimum": from}),
+        Kind::Number(from, to) => json!({"type": "integer", "minimum": from, "maximum": to}),
+        Kind::Time => json!({"type": "string", "pattern": "^[0-9]+(\\.[0-9]+)?(ms|s|m|h)$"}),
+        Kind::Choice(words) => json!({"type": "string", "enum": words}),
+        Kind::Text | Kind::Header => json!({"type": "string"}),
+    }
+}

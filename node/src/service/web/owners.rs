@@ -1,0 +1,72 @@
+//! Everything that one owner has in a group.
+
+use super::exchange::Exchange;
+use super::node::Node;
+use super::parameters::{AFTER, KEYS_ONLY};
+use super::problem::{Problem, accepted};
+use super::query::encode;
+use super::read::{limit, link};
+use super::reply::{self, Headers, Reply};
+use super::writer::Owner;
+use crate::service::calls;
+use dtkv_contract::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// One page of an owner's temporary nodes and lock entries.
+#[derive(Serialize, JsonSchema)]
+pub struct Owned {
+    index: u64,
+    nodes: Vec<Node>,
+    /// The `after` of the next page, percent-encoded. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Counted {
+    index: u64,
+    /// Number of nodes that were renewed or removed. A directory counts once.
+    count: u32,
+}
+
+/// Here an id is taken as it is, so that an administrator can name the owners of others.
+fn owner(exchange: &Exchange) -> Result<Owner, Problem> {
+    match uuid::Uuid::try_parse_ascii(&exchange.key) {
+        Ok(id) => Ok(Owner(id.into_bytes())),
+        Err(_) => exchange.owner_named(&exchange.key),
+    }
+}
+
+pub async fn list(exchange: Exchange) -> Reply {
+    let request = v1::ListOwnedRequest {
+        group_id: exchange.group_id,
+        client_id: owner(&exchange)?.0.to_vec().into(),
+        consistency: exchange.query.consistency(),
+        limit: limit(&exchange),
+        continuation: exchange.query.text(AFTER).unwrap_or_default(),
+        keys_only: exchange.query.flag(KEYS_ONLY),
+    };
+    let page = exchange.call::<calls::ListOwned>(&request).await?;
+    accepted(page.code(), "").map_err(|_| Problem::invalid("after must be `next` of the previous page"))?;
+    let next = (!page.continuation.is_empty()).then(|| encode(&page.continuation));
+    let owned = Owned { index: page.index, nodes: page.nodes.iter().map(Node::from).collect(), next };
+    Ok(reply::json(&owned)
+        .with("dtkv-index", page.index)
+        .with_any("link", owned.next.map(|next| link(&exchange, &next))))
+}
+
+pub async fn renew(exchange: Exchange) -> Reply {
+    let request = v1::KeepAliveRequest { group_id: exchange.group_id, session: owner(&exchange)?.session() };
+    counted(exchange.write::<calls::KeepAlive>(&request).await?)
+}
+
+pub async fn remove(exchange: Exchange) -> Reply {
+    let request = v1::DropOwnerRequest { group_id: exchange.group_id, session: owner(&exchange)?.session() };
+    counted(exchange.write::<calls::DropOwner>(&request).await?)
+}
+
+fn counted(done: v1::OwnedResponse) -> Reply {
+    accepted(done.code(), "")?;
+    Ok(reply::json(&Counted { index: done.index, count: done.count }).with("dtkv-index", done.index))
+}

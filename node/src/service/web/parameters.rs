@@ -1,0 +1,88 @@
+//! What a request can say in its query and headers.
+
+/// A parameter of some routes.
+#[derive(Clone, Copy)]
+pub struct Parameter {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub is_required: bool,
+    pub about: &'static str,
+}
+
+/// All kinds but `Header` are in the query.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    /// `?name`, or with `true` or `false`.
+    Flag,
+    /// From, and up to.
+    Number(u64, u64),
+    /// Like `30s`.
+    Time,
+    Text,
+    Choice(&'static [&'static str]),
+    Header,
+}
+
+impl Parameter {
+    pub const fn required(self) -> Parameter {
+        Parameter { is_required: true, ..self }
+    }
+}
+
+macro_rules! parameters {
+    ($(#[doc = $about:literal] $constant:ident = $name:literal, $kind:expr;)*) => {$(
+        pub const $constant: Parameter =
+            Parameter { name: $name, kind: $kind, is_required: false, about: $about.trim_ascii() };
+    )*};
+}
+
+parameters! {
+    /// How long the node waits for the group. Default: `limits.request_timeout_ms`.
+    TIMEOUT = "timeout", Kind::Time;
+    /// How fresh the read must be.
+    CONSISTENCY = "consistency", Kind::Choice(&["linearizable", "lease", "stale"]);
+    /// Omits the values from JSON, listings and events.
+    KEYS_ONLY = "keys_only", Kind::Flag;
+    /// Everything below the directory.
+    RECURSIVE = "recursive", Kind::Flag;
+    /// Maximum number of nodes in a page. Default: 1,000.
+    LIMIT = "limit", Kind::Number(1, 10_000);
+    /// The page begins after this: `next` of the previous page or, in a directory, any key below it.
+    AFTER = "after", Kind::Text;
+    /// Number of nodes to leave out before the page.
+    SKIP = "skip", Kind::Number(0, u32::MAX as u64);
+    /// Only nodes whose path below the directory contains this, in any ASCII case.
+    SEARCH = "search", Kind::Text;
+    /// Only temporary nodes and lock entries.
+    TEMPORARY = "temporary", Kind::Flag;
+    /// Counts the nodes instead of returning them.
+    COUNT = "count", Kind::Flag;
+    /// Sends every change, or the latest state, as server-sent events.
+    WATCH = "watch", Kind::Choice(&["", "events", "state"]);
+    /// First index whose events a watch sends. Default: only new ones.
+    FROM = "from", Kind::Number(0, u64::MAX);
+    /// Creates missing parent directories.
+    PARENTS = "parents", Kind::Flag;
+    /// Creates a directory. The body must be empty.
+    DIR = "dir", Kind::Flag;
+    /// The node expires after this time unless it is renewed.
+    TTL = "ttl", Kind::Time;
+    /// The owner of temporary nodes and locks: a name, or an id of 32 hex digits.
+    OWNER = "owner", Kind::Text;
+    /// `LOCK:TOKEN`: only while the lock is held with this fencing token.
+    GUARD = "guard", Kind::Text;
+    /// How long the grant lasts unless it is renewed. Default: 30s.
+    HOLD = "hold", Kind::Time;
+    /// How long to wait in the queue of the lock, up to 1h. Default: 0s.
+    WAIT = "wait", Kind::Time;
+    /// Only the node with this id.
+    NODE = "node", Kind::Number(1, u64::MAX);
+    /// Only if the node has this ETag or, with `*`, exists.
+    IF_MATCH = "If-Match", Kind::Header;
+    /// Only if the node does not have this ETag or, with `*`, does not exist.
+    IF_NONE_MATCH = "If-None-Match", Kind::Header;
+    /// The same request with the same key happens only once.
+    IDEMPOTENCY_KEY = "Idempotency-Key", Kind::Header;
+    /// A watch continues after this event.
+    LAST_EVENT_ID = "Last-Event-ID", Kind::Header;
+}

@@ -1,0 +1,142 @@
+//! Errors, as the problem details of RFC 9457.
+
+use super::reply::{self, Headers};
+use crate::audit::shortened;
+use crate::failure::Failure;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use dtkv_contract::v1::Code;
+use dtkv_contract::v1::failure::Reason;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Why a request has failed.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Problem {
+    /// The name of the status.
+    title: &'static str,
+    status: u16,
+    /// Like `NOT_FOUND` or `TIMEOUT`. Later releases add codes.
+    code: &'static str,
+    /// What was wrong, and what to do.
+    detail: Box<str>,
+    outcome: Outcome,
+    /// Of a batch: the code of each item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    codes: Option<Box<[&'static str]>>,
+    #[serde(skip)]
+    header: Option<(&'static str, Box<str>)>,
+}
+
+/// Whether the request has changed anything. `partial`: some items of a batch have.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Outcome {
+    DidNotHappen,
+    Unknown,
+    Partial,
+}
+
+impl Problem {
+    /// A definite failure.
+    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<Box<str>>) -> Problem {
+        let header = (status == StatusCode::UNAUTHORIZED).then(|| ("www-authenticate", "Bearer".into()));
+        let (title, outcome) = (status.canonical_reason().unwrap_or_default(), Outcome::DidNotHappen);
+        Problem { title, status: status.as_u16(), code, detail: detail.into(), outcome, codes: None, header }
+    }
+
+    pub fn invalid(detail: impl Into<String>) -> Problem {
+        Failure::invalid(detail).into()
+    }
+
+    /// Says which part of the request has failed.
+    pub fn at(self, place: impl AsRef<[u8]>) -> Problem {
+        match place.as_ref() {
+            [] => self,
+            place => Problem { detail: format!("{}: {}", shortened(place), self.detail).into(), ..self },
+        }
+    }
+
+    pub fn with_header(self, name: &'static str, value: String) -> Problem {
+        Problem { header: Some((name, value.into())), ..self }
+    }
+
+    pub fn in_batch(self, codes: &[Code]) -> Problem {
+        let outcome = if codes.iter().copied().any(is_success) { Outcome::Partial } else { self.outcome };
+        Problem { outcome, codes: Some(codes.iter().map(Code::as_str_name).collect()), ..self }
+    }
+}
+
+pub fn is_success(code: Code) -> bool {
+    matches!(code, Code::Success | Code::SuccessOverwrite | Code::LockBySelf)
+}
+
+/// Turns a refusal by the store into a problem.
+pub fn accepted(code: Code, place: impl AsRef<[u8]>) -> Result<(), Problem> {
+    if is_success(code) { Ok(()) } else { Err(Problem::from(code).at(place)) }
+}
+
+impl From<Code> for Problem {
+    fn from(code: Code) -> Problem {
+        let status = match code {
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::InvalidKey
+            | Code::KeyTooLong
+            | Code::InvalidValue
+            | Code::InvalidTtl
+            | Code::ClientReqError
+            | Code::IndexAhead => StatusCode::BAD_REQUEST,
+            Code::ValueTooLong => StatusCode::PAYLOAD_TOO_LARGE,
+            Code::CasMismatch => StatusCode::PRECONDITION_FAILED,
+            Code::Compacted => StatusCode::GONE,
+            _ => StatusCode::CONFLICT,
+        };
+        let detail = match code {
+            Code::ParentDirNotExists => {
+                "the parent directory is missing; create it first or, for a key, add ?parents"
+            }
+            Code::HasChildren => "the directory is not empty; remove its children first, or add ?recursive",
+            Code::IsTempNode => "the node is temporary; add ?ttl, or remove it first",
+            Code::InvalidValue => {
+                "values have at least 1 byte; send one as the body, or add ?dir for a directory"
+            }
+            code => dtkv_client::explain(code),
+        };
+        let outcome = if code == Code::SessionExpired { Outcome::Unknown } else { Outcome::DidNotHappen };
+        Problem { outcome, ..Problem::new(status, code.as_str_name(), detail) }
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Problem {
+        let status = match failure.reason {
+            Reason::InvalidArgument => StatusCode::BAD_REQUEST,
+            Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Reason::Forbidden => StatusCode::FORBIDDEN,
+            Reason::GroupNotFound | Reason::GroupDestroyed => StatusCode::NOT_FOUND,
+            Reason::ClusterMismatch => StatusCode::MISDIRECTED_REQUEST,
+            Reason::Overloaded => StatusCode::TOO_MANY_REQUESTS,
+            Reason::Internal | Reason::Unspecified => StatusCode::INTERNAL_SERVER_ERROR,
+            // For calls on keys, the only precondition is that the leader's release knows them.
+            Reason::NotLeader | Reason::GroupNotReady | Reason::Stopping | Reason::Precondition => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Reason::Timeout => StatusCode::GATEWAY_TIMEOUT,
+        };
+        let outcome = if failure.outcome_unknown { Outcome::Unknown } else { Outcome::DidNotHappen };
+        let problem =
+            Problem { outcome, ..Problem::new(status, failure.reason.as_str_name(), failure.message) };
+        match failure.retry_after_ms {
+            Some(ms) => problem.with_header("retry-after", ms.div_ceil(1_000).to_string()),
+            None => problem,
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status).expect("it came from a status");
+        let response = (status, reply::typed(reply::PROBLEM, reply::line(&self))).into_response();
+        self.header.into_iter().fold(response, |response, (name, value)| response.with(name, value))
+    }
+}

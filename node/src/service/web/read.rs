@@ -1,0 +1,187 @@
+//! Reads a value, or a page of a directory.
+
+use super::conditions::Conditions;
+use super::events;
+use super::exchange::Exchange;
+use super::node::{self, Node};
+use super::parameters::{AFTER, COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH};
+use super::problem::{Problem, accepted};
+use super::query::encode;
+use super::reply::{self, Headers, Reply};
+use crate::clock;
+use crate::service::calls;
+use crate::service::scan::{ScanRequest, ScanResponse};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use dtkv_contract::v1::{self, Code};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::time::Duration;
+
+/// A search in JSON returns a page after this time, even an empty one, so that its caller can show progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A node and, for a directory, one page of what is below it.
+#[derive(Serialize, JsonSchema)]
+pub struct Found {
+    #[serde(flatten)]
+    node: Node,
+    /// The index that the read saw.
+    index: u64,
+    /// Of a stale read: the highest possible age of its data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_ms: Option<u64>,
+    #[serde(flatten)]
+    page: Option<Page>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Page {
+    nodes: Vec<Node>,
+    /// The `after` of the next page, percent-encoded. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+    /// Number of nodes that were examined for this page.
+    scanned: u64,
+    /// Number of their children, with `recursive`.
+    discovered: u64,
+    /// Number of those that passed the filters.
+    matched: u32,
+}
+
+pub async fn get(exchange: Exchange) -> Reply {
+    let Exchange { group_id, ref key, ref query, .. } = exchange;
+    if query.text(WATCH).is_some() {
+        return events::watch(&exchange).await;
+    }
+    query.refuse(&[FROM], "without watch")?;
+    let request = v1::GetRequest { group_id, key: key.clone(), consistency: query.consistency() };
+    let found = exchange.call::<calls::Get>(&request).await?;
+    let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
+    // With the index, the caller can watch for the key from here on.
+    let missing = || Problem::from(code).at(key).with_header("dtkv-index", index.to_string());
+    let mut node = node.ok_or_else(missing)?;
+    let response = if Conditions::of(&exchange).is_unchanged(&node)? {
+        StatusCode::NOT_MODIFIED.into_response()
+    } else if node.dir {
+        return list(&exchange).await;
+    } else {
+        value(&exchange, &mut node, index, lag_ms)
+    };
+    Ok(described(response, &node, index, lag_ms))
+}
+
+fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
+    if exchange.wants_json() {
+        node.value.take_if(|_| exchange.query.flag(KEYS_ONLY) && !node.lock);
+        return reply::json(&Found { node: Node::from(&*node), index, lag_ms, page: None });
+    }
+    let value = node.value.take().unwrap_or_default();
+    reply::typed(if node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value)
+}
+
+fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
+    response
+        .with("etag", format_args!("\"{}\"", node.update_index))
+        .with("vary", "accept")
+        .with("dtkv-index", index)
+        .with("dtkv-kind", node::kind(node))
+        .with_any("dtkv-ttl-ms", node.ttl_remaining_ms)
+        .with_any("dtkv-owner", node.owner.as_deref().map(node::hex))
+        .with_any("dtkv-lag-ms", lag_ms)
+}
+
+async fn list(exchange: &Exchange) -> Reply {
+    let ScanResponse { directory, index, lag_ms, nodes, next, scanned, discovered, matched, .. } =
+        scan(exchange).await?;
+    let mut directory = directory.ok_or(Code::NotFound)?;
+    let next = (!next.is_empty()).then(|| encode(&next));
+    // The directory may have changed since the get.
+    let response = if Conditions::of(exchange).is_unchanged(&directory)? {
+        StatusCode::NOT_MODIFIED.into_response()
+    } else if !directory.dir {
+        value(exchange, &mut directory, index, lag_ms)
+    } else if exchange.wants_json() {
+        let page = Page {
+            nodes: nodes.iter().map(Node::from).collect(),
+            next: next.clone(),
+            scanned,
+            discovered,
+            matched,
+        };
+        reply::json(&Found { node: Node::from(&directory), index, lag_ms, page: Some(page) })
+    } else if exchange.query.flag(COUNT) {
+        reply::typed(reply::TEXT, format!("{matched}\n"))
+    } else {
+        reply::typed(reply::TEXT, node::lines(&nodes))
+    };
+    Ok(described(response, &directory, index, lag_ms)
+        .with_any("link", next.map(|next| link(exchange, &next))))
+}
+
+/// The header that points to the next page.
+pub fn link(exchange: &Exchange, next: &str) -> String {
+    let is_kept =
+        |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());
+    let kept = exchange.head.uri.query().unwrap_or_default().split('&').filter(is_kept);
+    format!("<?{}after={next}>; rel=\"next\"", kept.flat_map(|pair| [pair, "&"]).collect::<String>())
+}
+
+pub fn limit(exchange: &Exchange) -> u32 {
+    exchange.query.number(LIMIT).unwrap_or(1_000) as u32
+}
+
+async fn scan(exchange: &Exchange) -> Result<ScanResponse, Problem> {
+    let query = &exchange.query;
+    let mut request = ScanRequest {
+        group_id: exchange.group_id,
+        consistency: query.consistency(),
+        key: exchange.key.clone(),
+        after: query.text(AFTER).unwrap_or_default(),
+        recursive: query.flag(RECURSIVE),
+        search: query.text(SEARCH).unwrap_or_default(),
+        temporary: query.flag(TEMPORARY),
+        limit: if query.flag(COUNT) { u32::MAX } else { limit(exchange) },
+        keys_only: query.flag(KEYS_ONLY),
+        count_only: query.flag(COUNT),
+        bytes_before: 0,
+    };
+    if !request.after.is_empty() && request.query().path(&request.after).is_none() {
+        return Err(Problem::invalid("after must be a whole key below the directory"));
+    }
+    if let Some(skip @ 1..) = query.number(SKIP) {
+        let skipped =
+            steps(exchange, ScanRequest { limit: skip as u32, count_only: true, ..request.clone() }, None)
+                .await?;
+        if skipped.next.is_empty() {
+            return Ok(ScanResponse { scanned: 0, discovered: 0, matched: 0, ..skipped });
+        }
+        request.after = skipped.next;
+    }
+    steps(exchange, request, exchange.wants_json().then_some(PROGRESS_INTERVAL)).await
+}
+
+/// Scans until the page is full. It has the index of its first step, so a watch from there misses nothing.
+async fn steps(
+    exchange: &Exchange,
+    mut request: ScanRequest,
+    time_max: Option<Duration>,
+) -> Result<ScanResponse, Problem> {
+    let (began, limit) = (clock::now(), request.limit);
+    let mut page = exchange.call::<calls::Scan>(&request).await?;
+    accepted(page.code(), &request.key)?;
+    while !page.next.is_empty() && !page.is_full && time_max.is_none_or(|time| began.elapsed() < time) {
+        // A stale read never waits.
+        tokio::task::yield_now().await;
+        (request.after, request.limit, request.bytes_before) =
+            (page.next, limit.saturating_sub(page.matched), page.bytes);
+        let step = exchange.call::<calls::Scan>(&request).await?;
+        accepted(step.code(), &request.key)?;
+        page.nodes.extend(step.nodes);
+        page.scanned += step.scanned;
+        page.discovered += step.discovered;
+        page.matched += step.matched;
+        (page.next, page.is_full, page.bytes) = (step.next, step.is_full, step.bytes);
+    }
+    Ok(page)
+}

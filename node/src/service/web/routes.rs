@@ -1,0 +1,155 @@
+//! Every call of the HTTP API. A request can use only what its row lists, and the OpenAPI document is made of the same rows.
+
+use super::exchange::Exchange;
+use super::parameters::*;
+use super::problem::Problem;
+use super::reply::Reply;
+use super::{batch, cluster, locks, owners, read, txn, write};
+use crate::service::{history, overview};
+use axum::http::{Method, StatusCode};
+use futures::future::BoxFuture;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+
+pub struct Route {
+    pub name: &'static str,
+    pub about: &'static str,
+    pub method: &'static str,
+    pub path: &'static str,
+    own_parameters: &'static [Parameter],
+    pub takes: Takes,
+    /// Its answer in JSON.
+    pub returns: Describe,
+    pub answer: fn(Exchange) -> BoxFuture<'static, Reply>,
+}
+
+/// The body of a request.
+#[derive(Clone, Copy)]
+pub enum Takes {
+    Nothing,
+    Value,
+    Json(Describe),
+}
+
+type Describe = fn(&mut SchemaGenerator) -> Schema;
+
+const fn json<T: JsonSchema>() -> Takes {
+    Takes::Json(SchemaGenerator::subschema_for::<T>)
+}
+
+macro_rules! routes {
+    ($(
+        #[doc = $about:literal]
+        $name:ident: $method:ident $path:literal [$($parameter:expr),*] $answer:path, $takes:expr => $returns:ty;
+    )*) => {
+        pub static ROUTES: &[Route] = &[$(Route {
+            name: stringify!($name),
+            about: $about.trim_ascii(),
+            method: stringify!($method),
+            path: $path,
+            own_parameters: &[$($parameter),*],
+            takes: $takes,
+            returns: SchemaGenerator::subschema_for::<$returns>,
+            answer: |exchange| Box::pin($answer(exchange)),
+        }),*];
+    };
+}
+
+routes! {
+    /// Reads a value or a page of a directory, or watches either. The empty key is the root.
+    Get: GET "/v1/groups/{group}/keys/{key}"
+        [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT, WATCH, FROM, IF_MATCH,
+         IF_NONE_MATCH, LAST_EVENT_ID]
+        read::get, Takes::Nothing => read::Found;
+    /// Stores the body as a value, or creates a directory.
+    Put: PUT "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+        write::put, Takes::Value => write::Written;
+    /// The same as PUT, for `curl -d`.
+    Post: POST "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+        write::put, Takes::Value => write::Written;
+    /// Gives a temporary node a new TTL, starting now.
+    UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+        write::renew, Takes::Nothing => write::Written;
+    /// Removes a value or a directory.
+    Remove: DELETE "/v1/groups/{group}/keys/{key}" [RECURSIVE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+        write::remove, Takes::Nothing => write::Written;
+
+    /// Reads many nodes at the same index.
+    BatchGet: POST "/v1/groups/{group}/batch/get" [CONSISTENCY]
+        batch::get, json::<batch::Batch<batch::Key>>() => batch::BatchResult;
+    /// Stores many values in one step. If an item fails, the others still happen.
+    BatchPut: POST "/v1/groups/{group}/batch/put" [PARENTS, GUARD, IDEMPOTENCY_KEY]
+        batch::put, json::<batch::Batch<batch::KeyValue>>() => batch::BatchResult;
+    /// Removes many nodes in one step. If an item fails, the others still happen.
+    BatchRemove: POST "/v1/groups/{group}/batch/remove" [OWNER, GUARD, IDEMPOTENCY_KEY]
+        batch::remove, json::<batch::Batch<batch::Key>>() => batch::BatchResult;
+    /// Applies a transaction: all or nothing. Without `else`, conditions that do not hold return 412.
+    Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY]
+        txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
+
+    /// Shows who holds a lock and who waits for it.
+    GetLock: GET "/v1/groups/{group}/locks/{key}" [CONSISTENCY]
+        locks::show, Takes::Nothing => locks::Queue;
+    /// Acquires a lock. Without `owner`, the request gets a new one.
+    Lock: POST "/v1/groups/{group}/locks/{key}" [HOLD, WAIT, OWNER, IDEMPOTENCY_KEY]
+        locks::acquire, Takes::Nothing => locks::Grant;
+    /// Renews a lock that the owner holds.
+    RenewLock: PATCH "/v1/groups/{group}/locks/{key}" [HOLD, OWNER.required(), GUARD, IDEMPOTENCY_KEY]
+        locks::renew, Takes::Nothing => locks::Grant;
+    /// Releases a lock.
+    Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER.required(), GUARD, IDEMPOTENCY_KEY]
+        locks::release, Takes::Nothing => write::Written;
+
+    /// Lists an owner's temporary nodes and lock entries.
+    ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]
+        owners::list, Takes::Nothing => owners::Owned;
+    /// Renews all temporary nodes and locks of an owner.
+    KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY]
+        owners::renew, Takes::Nothing => owners::Counted;
+    /// Removes all temporary nodes of an owner, and releases its locks.
+    DropOwner: DELETE "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY]
+        owners::remove, Takes::Nothing => owners::Counted;
+
+    /// Shows the problems, nodes and groups of the cluster.
+    Status: GET "/v1/status" [] cluster::status, Takes::Nothing => overview::Status;
+    /// Shows the load of the last 15 minutes.
+    History: GET "/v1/history" [NODE] cluster::history, Takes::Nothing => history::Load;
+    /// Shows the identity and the rights of the caller.
+    WhoAmI: GET "/v1/whoami" [] cluster::who_am_i, Takes::Nothing => cluster::Identity;
+    /// Shows the limits for requests.
+    Limits: GET "/v1/limits" [] cluster::limits, Takes::Nothing => cluster::Limits;
+}
+
+impl Route {
+    pub fn parameters(&self) -> impl Iterator<Item = Parameter> {
+        self.own_parameters.iter().copied().chain([TIMEOUT])
+    }
+
+    /// The group and the key in a path of this route. A key is all the rest, which may be empty or contain slashes.
+    pub fn matches<'p>(&self, path: &'p str) -> Option<(&'p str, &'p str)> {
+        let (mut parts, mut group, mut key) = (path.splitn(self.path.split('/').count(), '/'), "0", "");
+        for expected in self.path.split('/') {
+            match expected {
+                "{group}" => group = parts.next()?,
+                "{key}" | "{owner}" => key = parts.next().unwrap_or_default(),
+                _ if parts.next() == Some(expected) => {}
+                _ => return None,
+            }
+        }
+        Some((group, key))
+    }
+}
+
+pub fn find(method: &Method, path: &str) -> Result<&'static Route, Problem> {
+    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+    let here = ROUTES.iter().filter(|route| route.matches(path).is_some());
+    if let Some(route) = here.clone().find(|route| route.method == method) {
+        return Ok(route);
+    }
+    let allowed = here.map(|route| route.method).collect::<Vec<_>>().join(", ").replace("GET", "GET, HEAD");
+    if allowed.is_empty() {
+        let detail = "there is no such path; keys are at /v1/groups/GROUP/keys/KEY, and /v1/openapi.json lists all calls";
+        return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
+    }
+    let detail = format!("this path takes {allowed}, not {method:.20}");
+    Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "NO_SUCH_CALL", detail).with_header("allow", allowed))
+}

@@ -1,0 +1,183 @@
+//! Transactions.
+
+use super::body::{self, bounded};
+use super::exchange::Exchange;
+use super::node::ItemResult;
+use super::problem::{Problem, accepted};
+use super::query::milliseconds;
+use super::reply::{self, Headers, Reply};
+use crate::service::calls;
+use dtkv_contract::v1::compare::Target;
+use dtkv_contract::v1::txn_op::Op;
+use dtkv_contract::v1::{self, Code};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// If all conditions hold, the operations of `then` are applied, otherwise those of `else`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Transaction {
+    #[serde(default, deserialize_with = "bounded", rename = "if")]
+    conditions: Vec<Condition>,
+    #[serde(default, deserialize_with = "bounded")]
+    then: Vec<Operation>,
+    #[serde(default, deserialize_with = "bounded", rename = "else")]
+    otherwise: Vec<Operation>,
+}
+
+/// Compares one property of a node. The numbers of a node that does not exist are 0.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Condition {
+    key: Option<String>,
+    key_base64: Option<String>,
+    /// Default: `==`.
+    is: Option<Relation>,
+    value: Option<String>,
+    value_base64: Option<String>,
+    update_index: Option<u64>,
+    create_index: Option<u64>,
+    fencing_token: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+enum Relation {
+    #[serde(rename = "==")]
+    Equal,
+    #[serde(rename = "!=")]
+    NotEqual,
+    #[serde(rename = "<")]
+    Less,
+    #[serde(rename = ">")]
+    Greater,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Operation {
+    op: Verb,
+    key: Option<String>,
+    key_base64: Option<String>,
+    /// For put.
+    value: Option<String>,
+    value_base64: Option<String>,
+    /// For put, mkdir and renew, like `30s`.
+    ttl: Option<String>,
+    /// For put and mkdir.
+    #[serde(default)]
+    parents: bool,
+    /// For remove.
+    #[serde(default)]
+    recursive: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Verb {
+    Get,
+    Put,
+    Mkdir,
+    Remove,
+    Renew,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct TransactionResult {
+    index: u64,
+    /// Whether the conditions held.
+    succeeded: bool,
+    /// One for each operation that was applied, in order.
+    results: Vec<ItemResult>,
+}
+
+impl Condition {
+    fn convert(self) -> Result<v1::Compare, Problem> {
+        let targets = [
+            body::optional_bytes("value", self.value, self.value_base64)?.map(Target::Value),
+            self.update_index.map(Target::UpdateIndex),
+            self.create_index.map(Target::CreateIndex),
+            self.fencing_token.map(Target::LockToken),
+        ];
+        let mut targets = targets.into_iter().flatten();
+        let (target @ Some(_), None) = (targets.next(), targets.next()) else {
+            return Err(Problem::invalid(
+                "give exactly one of value, update_index, create_index and fencing_token",
+            ));
+        };
+        let relation = match self.is {
+            None | Some(Relation::Equal) => v1::compare::Relation::Equal,
+            Some(Relation::NotEqual) => v1::compare::Relation::NotEqual,
+            Some(Relation::Less) => v1::compare::Relation::Less,
+            Some(Relation::Greater) => v1::compare::Relation::Greater,
+        };
+        Ok(v1::Compare {
+            key: body::bytes("key", self.key, self.key_base64)?,
+            relation: relation.into(),
+            target,
+        })
+    }
+}
+
+impl Operation {
+    fn convert(self) -> Result<v1::TxnOp, Problem> {
+        let key = body::bytes("key", self.key, self.key_base64)?;
+        let value = body::optional_bytes("value", self.value, self.value_base64)?;
+        let ttl_ms = self
+            .ttl
+            .as_deref()
+            .map(milliseconds)
+            .transpose()
+            .map_err(|advice| Problem::invalid(advice).at("ttl"))?;
+        let op = match (self.op, value, ttl_ms, self.parents, self.recursive) {
+            (Verb::Get, None, None, false, false) => Op::Get(v1::GetRequest { key, ..Default::default() }),
+            (Verb::Put, Some(value), ttl_ms, create_parents, false) => {
+                Op::Put(v1::PutRequest { key, value, ttl_ms, create_parents, ..Default::default() })
+            }
+            (Verb::Mkdir, None, ttl_ms, create_parents, false) => {
+                Op::Mkdir(v1::MkdirRequest { key, ttl_ms, create_parents, ..Default::default() })
+            }
+            (Verb::Remove, None, None, false, recursive) => {
+                Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() })
+            }
+            (Verb::Renew, None, Some(ttl_ms), false, false) => {
+                Op::UpdateTtl(v1::UpdateTtlRequest { key, ttl_ms, ..Default::default() })
+            }
+            (verb, ..) => return Err(Problem::invalid(verb.usage())),
+        };
+        Ok(v1::TxnOp { op: Some(op) })
+    }
+}
+
+impl Verb {
+    fn usage(self) -> &'static str {
+        match self {
+            Verb::Get => "get takes only a key",
+            Verb::Put => "put takes a key and a value, and optionally ttl and parents",
+            Verb::Mkdir => "mkdir takes a key, and optionally ttl and parents",
+            Verb::Remove => "remove takes a key, and optionally recursive",
+            Verb::Renew => "renew takes a key and a ttl",
+        }
+    }
+}
+
+pub async fn commit(exchange: Exchange) -> Reply {
+    let Transaction { conditions, then, otherwise } = body::json(&exchange.body)?;
+    let request = v1::TxnRequest {
+        group_id: exchange.group_id,
+        compares: body::each("if", conditions, Condition::convert)?,
+        then_ops: body::each("then", then, Operation::convert)?,
+        else_ops: body::each("else", otherwise, Operation::convert)?,
+        session: exchange.owner()?.session(),
+        guard: exchange.guard()?,
+    };
+    let done = exchange.write::<calls::Txn>(&request).await?;
+    let v1::TxnResponse { index, succeeded, failed_op, .. } = done;
+    let branch = if succeeded { "then" } else { "else" };
+    accepted(done.code(), failed_op.map_or_else(String::new, |at| format!("{branch}[{at}]")))?;
+    if !succeeded && request.else_ops.is_empty() {
+        return Err(Problem::from(Code::CasMismatch).at("a condition does not hold"));
+    }
+    let results =
+        done.results.iter().map(|result| ItemResult::new(result.code(), result.node.as_ref())).collect();
+    Ok(reply::json(&TransactionResult { index, succeeded, results }).with("dtkv-index", index))
+}

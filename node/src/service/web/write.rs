@@ -1,0 +1,123 @@
+//! Writes of one key.
+
+use super::conditions::{Conditions, compare};
+use super::exchange::Exchange;
+use super::parameters::{DIR, OWNER, PARENTS, RECURSIVE, TTL};
+use super::problem::{Problem, accepted};
+use super::reply::{self, Headers, Reply};
+use super::writer::Owner;
+use crate::service::calls;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use dtkv_contract::v1::compare::Relation;
+use dtkv_contract::v1::txn_op::Op;
+use dtkv_contract::v1::{self, Code};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// A write that has happened.
+#[derive(Serialize, JsonSchema)]
+pub struct Written {
+    code: &'static str,
+    /// Other writes of the same key may share this index, so it is no ETag.
+    index: u64,
+    /// Of a temporary node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+}
+
+pub fn written(done: v1::WriteResponse, owner: Option<Owner>) -> Response {
+    let body = Written { code: done.code().as_str_name(), index: done.index, owner: owner.map(Owner::text) };
+    reply::json(&body).with("dtkv-index", body.index).with_any("dtkv-owner", body.owner)
+}
+
+pub async fn put(exchange: Exchange) -> Reply {
+    let Exchange { ref key, ref query, ref body, .. } = exchange;
+    let (key, create_parents, ttl_ms, is_dir) =
+        (key.clone(), query.flag(PARENTS), query.number(TTL), query.flag(DIR));
+    if ttl_ms.is_none() {
+        query.refuse(&[OWNER], "without ttl")?;
+    }
+    let op = match is_dir {
+        true if body.is_empty() => {
+            Op::Mkdir(v1::MkdirRequest { key, create_parents, ttl_ms, ..Default::default() })
+        }
+        true => return Err(Problem::invalid("a directory has no value; leave out the body, or ?dir")),
+        false => {
+            Op::Put(v1::PutRequest { key, value: body.clone(), create_parents, ttl_ms, ..Default::default() })
+        }
+    };
+    let owner = ttl_ms.map(|_| exchange.owner()).transpose()?;
+    let done = apply(&exchange, op, owner).await?;
+    if !(is_dir && done.code() == Code::DirExists) {
+        accepted(done.code(), &exchange.key)?;
+    }
+    let status = if done.code() == Code::Success { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, written(done, owner)).into_response())
+}
+
+pub async fn remove(exchange: Exchange) -> Reply {
+    let (key, recursive) = (exchange.key.clone(), exchange.query.flag(RECURSIVE));
+    let op = Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() });
+    let done = apply(&exchange, op, Some(exchange.owner()?)).await?;
+    accepted(done.code(), &exchange.key).map(|()| written(done, None))
+}
+
+pub async fn renew(exchange: Exchange) -> Reply {
+    let (key, ttl_ms, owner) =
+        (exchange.key.clone(), exchange.query.number(TTL).unwrap_or(0), Some(exchange.owner()?));
+    let done =
+        apply(&exchange, Op::UpdateTtl(v1::UpdateTtlRequest { key, ttl_ms, ..Default::default() }), owner)
+            .await?;
+    accepted(done.code(), &exchange.key).map(|()| written(done, owner))
+}
+
+/// Conditions that the call itself cannot check make it a transaction.
+async fn apply(exchange: &Exchange, op: Op, owner: Option<Owner>) -> Result<v1::WriteResponse, Problem> {
+    let (group_id, session, guard) = (exchange.group_id, owner.and_then(Owner::session), exchange.guard()?);
+    let comparisons = Conditions::of(exchange).comparisons()?;
+    let expect_index = comparisons.first().map(|(_, index)| *index);
+    match (op, &comparisons[..]) {
+        (Op::Put(put), [] | [(Relation::Equal, _)]) => {
+            exchange
+                .write::<calls::Put>(&v1::PutRequest { group_id, session, guard, expect_index, ..put })
+                .await
+        }
+        (Op::Remove(remove), [] | [(Relation::Equal, 1..)]) => {
+            exchange
+                .write::<calls::Remove>(&v1::RemoveRequest {
+                    group_id,
+                    session,
+                    guard,
+                    expect_index,
+                    ..remove
+                })
+                .await
+        }
+        (Op::Mkdir(mkdir), []) => {
+            exchange.write::<calls::Mkdir>(&v1::MkdirRequest { group_id, session, guard, ..mkdir }).await
+        }
+        (Op::UpdateTtl(update), []) => {
+            exchange
+                .write::<calls::UpdateTtl>(&v1::UpdateTtlRequest { group_id, session, guard, ..update })
+                .await
+        }
+        (op, comparisons) => {
+            let compares = comparisons.iter().map(|comparison| compare(exchange, *comparison)).collect();
+            let (then_ops, else_ops) = (vec![v1::TxnOp { op: Some(op) }], Vec::new());
+            let done = exchange
+                .write::<calls::Txn>(&v1::TxnRequest {
+                    group_id,
+                    compares,
+                    then_ops,
+                    else_ops,
+                    session,
+                    guard,
+                })
+                .await?;
+            accepted(done.code(), &exchange.key)?;
+            let code = done.results.first().map_or(Code::CasMismatch.into(), |result| result.code);
+            Ok(v1::WriteResponse { code, index: done.index })
+        }
+    }
+}

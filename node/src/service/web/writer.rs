@@ -1,0 +1,105 @@
+//! What all writes have: an owner, a guard and an idempotency key.
+
+use super::exchange::Exchange;
+use super::parameters::{GUARD, IDEMPOTENCY_KEY, OWNER};
+use super::problem::Problem;
+use crate::failure::Failure;
+use crate::keyspace::OWNER_APART;
+use crate::service::caller::Caller;
+use crate::service::calls::Call;
+use bytes::Bytes;
+use dtkv_contract::v1;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_credentials::sha256;
+use prost::Message;
+use std::time::Duration;
+use uuid::Uuid;
+
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+const FORMAT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A client id.
+#[derive(Clone, Copy)]
+pub struct Owner(pub [u8; 16]);
+
+impl Owner {
+    pub fn session(self) -> Option<v1::Session> {
+        Some(v1::Session { client_id: Bytes::copy_from_slice(&self.0), ..Default::default() })
+    }
+
+    pub fn text(self) -> String {
+        super::node::hex(&self.0)
+    }
+}
+
+impl Exchange {
+    /// An id of the caller that depends on nothing else but these parts. Stored nodes have such ids, so this never changes.
+    fn id_of(&self, parts: &[&[u8]]) -> [u8; 16] {
+        let hash = sha256(&parts.iter().flat_map(|part| sha256(part)).collect::<Vec<u8>>());
+        self.pass.bind(
+            uuid::Builder::from_random_bytes(std::array::from_fn(|at| hash[at])).into_uuid().into_bytes(),
+        )
+    }
+
+    /// Like `dtkv --owner`, this ties an id to the caller.
+    pub fn owner_named(&self, name: &[u8]) -> Result<Owner, Problem> {
+        match Uuid::try_parse_ascii(name) {
+            Ok(id) => Ok(Owner(self.pass.bind(id.into_bytes()))),
+            Err(_) if name.is_empty() => Err(Problem::invalid("the owner is empty; give a name or an id")),
+            Err(_) => Ok(Owner(self.id_of(&[b"owner", name]))),
+        }
+    }
+
+    /// All requests of an identity that name no owner share one, so that each can renew what another has created.
+    pub fn owner(&self) -> Result<Owner, Problem> {
+        self.owner_named(self.query.text(OWNER).as_deref().unwrap_or(b"default"))
+    }
+
+    /// For a lock, which would not exclude anybody if its contenders shared an owner.
+    pub fn contender(&self) -> Result<Owner, Problem> {
+        if self.query.text(OWNER).is_some() {
+            return self.owner();
+        }
+        let unique = self.idempotency_key()?.unwrap_or_else(|| Uuid::new_v4().to_string());
+        Ok(Owner(self.id_of(&[b"contender", unique.as_bytes()])))
+    }
+
+    pub fn guard(&self) -> Result<Option<v1::Guard>, Problem> {
+        let Some(text) = self.query.text(GUARD) else { return Ok(None) };
+        let guard = text.iter().rposition(|byte| *byte == b':').and_then(|colon| {
+            let fencing_token = std::str::from_utf8(&text[colon + 1..]).ok()?.parse().ok()?;
+            Some(v1::Guard { lock: text.slice(..colon), fencing_token })
+        });
+        guard.map(Some).ok_or_else(|| {
+            Problem::invalid("guard must be LOCK:TOKEN, the key of a lock and its fencing token")
+        })
+    }
+
+    fn idempotency_key(&self) -> Result<Option<String>, Problem> {
+        let Some(key) = self.header(IDEMPOTENCY_KEY) else { return Ok(None) };
+        let key = key.trim_matches('"');
+        if !key.is_ascii() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
+            return Err(Problem::invalid(format!(
+                "Idempotency-Key must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} ASCII characters; use a UUID"
+            )));
+        }
+        Ok(Some(key.to_owned()))
+    }
+
+    /// Makes a call that an idempotency key applies to. The request is part of the id that the group remembers, so a key
+    /// that is used again for something else never returns the wrong answer.
+    pub async fn write<C: Call>(&self, request: &C::Request) -> Result<C::Response, Problem> {
+        let id = |key: String| self.id_of(&[key.as_bytes(), C::METHOD.as_bytes(), &request.encode_to_vec()]);
+        let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
+        // A new node changes to this format within a second.
+        while caller.once.is_some() && self.service.0.engine.format() < OWNER_APART {
+            if crate::clock::now() + 2 * FORMAT_INTERVAL >= self.service.deadline_of(caller) {
+                let message = "Idempotency-Key works once this node has seen all others run 0.9.0 or later; finish the \
+                               upgrade, or leave the header out";
+                return Err(Failure::new(Reason::Precondition, message).into());
+            }
+            tokio::time::sleep(FORMAT_INTERVAL).await;
+        }
+        Ok(self.call_as::<C>(caller, request).await?)
+    }
+}
