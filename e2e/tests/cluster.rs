@@ -18,6 +18,17 @@ mod cluster {
     mod graceful_stop;
     mod hanging_leader;
     mod hanging_node;
+    /// The HTTP API, through curl.
+    mod http {
+        mod contract;
+        mod curl;
+        mod faults;
+        mod keys;
+        mod locks;
+        mod protection;
+        mod refusals;
+        mod watches;
+    }
     mod kill_leader;
     /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {
@@ -43,7 +54,7 @@ mod cluster {
     mod restart_all;
     mod security {
         mod audit;
-        mod callers;
+        pub mod callers;
         mod limits;
         mod renewal;
         mod rights;

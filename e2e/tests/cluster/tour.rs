@@ -1,4 +1,5 @@
-//! Runs the commands in the tour of the command line and in the first steps of the README, and checks their output.
+//! Runs the commands in the tour of the command line, the page about HTTP and the first steps of the README, and checks
+//! their output.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program, run_program_with};
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 const README: &str = include_str!("../../../README.md");
 const TOUR: &str = include_str!("../../../client/docs/command-line.md");
+const HTTP: &str = include_str!("../../../client/docs/http.md");
 const WITHIN: Duration = Duration::from_secs(120);
 /// Prompt before each command on the page.
 const MARK: &str = "@@ next @@";
@@ -32,36 +34,54 @@ fn steps(console: &str) -> Vec<(String, String)> {
 
 /// Replaces everything that differs between runs: numbers, times, ids, and the width of columns.
 fn constant(text: &str) -> String {
-    let is_number = |word: &str| word.len() >= 32 && word.chars().all(|c| c.is_ascii_hexdigit());
-    let word = |word: &str| match is_number(word.trim_matches(|c: char| !c.is_ascii_alphanumeric())) {
-        true => "#".to_owned(),
+    let word = |word: &str| match word {
         // The first second of a time is shown in ms.
-        false if word == "ms" => "s".to_owned(),
-        false => word.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).collect(),
+        "ms" => "s".to_owned(),
+        word => Vec::from_iter(word.chars())
+            .chunk_by(|a, b| a.is_ascii_hexdigit() == b.is_ascii_hexdigit())
+            .map(masked)
+            .collect(),
     };
-    let line = |line: &str| {
-        let mut words: Vec<String> = line.split_whitespace().map(word).collect();
-        words.iter_mut().for_each(|word| {
-            while word.contains("##") {
-                *word = word.replace("##", "#");
-            }
-        });
-        words.join(" ")
-    };
+    let line = |line: &str| line.split_whitespace().map(word).collect::<Vec<_>>().join(" ");
     text.lines().map(line).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+/// Masks an id, or the numbers in other text.
+fn masked(run: &[char]) -> String {
+    let is_id = run.len() >= 10 && run[0].is_ascii_hexdigit();
+    let mut run = Vec::from_iter(run.iter().map(|c| if is_id || c.is_ascii_digit() { '#' } else { *c }));
+    run.dedup_by(|a, b| *a == '#' && *b == '#');
+    run.into_iter().collect()
 }
 
 #[tokio::test]
 async fn the_tour_prints_what_it_says() -> Result<()> {
     let options = ClusterOptions::new(3, 8).in_plaintext();
     let cluster = Cluster::start("tour", "the tour starts with a new cluster", options).await?;
+    prints_what_it_says(TOUR, &cluster).await
+}
+
+#[tokio::test]
+async fn the_page_about_http_prints_what_it_says() -> Result<()> {
+    // curl notices that its reader has ended only when it has more to write.
+    let options = ClusterOptions::new(1, 1).in_plaintext().with("watch.progress_interval_ms", 500);
+    prints_what_it_says(
+        HTTP,
+        &Cluster::start("http-page", "the page starts with a new cluster", options).await?,
+    )
+    .await
+}
+
+async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let steps = steps(&console(TOUR));
+    let steps = steps(&console(page));
     ensure!(steps.len() > 20, "only {} commands were found", steps.len());
     let programs = place::program("dtkv")?;
     let programs = programs.parent().context("programs are in a directory")?.display().to_string();
-    let mut script =
-        format!("exec 2>&1\ncd '{}'\nexport PATH='{programs}':$PATH\n", directory.path().display());
+    let mut script = format!(
+        "exec 2>&1\ncd '{}'\nexport PATH='{programs}':$PATH no_proxy='*'\n",
+        directory.path().display()
+    );
     for (command, _) in &steps {
         script.push_str(&format!("echo '{MARK}'\n{command}\n"));
     }
@@ -97,5 +117,11 @@ async fn the_first_steps_of_the_readme_work() -> Result<()> {
     for expected in ["user.alice created", "hello", "only one at a time"] {
         ensure!(printed.contains(expected), "no {expected:?} in\n{printed}");
     }
+    let curl = README.lines().find(|line| line.starts_with("curl ")).context("no line with curl")?;
+    let curl =
+        curl.replace("127.0.0.1:9332/v1/groups/1", &format!("{}/v1/groups/{group}", cluster.endpoints()[0]));
+    let printed =
+        run_program(Path::new("bash"), &["-s"], &format!("no_proxy='*' {curl}")).await?.success()?;
+    ensure!(printed == "bye", "{printed}");
     Ok(())
 }

@@ -13,10 +13,14 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The data directories of stopped nodes, of release 0.1.0 and 0.8.0. Each has two groups, 300 keys, some of them
-/// overwritten or removed, a temporary node, and a lock whose holder was killed.
-const FORMATS: [&[u8]; 2] =
-    [include_bytes!("../data/format-1.tar.gz"), include_bytes!("../data/format-2.tar.gz")];
+/// The data directories of stopped nodes, of release 0.1.0, 0.8.0 and 0.9.0. Each has two groups, 300 keys, some of them
+/// overwritten or removed, a temporary node, and a lock whose holder was killed. The last node was killed right after it had
+/// made the temporary node with an idempotency key, so only its log has that write.
+const FORMATS: [&[u8]; 3] = [
+    include_bytes!("../data/format-1.tar.gz"),
+    include_bytes!("../data/format-2.tar.gz"),
+    include_bytes!("../data/format-3.tar.gz"),
+];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result<()> {
@@ -34,6 +38,11 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
             let ready = client.admin().wait_ready(&[1, 2], Duration::from_secs(30), |_, _| {}).await;
             ready.with_context(|| node.log())?;
             is_whole(&client).await?;
+            let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
+            promise!(
+                format != FORMATS[2] || owner.as_deref() == Some(&[0x11; 16]),
+                "another owner: {owner:?}"
+            );
             let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
             ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
             client.group(2).put("since", start).await?;
@@ -43,7 +52,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
                 let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
                 let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
                 let has_tables = files.map(|file| file.path()).any(is_table);
-                Ok(if format == "dtkv data format 2\n" && has_tables { Ok(()) } else { Err(format) })
+                Ok(if format == "dtkv data format 3\n" && has_tables { Ok(()) } else { Err(format) })
             })
             .await?;
             node.terminate(Duration::from_secs(15)).await?;

@@ -10,6 +10,7 @@ mod owners;
 mod paging;
 mod planted;
 mod restore;
+mod scan;
 pub(crate) mod steps;
 mod tables;
 mod temp;

@@ -16,6 +16,7 @@ use crate::service::forward::may_retry;
 use crate::service::plain_watch::StateWatch;
 use crate::service::scan::ScanRequest;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};
 use futures::TryStreamExt;
 use schemars::JsonSchema;
@@ -92,7 +93,9 @@ async fn wait_in_queue(
         {
             Ok(answer) if answer.code() != Code::LockByOther => return Ok(()),
             // Like a read, it can be repeated after a change of leader.
-            Err(failure) if !may_retry(Needs::FreshRead, &failure) => return Err(failure),
+            Err(failure) if failure.reason != Reason::Timeout && !may_retry(Needs::FreshRead, &failure) => {
+                return Err(failure);
+            }
             _ => {}
         }
         if let Ok(granted) = tokio::time::timeout(left.min(PLACE / 3), grant(exchange, owner)).await {

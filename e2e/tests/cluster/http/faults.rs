@@ -1,0 +1,94 @@
+//! Idempotency keys, waiting requests and the status while nodes fail.
+
+use super::curl::Curl;
+use super::locks;
+use crate::cluster::plain_client::PATIENCE;
+use crate::cluster::security::callers::eventually;
+use anyhow::{Context, Result, ensure};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+const WRITES: [(&str, &str); 8] = [
+    ("-d v -H 'If-None-Match: *'", "keys/k"),
+    ("-d v", "keys/t?ttl=1h&owner=me"),
+    ("-X PATCH", "keys/t?ttl=2h&owner=me"),
+    (r#"-d '{"then": [{"op": "put", "key": "u", "value": "v", "ttl": "1h"}]}'"#, "txn?owner=me"),
+    ("-X DELETE", "keys/u?owner=me"),
+    (r#"-d '{"items": [{"key": "b", "value": "v"}]}'"#, "batch/put"),
+    ("-X POST", "locks/anonymous?hold=1h"),
+    ("-X POST", "locks/l?hold=1h&owner=me"),
+];
+
+/// The answers, which contain the index of each write.
+async fn write_all(cluster: &Cluster, node: u64) -> Result<Vec<String>> {
+    let (curl, mut answers) = (Curl::new(cluster, node).await?.with("-H 'Idempotency-Key: one'"), Vec::new());
+    for (options, path) in WRITES {
+        let answered = async || {
+            Some(curl.send(options, path).await?).filter(|answer| answer.status < 500).context("no leader")
+        };
+        let answer = eventually(answered).await?;
+        promise!(answer.status < 300, "{options} {path}: {}", answer.text());
+        answers.push(answer.text());
+    }
+    Ok(answers)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_with_a_key_happens_once_across_nodes_leaders_and_restarts() -> Result<()> {
+    let mut cluster = Cluster::start("http-once", "it kills nodes", ClusterOptions::new(3, 1)).await?;
+    // It has no replica.
+    cluster.add_node(4).await?;
+    let first = write_all(&cluster, 4).await?;
+    for node in 1..=3 {
+        promise!(write_all(&cluster, node).await? == first, "n{node} has applied a write again");
+    }
+    let curl = Curl::new(&cluster, 4).await?;
+    let mut waiting = locks::join(&curl, 1).await?;
+    let leader = cluster.leader(1).await?;
+    cluster.node_mut(leader).kill()?;
+    promise!(write_all(&cluster, 4).await? == first, "the new leader has applied a write again");
+    curl.steps(&[("-X DELETE", "owners/me", 200, r#""count":2"#)]).await?;
+    ensure!(waiting.line().await?.contains("fencing_token"));
+
+    cluster.restart(leader).await?;
+    cluster.kill_all()?;
+    cluster.restart_all().await?;
+    promise!(write_all(&cluster, leader).await? == first, "a write was applied again after a restart");
+    curl.expect("", "keys/t", 404).await?;
+    curl.with("-H 'Idempotency-Key: two'").expect(WRITES[0].0, WRITES[0].1, 412).await?;
+    cluster.same_digest(1, &[1, 2, 3]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
+    let options = ClusterOptions::new(3, 1).with_long_elections();
+    let mut cluster = Cluster::start("http-status", "it stops nodes", options).await?;
+    let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
+    let (curl, other) = (Curl::new(&cluster, leader).await?, Curl::new(&cluster, follower).await?);
+    let shows =
+        async |path: &str, part: &str| eventually(async || curl.steps(&[("", path, 200, part)]).await).await;
+    other.expect("-d v", "keys/k?ttl=1h", 201).await?;
+    shows("/v1/status", r#""problems":[]"#).await?;
+    shows("/v1/status", r#""temporary":1"#).await?;
+    shows("/v1/history", "write_p99_ms").await?;
+    // A forwarded write counts only where it has entered.
+    ensure!(
+        !other.expect("", &format!("/v1/history?node={leader}"), 200).await?.text().contains("write_p99_ms")
+    );
+
+    let mut watch = other.start("", "keys/k?watch")?;
+    watch.line().await?;
+    cluster.node_mut(follower).terminate(PATIENCE).await?;
+    ensure!(watch.event().await?["code"] == "STOPPING");
+    shows("/v1/status", &format!("n{follower} does not respond, which leaves g1 one replica short")).await?;
+
+    let third = cluster.running().find(|node| *node != leader).context("a third node")?;
+    curl.expect("-d v", "keys/awake", 201).await?;
+    cluster.node_mut(third).pause()?;
+    curl.steps(&[("-d v", "keys/a?timeout=300ms", 504, r#""outcome":"unknown""#)]).await?;
+    cluster.node_mut(third).kill()?;
+    shows("/v1/status", "g1 cannot serve, because too few").await?;
+    eventually(async || curl.steps(&[("-d v", "keys/b?timeout=300ms", 503, "did_not_happen")]).await).await?;
+    cluster.finish()
+}

@@ -1,0 +1,78 @@
+//! Requests that break a rule or a limit.
+
+use super::curl::Curl;
+use crate::cluster::security::callers::eventually;
+use anyhow::{Result, ensure};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+#[tokio::test]
+async fn a_wrong_request_changes_nothing_and_learns_why() -> Result<()> {
+    let cluster = Cluster::share("http-refusals", 1).await?;
+    let many = format!(r#"-d '{{"items": [{}]}}'"#, ["{}"; 1_025].join(","));
+    for curl in [Curl::new(&cluster, 1).await?, Curl::with_tls(&cluster, 2).await?] {
+        curl.steps(&[
+            ("-d v", "keys/k?tll=30s", 400, "it takes parents, dir, ttl"),
+            ("--data-binary @<(head -c 900k /dev/zero)", "keys/k?ttl=30", 400, "a number and a unit"),
+            ("-d v", "keys/k?ttl=0s", 400, "INVALID_TTL"),
+            ("-d v", "keys/k?ttl=1s&ttl=2s", 400, "only once"),
+            ("-d v", "keys/k?owner=me", 400, "without ttl"),
+            ("-d v", "keys/k?guard=", 400, "LOCK:TOKEN"),
+            ("-d v", "keys/k?dir", 400, "no value"),
+            ("-d ''", "keys/k", 400, "INVALID_VALUE"),
+            ("-d v", "keys/a..b", 400, "INVALID_KEY"),
+            ("-d v", &format!("keys/{}", "k".repeat(8_193)), 400, "KEY_TOO_LONG"),
+            ("-d v", "keys/a.b", 409, "add ?parents"),
+            ("-X DELETE", "keys/?recursive", 400, "INVALID_KEY"),
+            ("-d v -H 'Content-Encoding: gzip'", "keys/k", 415, "as it is"),
+            ("-d v -H 'Idempotency-Key;'", "keys/k", 400, "1 to 255"),
+            ("-d v -H 'Dtkv-Cluster-Id: other'", "keys/k", 421, "CLUSTER_MISMATCH"),
+            ("--data-binary @<(head -c 1025k /dev/zero)", "keys/k", 413, "1048576"),
+            ("-T - < <(head -c 2M /dev/zero)", "keys/k", 413, "1048576"),
+            ("--data-binary @<(head -c 6M /dev/zero)", "txn", 413, "limits.request_bytes_max"),
+            (&many, "batch/get", 400, "more than 1024"),
+            ("-d '{'", "txn", 400, "line 1"),
+            (r#"-d '{"when": []}'"#, "txn", 400, "unknown field `when`"),
+            (r#"-d '{"if": [{"key": "k"}]}'"#, "txn", 400, "if[0]: give exactly one"),
+            (r#"-d '{"then": [{"op": "remove", "key": "k", "value": "v"}]}'"#, "txn", 400, "remove takes"),
+            (r#"-d '{"items": [{"key_base64": "?"}]}'"#, "batch/get", 400, "not base64"),
+            ("-d '{}' -H 'If-Match: 1'", "txn", 400, "cannot check If-Match"),
+            ("-d hold=1m", "locks/l", 400, "no body"),
+            ("-X POST", "locks/l?owner=", 400, "the owner is empty"),
+            ("-X POST", "locks/l?wait=2h", 400, "at most 1h"),
+            ("-X DELETE", "locks/l", 400, "needs ?owner="),
+            ("", "keys/?limit=10001", 400, "1 to 10000"),
+            ("", "keys/?watch&search=a", 400, "with watch"),
+            ("", "keys/?watch&from=999999", 400, "INDEX_AHEAD"),
+            ("-H 'Last-Event-ID: 7'", "keys/?watch", 400, "use ?from="),
+            ("", "txn", 405, "takes POST"),
+            ("", "/v1/groups/one/keys/k", 400, "a group is a number"),
+            ("", "/v1/groups/999/keys/k", 404, "GROUP_NOT_FOUND"),
+            ("", "/v1/history?node=9", 400, "no node n9"),
+            ("--path-as-is", "/console/../package.json", 404, "NO_SUCH_CALL"),
+        ])
+        .await?;
+        ensure!(curl.expect("", "keys", 200).await?.body.is_empty());
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
+    let options =
+        ClusterOptions::new(1, 1).with("limits.connections_max", 12).with("limits.handshakes_max", 12);
+    let cluster = Cluster::start("http-connections", "it has low limits", options).await?;
+    let (curl, mut watches) = (Curl::new(&cluster, 1).await?, Vec::new());
+    eventually(async || {
+        let mut watch = curl.start("", "keys/k?watch")?;
+        watch.line().await?;
+        watches.push(watch);
+        for protocol in ["--http1.1", "--http2-prior-knowledge"] {
+            ensure!(curl.expect(protocol, "keys", 429).await?.header("retry-after") == "1");
+        }
+        Ok(())
+    })
+    .await?;
+    drop(watches);
+    eventually(async || curl.expect("", "keys", 200).await).await?;
+    cluster.finish()
+}
