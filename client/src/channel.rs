@@ -8,8 +8,8 @@ use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
-use dtkv_credentials::Credentials;
 use dtkv_credentials::connect::{Connector, Refusal, WANTS_TLS};
+use dtkv_credentials::{Credentials, Files};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
@@ -77,6 +77,30 @@ impl Channels {
         })
     }
 
+    /// A new channel that shows no certificate.
+    pub fn anonymous(&self, address: &Address) -> Result<Channel, Error> {
+        if !self.reach.is_tls {
+            return self.channel(address);
+        }
+        let files = Files { ca: self.credentials().files().ca.clone(), ..Files::default() };
+        let trust = Credentials::new(files).map_err(|problem| Error::invalid(problem.0))?;
+        let connector = Connector::new(host(address), move || trust.client_config());
+        Ok(self.endpoint(address)?.connect_with_connector_lazy(connector))
+    }
+
+    /// Fails if a token for this address would cross the network in plaintext.
+    pub fn check_private(&self, address: &Address) -> Result<(), Error> {
+        if self.reach.is_tls || is_loopback(self.reach.address_map.get(address).unwrap_or(address)) {
+            return Ok(());
+        }
+        let message = format!("{address}: a token is not sent in plaintext; add ca.crt to the credentials");
+        Err(Error::did_not_happen(Reason::Unauthenticated, message))
+    }
+
+    pub fn cluster_id(&self) -> Option<&http::HeaderValue> {
+        self.cluster.get()
+    }
+
     pub fn credentials(&self) -> Arc<Credentials> {
         self.reach.keyring.current()
     }
@@ -112,10 +136,8 @@ impl Channels {
         if self.reach.is_tls {
             let origin = format!("https://{address}").parse::<http::Uri>();
             endpoint = endpoint.origin(origin.map_err(|error| invalid(error.to_string()))?);
-        } else if self.reach.keyring.current().authorization().is_some() && !is_loopback(reachable) {
-            let message =
-                format!("{address}: a token is not sent in plaintext; add ca.crt to the credentials");
-            return Err(Error::did_not_happen(Reason::Unauthenticated, message));
+        } else if self.reach.keyring.current().authorization().is_some() {
+            self.check_private(address)?;
         }
         Ok(endpoint
             .connect_timeout(self.connect_timeout)

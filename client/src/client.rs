@@ -1,5 +1,7 @@
 //! The client and its options.
 
+pub(crate) mod links;
+
 use crate::admin::Admin;
 use crate::channel::{Address, Reach, is_tls, parse_address};
 use crate::credentials::{Keyring, Source};

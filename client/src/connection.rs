@@ -27,6 +27,10 @@ impl From<HeaderValue> for ClusterId {
 }
 
 impl ClusterId {
+    pub fn get(&self) -> Option<&HeaderValue> {
+        self.0.get()
+    }
+
     /// Checks the response to a request that was sent before the cluster was known.
     fn learn(&self, response: Response<Body>) -> Response<Body> {
         let Some(theirs) = response.headers().get(METADATA) else { return response };

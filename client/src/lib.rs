@@ -254,6 +254,8 @@ pub use answer::{
     BatchRead, BatchWritten, CasOutcome, Expect, ListOptions, Made, MkdirOptions, New, Node, OpAnswer,
     OpResult, Owned, Page, PutOptions, ReadAnswer, RemoveOptions, Removed, Renewed, Written,
 };
+#[doc(hidden)]
+pub use client::links::HttpLink;
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, ErrorKind, explain};
 pub use group::Group;

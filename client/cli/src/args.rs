@@ -21,6 +21,7 @@ pub use variables::parse;
 pub use dtkv_cli::report::Layout;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use dtkv_cli::console::ConsoleArgs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -325,6 +326,20 @@ Examples:
         #[arg(long)]
         all_groups: bool,
     },
+    /// Open the console in a browser
+    #[command(after_help = "\
+Prints the URL, opens it with BROWSER or the default browser, and runs until interrupted. The
+browser talks to a relay on 127.0.0.1, which reaches the nodes with your endpoints and credentials,
+and moves to another node when one fails. The nodes must run version 0.9.0 or later.
+
+If you have a certificate or token, the URL contains a random secret. Only requests with that
+secret get your rights, so keep the URL private.
+
+Examples:
+  dtkv console
+  dtkv console --credentials shop
+  dtkv console --no-open --port 8080")]
+    Console(ConsoleArgs),
     /// Check that all replicas of a group have the same data
     #[command(after_help = "\
 Compares digests of the trees. Replicas at the same applied index must have the same digest; exit

@@ -6,7 +6,7 @@ use crate::output::{self, Report};
 use crate::settings::{Credentials, Settings};
 use dtkv_client::admin::Admin;
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::{Client, ErrorKind, Group};
+use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group};
 
 pub struct Context {
     pub client: Client,
@@ -78,28 +78,35 @@ impl Context {
 }
 
 /// Connects with the options of the builder and of the settings.
-pub async fn connect(builder: dtkv_client::ClientBuilder, settings: &Settings) -> Result<Client, Fault> {
+pub async fn connect(builder: ClientBuilder, settings: &Settings) -> Result<Client, Fault> {
+    configured(builder, settings).connect(&settings.endpoints).await.map_err(|e| advised(e, settings))
+}
+
+/// Adds the options of the settings to a builder.
+pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder {
     let builder = builder
         .request_timeout(settings.timeout)
         .connect_timeout(settings.timeout)
         .address_map(settings.address_map.clone())
         .consistency(settings.freshness.into());
     let builder = settings.owner.map_or(builder.clone(), |owner| builder.client_id(owner));
-    let builder = match &settings.credentials {
+    match &settings.credentials {
         Credentials::Default => builder,
         Credentials::Named(directory) => builder.credentials(directory),
         Credentials::None => builder.without_credentials(),
-    };
-    builder.connect(settings.endpoints.clone()).await.map_err(|e| {
-        // Other endpoints would not help with these.
-        let is_unusable = e.kind() == ErrorKind::InvalidRequest && e.message().contains("credentials");
-        if is_unusable || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
-            let fault = Fault::from(e);
-            return Fault { message: format!("{fault}\n{}", settings.credentials.advice()), ..fault };
-        }
-        let question = if e.kind() == ErrorKind::InvalidRequest { "" } else { "Is a node running there? " };
+    }
+}
+
+/// A failure to connect, with advice.
+pub fn advised(e: Error, settings: &Settings) -> Fault {
+    // Other endpoints would not help with these.
+    let is_unusable = e.kind() == ErrorKind::InvalidRequest && e.message().contains("credentials");
+    if is_unusable || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
         let fault = Fault::from(e);
-        let advice = "Name nodes with --endpoints HOST:PORT or DTKV_ENDPOINTS.";
-        Fault { message: format!("{}\n{question}{advice}", fault.message), ..fault }
-    })
+        return Fault { message: format!("{fault}\n{}", settings.credentials.advice()), ..fault };
+    }
+    let question = if e.kind() == ErrorKind::InvalidRequest { "" } else { "Is a node running there? " };
+    let fault = Fault::from(e);
+    let advice = "Name nodes with --endpoints HOST:PORT or DTKV_ENDPOINTS.";
+    Fault { message: format!("{}\n{question}{advice}", fault.message), ..fault }
 }

@@ -10,6 +10,7 @@ mod fault;
 mod kv;
 mod kv_report;
 mod lock;
+mod open_console;
 mod output;
 mod overview;
 mod owners;

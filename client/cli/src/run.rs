@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::credentials::{cert, token, whoami};
 use crate::fault::{Exit, Fault};
 use crate::settings::{File, Settings, home};
-use crate::{admin, args, batch, bench, kv, lock, output, overview, owners, shell, txn, watch};
+use crate::{admin, args, batch, bench, kv, lock, open_console, output, overview, owners, shell, txn, watch};
 use clap::CommandFactory;
 use std::future::Future;
 use std::pin::Pin;
@@ -37,6 +37,7 @@ fn run(cli: Cli) -> Result<Exit, Fault> {
         Command::Shell => shell::run(&runtime, settings),
         Command::Cert(command) => cert::run(command, settings.layout),
         Command::Token(args) => token::run(args, settings.layout),
+        Command::Console(args) => runtime.block_on(open_console::run(&settings, &args)),
         // It starts the nodes that it needs.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
@@ -92,6 +93,11 @@ pub fn dispatch(context: &Context, command: Command) -> Answer<'_> {
         Command::Nodes => Box::pin(overview::nodes(context)),
         Command::Status { all_groups } => Box::pin(overview::status(context, all_groups)),
         Command::Digest(args) => Box::pin(admin::digest(context, args)),
+        Command::Console(args) => {
+            Box::pin(
+                async move { open_console::run_with(context.client.clone(), &context.settings, &args).await },
+            )
+        }
         Command::Limits => Box::pin(admin::limits(context)),
         Command::Whoami => Box::pin(whoami::run(context)),
         Command::Cert(command) => Box::pin(async { cert::run(command, context.settings.layout) }),

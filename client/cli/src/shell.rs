@@ -68,6 +68,10 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Fault
     if let Command::Lock(args) = &cli.command {
         return runtime.block_on(lock::run_apart(&line.settings, args));
     }
+    // Ctrl-C is the normal way to end it.
+    if matches!(cli.command, Command::Console(_)) {
+        return runtime.block_on(run::dispatch(&line, cli.command));
+    }
     runtime.block_on(async {
         tokio::select! {
             result = run::dispatch(&line, cli.command) => result,

@@ -14,6 +14,7 @@ pub use values::{NodeName, parse_duration};
 pub use volumes::{DeleteArgs, VolumesArgs, VolumesCommand};
 
 use clap::{Args, Parser, Subcommand};
+use dtkv_cli::console::ConsoleArgs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -39,6 +40,7 @@ Examples:
   kubectl dtkv restart orders --wait
   kubectl dtkv volumes
   kubectl dtkv connect orders -- dtkv ls
+  kubectl dtkv console orders
   kubectl dtkv bundle";
 
 /// The `kubectl dtkv` command line.
@@ -244,6 +246,29 @@ Examples:
         /// Command to run, with its arguments
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
+    },
+    /// Open the console of a cluster in a browser
+    #[command(after_help = "\
+Prints the URL, opens it with BROWSER or the default browser, and runs until interrupted. The
+browser talks to a relay on 127.0.0.1, which reaches the nodes through forwarded ports and moves to
+another node when one fails. The nodes must run version 0.9.0 or later.
+
+If the cluster enforces access rules, reading and writing keys needs --secret, DTKV_CREDENTIALS or
+a token that you type into the console. With the first two, the URL carries your rights, so keep
+it private.
+
+Examples:
+  kubectl dtkv console orders
+  kubectl dtkv console orders --secret alice
+  kubectl dtkv console orders --no-open --port 8080")]
+    Console {
+        #[command(flatten)]
+        cluster: ClusterArg,
+        /// Use the certificate or token in this Secret of a DtKvAccess
+        #[arg(long, value_name = "NAME")]
+        secret: Option<String>,
+        #[command(flatten)]
+        args: ConsoleArgs,
     },
     /// Collect everything that support needs to know about a cluster in a file
     #[command(after_help = "\

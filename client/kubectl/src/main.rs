@@ -3,6 +3,7 @@
 mod args;
 mod bundle;
 mod connect;
+mod console;
 mod credentials;
 mod drain;
 mod everywhere;

@@ -4,8 +4,8 @@ use crate::args::{Cli, Command, Global};
 use crate::fault::{Exit, Fault};
 use crate::kubernetes::Kubernetes;
 use crate::{
-    bundle, connect, drain, groups, moving, nodes, output, paused, rebalance, restart, rotate_ca, status,
-    transfer, volumes,
+    bundle, connect, console, drain, groups, moving, nodes, output, paused, rebalance, restart, rotate_ca,
+    status, transfer, volumes,
 };
 use clap::{CommandFactory, Parser};
 
@@ -62,6 +62,9 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
         Command::Resume(cluster) => paused::run(kubernetes, global, cluster.name.as_deref(), false).await,
         Command::Connect { cluster, secret, command } => {
             connect::run(kubernetes, cluster.name.as_deref(), secret.as_deref(), command).await
+        }
+        Command::Console { cluster, secret, args } => {
+            console::run(kubernetes, global, cluster.name.as_deref(), secret.as_deref(), &args).await
         }
         Command::Bundle(args) => bundle::run(kubernetes, global, args).await,
         Command::Completions { .. } => Ok(Exit::Done),

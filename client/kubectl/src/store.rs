@@ -18,7 +18,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client of the cluster's nodes that have a pod.
 pub struct Store {
-    admin: Admin,
+    client: Client,
     forwards: BTreeMap<u64, Forward>,
     has_pods: bool,
     timeout: Duration,
@@ -52,10 +52,21 @@ pub async fn tunnels(kubernetes: &Kubernetes, objects: &Objects) -> Result<Tunne
 impl Store {
     /// Prepares a client. It connects when it is first used.
     pub async fn open(kubernetes: &Kubernetes, objects: &Objects, global: &Global) -> Result<Store, Fault> {
+        Store::open_as(kubernetes, objects, global, None).await
+    }
+
+    /// Like [`Store::open`], with the certificate or token in a Secret.
+    pub async fn open_as(
+        kubernetes: &Kubernetes,
+        objects: &Objects,
+        global: &Global,
+        secret: Option<&str>,
+    ) -> Result<Store, Fault> {
         let mut builder = Client::builder().connect_timeout(global.timeout).request_timeout(global.timeout);
-        if let Some(files) = credentials::find(kubernetes, objects, None).await? {
-            let unusable =
-                |problem| Fault::failed(format!("ConfigMap {}: {problem}", names::trust(objects.name())));
+        if let Some(files) = credentials::find(kubernetes, objects, secret).await? {
+            let trust = names::trust(objects.name());
+            let secret = secret.map(|name| format!(" and Secret {name}")).unwrap_or_default();
+            let unusable = |problem| Fault::failed(format!("ConfigMap {trust}{secret}: {problem}"));
             builder = builder.fixed_credentials(Credentials::new(files).map_err(unusable)?.into());
         }
         let status = objects.cluster.status.as_ref();
@@ -77,19 +88,24 @@ impl Store {
             // Without any pod, requests fail with the name of the first node.
             endpoints.push(advertised(1));
         }
-        let admin = builder.connect_lazily(endpoints)?.admin();
-        Ok(Store { admin, forwards, has_pods, timeout: global.timeout })
+        let client = builder.connect_lazily(endpoints)?;
+        Ok(Store { client, forwards, has_pods, timeout: global.timeout })
+    }
+
+    /// The client, whose forwarded ports close when the store is dropped.
+    pub fn client(&self) -> Client {
+        self.client.clone()
     }
 
     /// For queries, with the timeout of the command line.
     pub fn ask(&self) -> Admin {
-        self.admin.clone().with_timeout(self.timeout)
+        self.client.admin().with_timeout(self.timeout)
     }
 
     /// For changes, which carry this epoch of the operator. Nodes refuse older epochs, so that a change fails
     /// if another operator has taken over meanwhile.
     pub fn change(&self, epoch: u64) -> Admin {
-        self.admin.clone().with_epoch(epoch).with_timeout(self.timeout.max(STEP_TIMEOUT))
+        self.client.admin().with_epoch(epoch).with_timeout(self.timeout.max(STEP_TIMEOUT))
     }
 
     /// Asks all nodes for their state and groups.
@@ -119,7 +135,7 @@ impl Store {
     }
 
     /// Why no node answers. Errors of the forwarded ports are closer to the cause than `message`.
-    fn why(&self, message: &str) -> String {
+    pub fn why(&self, message: &str) -> String {
         let failures: Vec<String> = self.forwards.values().filter_map(Forward::failure).collect();
         if failures.is_empty() { message.to_owned() } else { failures.join("; ") }
     }

@@ -27,14 +27,19 @@ async fn wait_tls(managed: &Managed, reason: &str, part: &str) -> Result<DtKvClu
     managed.wait(LONG, is_reached).await.context(reason.to_owned())
 }
 
-/// Runs `kubectl dtkv` with the words of a line, and `dtkv` in its `PATH`.
-async fn plugin(managed: &Managed, line: &str) -> Result<String> {
+/// `kubectl dtkv` with the words of a line, and `dtkv` in its `PATH`.
+fn plugin_command(managed: &Managed, line: &str) -> Result<Command> {
     let mut command = Command::new(place::program("kubectl-dtkv")?);
     command.args(["--timeout", "30s", "--namespace", managed.namespace.name()]).args(line.split(' '));
     let programs = place::program("dtkv")?.with_file_name("");
     command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH")?));
     command.env("KUBECONFIG", managed.namespace.cluster().kubeconfig()).kill_on_drop(true);
-    let output = tokio::time::timeout(LONG, command.output()).await??;
+    Ok(command)
+}
+
+/// Runs that command, and returns what it prints.
+async fn plugin(managed: &Managed, line: &str) -> Result<String> {
+    let output = tokio::time::timeout(LONG, plugin_command(managed, line)?.output()).await??;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -1,6 +1,6 @@
 //! The smallest example: what protects it from the start, access rules, a new CA, and expired certificates.
 
-use super::{SECURE, dtkv, plugin, refused, trust, wait_tls};
+use super::{SECURE, dtkv, plugin, plugin_command, refused, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
 use dtkv_credentials::issue::{Authority, DAY};
@@ -8,6 +8,7 @@ use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, workspace};
 use dtkv_e2e::kubernetes::{Namespace, eventually};
+use dtkv_e2e::relay::Relay;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 use std::time::SystemTime;
@@ -77,6 +78,17 @@ async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
         .map(drop)
 }
 
+async fn the_console_has_the_rights_of_a_secret(managed: &Managed) -> Result<()> {
+    let relay =
+        Relay::start(&mut plugin_command(managed, "console orders --secret alice --no-open")?).await?;
+    let key = "/v1/groups/1/keys/order?timeout=30s";
+    relay.expect(200, "/console/", &[]).await?;
+    ensure!(relay.expect(200, key, &["--oauth2-bearer", &relay.token]).await? == "x");
+    ensure!(relay.expect(200, "/v1/whoami", &[]).await?.contains("anyone"));
+    ensure!(relay.interrupt().await?.success());
+    Ok(())
+}
+
 async fn rotate(managed: &Managed) -> Result<()> {
     let ca = |map: &ConfigMap| map.data.as_ref().and_then(|data| data.get(CA).cloned()).unwrap_or_default();
     let token = |secret: &Secret| secret.data.as_ref().and_then(|data| data.get("token").cloned());
@@ -132,6 +144,7 @@ async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificate
     managed.start_writer_with(&[trust(&managed), token]).await?;
     managed.under_writer("rules enforced", async || enforce(&managed).await).await?;
     everybody_has_only_their_rights(&managed).await?;
+    the_console_has_the_rights_of_a_secret(&managed).await?;
     managed.under_writer("CA and token replaced", async || rotate(&managed).await).await?;
     everybody_has_only_their_rights(&managed).await?;
     ensure!(processes(&managed).await? == before, "a node was restarted");

@@ -1,0 +1,70 @@
+//! Decides which requests and headers reach the nodes.
+
+use super::problem::Problem;
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+
+/// The request headers that nodes use or refuse. Without `Host`, `Origin` and `User-Agent`, they do not take the relay
+/// for a browser, so [`check`] does their check for them.
+const HEADERS: [&str; 9] = [
+    "accept",
+    "authorization",
+    "content-encoding",
+    "content-range",
+    "content-type",
+    "idempotency-key",
+    "if-match",
+    "if-none-match",
+    "last-event-id",
+];
+
+/// Refuses requests of foreign pages, and everything but the console and the HTTP API.
+pub fn check(request: &Parts) -> Result<(), Problem> {
+    let header = |name| request.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let foreign = |detail| Err(Problem::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
+    let Some(host) = header("host").filter(|host| is_local(host)) else {
+        return foreign("the relay responds only to the host names 127.0.0.1 and localhost");
+    };
+    let path = request.uri.path();
+    let is_api = path.starts_with("/v1/");
+    // Other pages may link to the console. Their images and scripts have no Origin.
+    let is_other_site = header("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none");
+    if (is_api && is_other_site) || header("origin").is_some_and(|origin| origin != format!("http://{host}"))
+    {
+        return foreign("the relay refuses requests from other pages");
+    }
+    let is_console = matches!(path, "/" | "/console") || path.starts_with("/console/");
+    let is_grpc = header("content-type").is_some_and(|it| it.to_lowercase().starts_with("application/grpc"));
+    if is_grpc || !(is_api || is_console) {
+        let detail = "the relay serves only /console/ and /v1/, and no gRPC";
+        return Err(Problem::new(StatusCode::NOT_FOUND, "NOT_FOUND", detail));
+    }
+    Ok(())
+}
+
+/// Any port is accepted, because an SSH tunnel may change it.
+fn is_local(host: &str) -> bool {
+    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |it| it.0);
+    matches!(name, "127.0.0.1" | "localhost" | "[::1]")
+}
+
+/// The headers that are passed on.
+pub fn passed(headers: &HeaderMap) -> HeaderMap {
+    let known = headers.iter().filter(|(name, _)| HEADERS.contains(&name.as_str()));
+    known.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_names_are_local() {
+        for host in ["127.0.0.1:80", "localhost", "localhost:8080", "[::1]", "[::1]:1"] {
+            assert!(is_local(host), "{host}");
+        }
+        for host in ["", "other.example:80", "localhost.example", "127.0.0.1:80.example"] {
+            assert!(!is_local(host), "{host}");
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! `console`: runs the relay of `dtkv console` through forwarded ports.
+
+use crate::args::Global;
+use crate::fault::{Exit, Fault};
+use crate::kubernetes::Kubernetes;
+use crate::store::Store;
+use dtkv_cli::console::{Console, ConsoleArgs};
+
+pub async fn run(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    name: Option<&str>,
+    secret: Option<&str>,
+    args: &ConsoleArgs,
+) -> Result<Exit, Fault> {
+    let objects = kubernetes.objects(name).await?;
+    let advice = format!("kubectl dtkv status {} shows the state of the cluster.", objects.name());
+    if objects.pod_ids().is_empty() {
+        return Err(Fault::failed(format!("{} has no pods to connect to", objects.name())).then(advice));
+    }
+    let store = Store::open_as(kubernetes, &objects, global, secret).await?;
+    let console = Console::connect(store.client(), global.timeout).await;
+    let console =
+        console.map_err(|e| Fault { exit: Exit::from(&e), message: store.why(e.message()) }.then(advice))?;
+    console.run(args, global.output).await.map_err(|e| Fault::failed(e.to_string()))?;
+    Ok(Exit::Done)
+}
