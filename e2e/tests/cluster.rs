@@ -22,7 +22,7 @@ mod cluster {
     /// The HTTP API, through curl.
     mod http {
         mod contract;
-        mod curl;
+        pub mod curl;
         mod faults;
         mod keys;
         mod locks;

@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tower::{BoxError, Service, ServiceExt};
 
-/// What a node that requires TLS tells callers in plaintext, in its GOAWAY.
+/// What a node that requires TLS sends to callers in plaintext, in its GOAWAY.
 pub const WANTS_TLS: &str =
     "this port wants TLS: give --credentials, a directory with the ca.crt of the cluster";
 

@@ -1,6 +1,8 @@
 //! Compatibility with earlier releases: their data directories, and clusters with nodes of both releases.
 
+use super::http::curl::Curl;
 use super::plain_client;
+use super::security::callers::eventually;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::GetRequest;
 use dtkv_client::v1::failure::Reason;
@@ -39,10 +41,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
             ready.with_context(|| node.log())?;
             is_whole(&client).await?;
             let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
-            promise!(
-                format != FORMATS[2] || owner.as_deref() == Some(&[0x11; 16]),
-                "another owner: {owner:?}"
-            );
+            promise!(format != FORMATS[2] || owner == Some([0x11; 16]), "another owner: {owner:?}");
             let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
             ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
             client.group(2).put("since", start).await?;
@@ -86,6 +85,20 @@ pub(super) fn earlier(program: &str) -> Option<PathBuf> {
     std::env::var_os(EARLIER).map(|directory| PathBuf::from(directory).join(program))
 }
 
+/// If an earlier release applied this write with another owner, the digests would differ in the end.
+async fn speaks_http(cluster: &Cluster, node: u64) -> Result<()> {
+    let curl = Curl::new(cluster, node).await?;
+    let path = format!("keys/http{}?ttl=1h&timeout=300ms", rand::random::<u32>());
+    let answer = curl.send("-d v -H 'Idempotency-Key: k'", &path).await?;
+    ensure!(matches!(answer.status, 201 | 503 | 504), "{}", answer.text());
+    eventually(async || {
+        let status = curl.expect("", "/v1/status", 200).await?;
+        ensure!(status.json["groups"][0]["state"] == "ok", "{}", status.text());
+        Ok(())
+    })
+    .await
+}
+
 /// A node of this release answers a client in another language, or names a leader of the earlier release.
 async fn forwards_or_refers(cluster: &Cluster, node: u64, group_id: u32) -> Result<()> {
     let read = plain_client::kv(cluster, node).get(GetRequest { group_id, ..Default::default() }).await;
@@ -123,6 +136,7 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
             })
             .await?;
             for node in cluster.running().filter(|node| cluster.node(*node).program.is_none()) {
+                speaks_http(&cluster, node).await?;
                 for group in cluster.groups() {
                     forwards_or_refers(&cluster, node, group).await?;
                 }

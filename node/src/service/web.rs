@@ -2,9 +2,9 @@
 //! audit, limits and forwarding.
 //!
 //! `browser` refuses foreign pages. `routes` lists what there is, with its `parameters`; both the dispatch and `openapi`
-//! read that list. A request is an `exchange`, with a `query`, a `body`, `conditions`, and for writes a `writer`. It ends in
-//! a `reply` or a `problem`. `read`, `events`, `write`, `batch`, `txn`, `locks`, `owners` and `cluster` answer it, and
-//! `node` shows a node of the tree. `console` serves static files.
+//! read that list. A request is an `exchange`, with a `query`, a `body` (JSON is `input`), `conditions`, and for writes a
+//! `writer`. It ends in a `reply` or a `problem`. `read`, `events`, `write`, `batch`, `txn`, `locks`, `owners` and `cluster`
+//! answer it, and `node` shows a node of the tree. `console` serves static files.
 
 mod batch;
 mod body;
@@ -14,6 +14,7 @@ mod conditions;
 mod console;
 mod events;
 mod exchange;
+mod input;
 mod locks;
 mod node;
 mod openapi;
@@ -29,8 +30,10 @@ mod write;
 mod writer;
 
 use crate::service::Service;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response};
 use axum::response::IntoResponse;
+use body::Incoming;
 use exchange::Exchange;
 use reply::Reply;
 use tonic::body::Body;
@@ -48,8 +51,14 @@ impl Service {
     /// Answers a request that is not gRPC.
     pub(super) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
-        let reply =
-            if is_late { Err(self.too_many_connections().into()) } else { self.dispatch(request).await };
+        let (head, body) = request.into_parts();
+        let mut body = Incoming::new(&head.headers, body);
+        let reply = if is_late {
+            Err(self.too_many_connections().into())
+        } else {
+            self.dispatch(head, &mut body).await
+        };
+        body.discard().await;
         let mut response = reply.into_response();
         for (name, value) in PROTECTION {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
@@ -58,8 +67,7 @@ impl Service {
         self.name_cluster(response.map(|body| if is_head { Body::empty() } else { Body::new(body) }))
     }
 
-    async fn dispatch(&self, request: Request<Body>) -> Reply {
-        let (head, body) = request.into_parts();
+    async fn dispatch(&self, head: Parts, body: &mut Incoming) -> Reply {
         let file = console::file(&head);
         browser::check(&head, file.is_some(), |host| self.has_name(host))?;
         if let Some(file) = file {

@@ -37,7 +37,7 @@ pub fn check(request: &Parts) -> Result<(), Problem> {
     let is_grpc = header("content-type").is_some_and(|it| it.to_lowercase().starts_with("application/grpc"));
     if is_grpc || !(is_api || is_console) {
         let detail = "the relay serves only /console/ and /v1/, and no gRPC";
-        return Err(Problem::new(StatusCode::NOT_FOUND, "NOT_FOUND", detail));
+        return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Calls a node with curl, and holds every response against the node's OpenAPI document.
+//! Calls a node with curl, and checks every response against the node's OpenAPI document.
 
 use super::contract::Contract;
 use crate::cluster::plain_client::PATIENCE;

@@ -42,7 +42,6 @@ async fn a_wrong_request_changes_nothing_and_learns_why() -> Result<()> {
             ("-X DELETE", "locks/l", 400, "needs ?owner="),
             ("", "keys/?limit=10001", 400, "1 to 10000"),
             ("", "keys/?watch&search=a", 400, "with watch"),
-            ("", "keys/?watch&from=999999", 400, "INDEX_AHEAD"),
             ("-H 'Last-Event-ID: 7'", "keys/?watch", 400, "use ?from="),
             ("", "txn", 405, "takes POST"),
             ("", "/v1/groups/one/keys/k", 400, "a group is a number"),

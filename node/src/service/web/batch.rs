@@ -1,7 +1,7 @@
 //! Many gets, puts or removes in one step.
 
-use super::body::{self, bounded};
 use super::exchange::Exchange;
+use super::input::{self, bounded};
 use super::node::ItemResult;
 use super::parameters::PARENTS;
 use super::problem::{Problem, accepted};
@@ -47,8 +47,8 @@ pub struct BatchResult {
 }
 
 fn keys(exchange: &Exchange) -> Result<Vec<Bytes>, Problem> {
-    let Batch::<Key> { items } = body::json(&exchange.body)?;
-    body::each("items", items, |item| body::bytes("key", item.key, item.key_base64))
+    let Batch::<Key> { items } = input::json(&exchange.body)?;
+    input::each("items", items, |item| input::bytes("key", item.key, item.key_base64))
 }
 
 pub async fn get(exchange: Exchange) -> Reply {
@@ -64,10 +64,10 @@ pub async fn get(exchange: Exchange) -> Reply {
 }
 
 pub async fn put(exchange: Exchange) -> Reply {
-    let Batch::<KeyValue> { items } = body::json(&exchange.body)?;
-    let items = body::each("items", items, |item| {
-        let key = body::bytes("key", item.key, item.key_base64)?;
-        Ok(v1::KeyValue { key, value: body::bytes("value", item.value, item.value_base64)? })
+    let Batch::<KeyValue> { items } = input::json(&exchange.body)?;
+    let items = input::each("items", items, |item| {
+        let key = input::bytes("key", item.key, item.key_base64)?;
+        Ok(v1::KeyValue { key, value: input::bytes("value", item.value, item.value_base64)? })
     })?;
     let (group_id, create_parents, guard) =
         (exchange.group_id, exchange.query.flag(PARENTS), exchange.guard()?);
@@ -86,6 +86,6 @@ fn written(done: &v1::BatchWriteResponse) -> Reply {
     accepted(done.code(), "")?;
     let codes: Vec<Code> = done.codes().collect();
     let result = |code| accepted(code, "").map(|()| ItemResult::new(code, None));
-    let results = body::each("items", codes.clone(), result).map_err(|problem| problem.in_batch(&codes))?;
+    let results = input::each("items", codes.clone(), result).map_err(|problem| problem.in_batch(&codes))?;
     Ok(reply::json(&BatchResult { index: done.index, results }).with("dtkv-index", done.index))
 }

@@ -4,53 +4,73 @@ use super::problem::Problem;
 use super::routes::Takes;
 use crate::service::Service;
 use crate::service::admission::Hold;
-use axum::body::HttpBody;
+use axum::body::{BodyDataStream, HttpBody};
 use axum::http::{HeaderMap, StatusCode};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use dtkv_contract::limits::{BATCH_ITEMS_MAX, VALUE_BYTES_MAX};
+use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::v1::Code;
 use futures::TryStreamExt;
-use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
 use std::time::Duration;
 use tonic::body::Body;
 
 const TIME_MAX: Duration = Duration::from_secs(30);
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The bytes count against the node's budget as they arrive, so announcing them reserves nothing.
-pub async fn read(
-    service: &Service,
-    takes: Takes,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<(Bytes, Vec<Hold>), Problem> {
-    if headers.contains_key("content-range")
-        || headers.get("content-encoding").is_some_and(|name| name != "identity")
-    {
-        let detail = "send the body whole and as it is, without Content-Range and Content-Encoding";
-        return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "INVALID_ARGUMENT", detail));
+/// A body that has not been read yet.
+pub struct Incoming {
+    chunks: BodyDataStream,
+    announced: usize,
+    /// False at the end, and while the client waits for `100 Continue`.
+    is_arriving: bool,
+}
+
+impl Incoming {
+    pub fn new(headers: &HeaderMap, body: Body) -> Incoming {
+        let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        let chunks = axum::body::Body::new(body).into_data_stream();
+        Incoming { chunks, announced, is_arriving: !headers.contains_key("expect") }
     }
-    check_size(service, takes, usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX))?;
-    let collect = async {
-        let (mut chunks, mut bytes, mut holds) =
-            (axum::body::Body::new(body).into_data_stream(), Vec::new(), Vec::new());
-        let broken = |_| Problem::invalid("the body is incomplete; send it again");
-        while let Some(chunk) = chunks.try_next().await.map_err(broken)? {
-            check_size(service, takes, bytes.len() + chunk.len())?;
-            let before = bytes.capacity();
-            bytes.extend_from_slice(&chunk);
-            if bytes.capacity() > before {
-                holds.push(service.0.budget.take(bytes.capacity() - before)?);
-            }
+
+    /// Waits for the rest. If a refusal interrupts an upload, curl reports a broken stream instead of the reason.
+    pub async fn discard(mut self) {
+        let rest = async { while self.is_arriving && matches!(self.chunks.try_next().await, Ok(Some(_))) {} };
+        let _ = tokio::time::timeout(DISCARD_TIME_MAX, rest).await;
+    }
+
+    /// The bytes count against the node's budget as they arrive, so announcing them reserves nothing.
+    pub async fn read(
+        &mut self,
+        service: &Service,
+        takes: Takes,
+        headers: &HeaderMap,
+    ) -> Result<(Bytes, Vec<Hold>), Problem> {
+        if headers.contains_key("content-range")
+            || headers.get("content-encoding").is_some_and(|name| name != "identity")
+        {
+            let detail = "send the body whole and as it is, without Content-Range and Content-Encoding";
+            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "INVALID_ARGUMENT", detail));
         }
-        Ok((bytes.into(), holds))
-    };
-    tokio::time::timeout(TIME_MAX, collect).await.unwrap_or_else(|_| {
-        let detail = format!("the body did not arrive within {} s; send it again", TIME_MAX.as_secs());
-        Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail))
-    })
+        check_size(service, takes, self.announced)?;
+        self.is_arriving = true;
+        let collect = async {
+            let (mut bytes, mut holds) = (Vec::new(), Vec::new());
+            let broken = |_| Problem::invalid("the body is incomplete; send it again");
+            while let Some(chunk) = self.chunks.try_next().await.map_err(broken)? {
+                check_size(service, takes, bytes.len() + chunk.len())?;
+                let before = bytes.capacity();
+                bytes.extend_from_slice(&chunk);
+                if bytes.capacity() > before {
+                    holds.push(service.0.budget.take(bytes.capacity() - before)?);
+                }
+            }
+            self.is_arriving = false;
+            Ok((bytes.into(), holds))
+        };
+        tokio::time::timeout(TIME_MAX, collect).await.unwrap_or_else(|_| {
+            let detail = format!("the body did not arrive within {} s; send it again", TIME_MAX.as_secs());
+            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail))
+        })
+    }
 }
 
 fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), Problem> {
@@ -67,76 +87,5 @@ fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), Probl
             Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", detail))
         }
         _ => Ok(()),
-    }
-}
-
-/// Reads JSON as people save it, whatever its content type is: `curl -d` calls everything a form.
-pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    let unreadable = |cause: String| {
-        Problem::invalid(format!("the body is not the JSON that this call takes: {cause:.400}"))
-    };
-    let parsed = match std::str::from_utf8(body) {
-        Ok(text) if !text.contains('\0') => serde_json::from_str(text.trim_start_matches('\u{feff}')),
-        _ => serde_json::from_str(
-            &dtkv_client::input::read(body).map_err(|cause| unreadable(cause.to_string()))?,
-        ),
-    };
-    parsed.map_err(|cause| unreadable(cause.to_string()))
-}
-
-/// The bytes of a field that is given as text, or in base64 under another name.
-pub fn optional_bytes(
-    name: &str,
-    text: Option<String>,
-    base64: Option<String>,
-) -> Result<Option<Bytes>, Problem> {
-    match (text, base64) {
-        (text, None) => Ok(text.map(Bytes::from)),
-        (None, Some(base64)) => match BASE64_STANDARD.decode(base64) {
-            Ok(bytes) => Ok(Some(bytes.into())),
-            Err(cause) => Err(Problem::invalid(format!("{name}_base64 is not base64: {cause}"))),
-        },
-        (Some(_), Some(_)) => Err(Problem::invalid(format!("give {name} or {name}_base64, not both"))),
-    }
-}
-
-pub fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
-    optional_bytes(name, text, base64)?.ok_or_else(|| Problem::invalid(format!("{name} is missing")))
-}
-
-/// Converts the items of a list. A problem names its item.
-pub fn each<T, U>(
-    name: &str,
-    items: Vec<T>,
-    convert: impl Fn(T) -> Result<U, Problem>,
-) -> Result<Vec<U>, Problem> {
-    let convert = |(at, item)| convert(item).map_err(|problem| problem.at(format!("{name}[{at}]")));
-    items.into_iter().enumerate().map(convert).collect()
-}
-
-/// Reads a list up to its limit. Short items take far more memory than their JSON.
-pub fn bounded<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
-    from.deserialize_seq(Bounded(Vec::new()))
-}
-
-struct Bounded<T>(Vec<T>);
-
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Bounded<T> {
-    type Value = Vec<T>;
-
-    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("a list")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Vec<T>, A::Error> {
-        while let Some(item) = items.next_element()? {
-            if self.0.len() == BATCH_ITEMS_MAX {
-                return Err(A::Error::custom(format!(
-                    "a list has more than {BATCH_ITEMS_MAX} items; split it"
-                )));
-            }
-            self.0.push(item);
-        }
-        Ok(self.0)
     }
 }

@@ -1,6 +1,6 @@
 //! A request that has been let in, and the calls that are made for it.
 
-use super::body;
+use super::body::Incoming;
 use super::parameters::{IF_MATCH, IF_NONE_MATCH, Parameter, TIMEOUT};
 use super::problem::Problem;
 use super::query::{self, Query};
@@ -22,7 +22,6 @@ use dtkv_contract::cluster_id;
 use dtkv_credentials::access_file::ANYONE;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::body::Body;
 
 pub struct Exchange {
     pub service: Service,
@@ -42,7 +41,7 @@ impl Exchange {
         service: Service,
         route: &Route,
         mut head: Parts,
-        body: Body,
+        body: &mut Incoming,
     ) -> Result<Exchange, Problem> {
         let pass = let_in(&service, route, &mut head)?;
         let (group, key) = route.matches(head.uri.path()).unwrap_or_default();
@@ -60,7 +59,7 @@ impl Exchange {
                 )));
             }
         }
-        let (body, _holds) = body::read(&service, route.takes, &head.headers, body).await?;
+        let (body, _holds) = body.read(&service, route.takes, &head.headers).await?;
         Ok(Exchange { service, pass, head, group_id, key, query, body, _holds })
     }
 

@@ -1,7 +1,7 @@
 //! Transactions.
 
-use super::body::{self, bounded};
 use super::exchange::Exchange;
+use super::input::{self, bounded};
 use super::node::ItemResult;
 use super::problem::{Problem, accepted};
 use super::query::milliseconds;
@@ -93,7 +93,7 @@ pub struct TransactionResult {
 impl Condition {
     fn convert(self) -> Result<v1::Compare, Problem> {
         let targets = [
-            body::optional_bytes("value", self.value, self.value_base64)?.map(Target::Value),
+            input::optional_bytes("value", self.value, self.value_base64)?.map(Target::Value),
             self.update_index.map(Target::UpdateIndex),
             self.create_index.map(Target::CreateIndex),
             self.fencing_token.map(Target::LockToken),
@@ -111,7 +111,7 @@ impl Condition {
             Some(Relation::Greater) => v1::compare::Relation::Greater,
         };
         Ok(v1::Compare {
-            key: body::bytes("key", self.key, self.key_base64)?,
+            key: input::bytes("key", self.key, self.key_base64)?,
             relation: relation.into(),
             target,
         })
@@ -120,8 +120,8 @@ impl Condition {
 
 impl Operation {
     fn convert(self) -> Result<v1::TxnOp, Problem> {
-        let key = body::bytes("key", self.key, self.key_base64)?;
-        let value = body::optional_bytes("value", self.value, self.value_base64)?;
+        let key = input::bytes("key", self.key, self.key_base64)?;
+        let value = input::optional_bytes("value", self.value, self.value_base64)?;
         let ttl_ms = self
             .ttl
             .as_deref()
@@ -161,12 +161,12 @@ impl Verb {
 }
 
 pub async fn commit(exchange: Exchange) -> Reply {
-    let Transaction { conditions, then, otherwise } = body::json(&exchange.body)?;
+    let Transaction { conditions, then, otherwise } = input::json(&exchange.body)?;
     let request = v1::TxnRequest {
         group_id: exchange.group_id,
-        compares: body::each("if", conditions, Condition::convert)?,
-        then_ops: body::each("then", then, Operation::convert)?,
-        else_ops: body::each("else", otherwise, Operation::convert)?,
+        compares: input::each("if", conditions, Condition::convert)?,
+        then_ops: input::each("then", then, Operation::convert)?,
+        else_ops: input::each("else", otherwise, Operation::convert)?,
         session: exchange.owner()?.session(),
         guard: exchange.guard()?,
     };

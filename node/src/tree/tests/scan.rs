@@ -39,7 +39,8 @@ fn the_steps_of_a_scan_return_every_match_once_and_in_order() {
         let (key, search) =
             (["", "a"][random.random_range(0..2)], ["", "b", "A.", "a"][random.random_range(0..4)]);
         let after = if random.random() { format!("a.{}", random_key(&mut random)) } else { String::new() };
-        let (recursive, temporary, limit) = (random.random(), random.random(), random.random_range(1..5));
+        let (recursive, temporary, limit) =
+            (random.random(), random.random::<bool>(), random.random_range(1..5));
 
         let mut expected = fixture
             .tree
