@@ -127,10 +127,6 @@ settings! {
         /// host:port that this node advertises to clients. Default: listen.client. Required if that is
         /// 0.0.0.0 or `[::]`.
         advertised_client: Option<String> = None,
-        /// Host names under which browsers may use the HTTP API and the console, like "kv.example.com". Always
-        /// allowed: IP addresses, localhost, the advertised and the external name of this node, and the names
-        /// in its certificate. Other programs may use any name.
-        browser_hosts: Vec<String> = Vec::new(),
         /// Allow addresses beyond loopback although tls.mode is not "required".
         insecure_plaintext: bool = false,
     }
@@ -158,6 +154,10 @@ settings! {
         /// Callers from 127.0.0.1 and ::1 may operate the cluster. Turn this off if a proxy on this machine
         /// passes on the calls of others.
         loopback_operates: bool = true,
+        /// Host names under which browsers may use the HTTP API and the console, like "kv.example.com". Always
+        /// allowed: IP addresses, localhost, the advertised and the external name of this node, and the names
+        /// in its certificate. Other programs may use any name.
+        browser_hosts: Vec<String> = Vec::new(),
     }
     /// The record of changes and refusals.
     audit: AuditConfig {

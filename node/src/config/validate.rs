@@ -70,10 +70,6 @@ impl Config {
                 }
             }
         }
-        for host in listen.browser_hosts.iter().filter(|host| !is_host_and_port(&format!("{host}:1"))) {
-            let problem = format!("{host:?} is not a host name; leave out scheme, port and wildcards");
-            problems.push(("listen.browser_hosts", problem));
-        }
         let advertised = [
             ("listen.advertised_peer", &listen.advertised_peer, listen.peer),
             ("listen.advertised_client", &listen.advertised_client, listen.client),
@@ -92,6 +88,10 @@ impl Config {
     }
 
     fn validate_security(&self, problems: &mut Problems) {
+        for host in self.access.browser_hosts.iter().filter(|host| !is_host_and_port(&format!("{host}:1"))) {
+            let problem = format!("{host:?} is not a host name; leave out scheme, port and wildcards");
+            problems.push(("access.browser_hosts", problem));
+        }
         if self.tls.mode != TlsMode::Off && self.tls.dir.is_none() {
             let problem = "is required unless tls.mode is \"off\"; `dtkv cert node` makes such a directory";
             problems.push(("tls.dir", problem.to_owned()));

@@ -81,7 +81,7 @@ async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Resu
 
 #[tokio::test]
 async fn a_foreign_page_cannot_write_by_any_name_or_protocol() -> Result<()> {
-    let options = ClusterOptions::new(1, 1).with("listen.browser_hosts", r#"["kv.example"]"#);
+    let options = ClusterOptions::new(1, 1).with("access.browser_hosts", r#"["kv.example"]"#);
     let cluster = Cluster::start("http-origins", "it has a name for browsers", options).await?;
     // A gRPC message that puts k = v into g1. A page may send it with the content type of a form.
     let grpc = r"--data-binary @<(printf '\0\0\0\0\10\10\1\22\1k\32\1v')";
@@ -104,7 +104,7 @@ async fn a_foreign_page_cannot_write_by_any_name_or_protocol() -> Result<()> {
             }
         }
         curl.steps(&[
-            ("-A Mozilla/5.0 -H 'Host: foreign.example'", "keys/k", 403, "listen.browser_hosts"),
+            ("-A Mozilla/5.0 -H 'Host: foreign.example'", "keys/k", 403, "access.browser_hosts"),
             ("-H 'Host: orders.shop'", "keys/k", 404, ""),
             ("-H 'Sec-Fetch-Site: cross-site' -L", "/", 200, "<title>"),
             ("-d '<script>' -H 'Origin: https://kv.example' -H 'Host: kv.example'", "keys/k", 201, ""),

@@ -26,7 +26,7 @@ pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Re
     if name.parse::<IpAddr>().is_err() && !name.eq_ignore_ascii_case("localhost") && !is_own(name) {
         return refuse(format!(
             "browsers may not use this node under the name {name:.255}; use its IP address or `dtkv console`, or add \
-             the name to the setting listen.browser_hosts"
+             the name to the setting access.browser_hosts"
         ));
     }
     // Any scheme, because a proxy may have ended TLS.
