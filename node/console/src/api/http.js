@@ -1,0 +1,94 @@
+// Requests to the node that served this page, and their failures.
+
+import { toHex } from "../lib/bytes.js";
+import { sleep } from "../lib/tasks.js";
+import { storedToken } from "./token.js";
+
+/**
+ * @typedef {{ method?: string, headers?: Record<string, string>, body?: BodyInit, signal?: AbortSignal }} Options
+ * @typedef {{ status: number, code: string, detail: string, outcome: "did_not_happen" | "unknown" }} Failure
+ */
+
+/** A node that works answers within its own timeout of 5 s. The rest is for slow networks. */
+const TIMEOUT_MS = 15_000;
+/** Long enough for several elections. */
+const RETRY_FOR_MS = 30_000;
+const RETRY_PAUSE_MS = 500;
+
+/** @type {Failure} */
+const UNREACHABLE = { status: 0, code: "UNREACHABLE", detail: "The node did not respond.", outcome: "unknown" };
+
+export class ApiError extends Error {
+  /** @param {Failure} failure */
+  constructor({ status, code, detail, outcome }) {
+    super(detail);
+    this.code = code;
+    this.isUnreachable = status === 0;
+    this.isTransient = status === 0 || status === 429 || status >= 500;
+    this.mayHaveHappened = outcome === "unknown";
+  }
+}
+
+/** @param {unknown} error @param {string} code */
+export const hasCode = (error, code) => error instanceof ApiError && error.code === code;
+
+/** Starts a request to a path below /v1. @param {string} path @param {Options} options */
+export function send(path, options) {
+  const token = storedToken();
+  const headers = {
+    Accept: "application/json",
+    ...(token && { Authorization: `Bearer ${token}` }),
+    ...options.headers,
+  };
+  return fetch(`../v1/${path}`, { ...options, headers, cache: "no-store", redirect: "error" });
+}
+
+/**
+ * Returns the JSON of the response, or nothing for "304 Not Modified".
+ * @param {string} path @param {Options} options @returns {Promise<unknown>}
+ */
+export async function request(path, options) {
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+  const signal = options.signal ? AbortSignal.any([options.signal, timeout]) : timeout;
+  try {
+    const response = await send(path, { ...options, signal });
+    if (response.status === 304) return undefined;
+    if (!response.ok) throw new ApiError(await failureOf(response));
+    return await response.json();
+  } catch (error) {
+    throw error instanceof ApiError ? error : new ApiError(UNREACHABLE);
+  } finally {
+    // A view that has been closed must not act on a late answer.
+    options.signal?.throwIfAborted();
+  }
+}
+
+/** @param {Response} response @returns {Promise<Failure>} */
+async function failureOf(response) {
+  if (response.headers.get("Content-Type")?.startsWith("application/problem+json")) return response.json();
+  // A proxy in front of the node has answered.
+  return { ...UNREACHABLE, status: response.status, detail: `The server returned HTTP status ${response.status}.` };
+}
+
+/**
+ * Repeats a write until the store decides it. The idempotency key makes the store apply it at most once.
+ * @param {string} path @param {Options} options
+ */
+export async function write(path, options) {
+  // crypto.randomUUID is missing on insecure origins.
+  const headers = { ...options.headers, "Idempotency-Key": toHex(crypto.getRandomValues(new Uint8Array(16)), "") };
+  const deadline = performance.now() + RETRY_FOR_MS;
+  let mayHaveHappened = false;
+  for (;;) {
+    try {
+      return await request(path, { ...options, headers });
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      // The failure of a later attempt says nothing about an earlier one.
+      mayHaveHappened ||= error.mayHaveHappened;
+      error.mayHaveHappened = mayHaveHappened;
+      if (!error.isTransient || performance.now() > deadline) throw error;
+    }
+    await sleep(RETRY_PAUSE_MS);
+  }
+}

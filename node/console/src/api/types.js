@@ -1,0 +1,79 @@
+// The JSON of the HTTP API, as far as the console uses it. /v1/openapi.json describes each field.
+
+/**
+ * @typedef {object} KeyNode
+ * @property {string} key
+ * @property {string} [key_base64]
+ * @property {"value" | "dir" | "lock" | "lock_entry"} kind
+ * @property {string} [value]
+ * @property {string} [value_base64]
+ * @property {number} create_index
+ * @property {number} create_time_ms
+ * @property {number} update_index
+ * @property {number} update_time_ms
+ * @property {number} [child_count]
+ * @property {string} [owner]
+ * @property {number} [ttl_remaining_ms]
+ * @property {number} [ticket]
+ * @property {number} [fencing_token]
+ *
+ * @typedef {{ nodes?: KeyNode[], next?: string, scanned?: number, discovered?: number, matched?: number }} KeyPage
+ */
+
+/**
+ * @typedef {{ prefix: string, groups?: number[], read: boolean, write: boolean }} Right
+ * @typedef {{ identity: string, mode: "off" | "log" | "enforce", may_operate: boolean, rights: Right[] }} Caller
+ */
+
+/**
+ * @typedef {object} Status
+ * @property {string} [cluster_id]
+ * @property {number} node_id
+ * @property {number} time_ms
+ * @property {Problem[]} problems
+ * @property {ClusterNode[]} nodes
+ * @property {Group[]} groups
+ *
+ * @typedef {{ severity: "error" | "warning", text: string, advice: string }} Problem
+ */
+
+/**
+ * @typedef {object} ClusterNode
+ * @property {number} id
+ * @property {"up" | "draining" | "evicting" | "empty" | "down" | "unknown"} state
+ * @property {string} address
+ * @property {string} [version]
+ * @property {number} [uptime_ms]
+ * @property {number} [replicas]
+ * @property {number} [leaders]
+ * @property {number} [disk_free_bytes]
+ * @property {number} [memory_bytes]
+ * @property {number} [memory_limit_bytes]
+ */
+
+/**
+ * @typedef {object} Group
+ * @property {number} id
+ * @property {"ok" | "degraded" | "unavailable"} state
+ * @property {number} [leader]
+ * @property {number} [keys]
+ * @property {number} [bytes]
+ * @property {number} [temporary]
+ * @property {Replica[]} replicas
+ */
+
+/**
+ * @typedef {object} Replica
+ * @property {number} node
+ * @property {"leader" | "follower" | "learner"} role
+ * @property {"ok" | "lagging" | "away" | "stopped"} state
+ * @property {number} [lag]
+ */
+
+/**
+ * @typedef {`${"write" | "read"}${"s_per_second" | "_p50_ms" | "_p99_ms"}` | "disk_free_bytes" | "memory_bytes"} Metric
+ * @typedef {{ time_ms: number } & Partial<Record<Metric, number>>} Sample
+ * @typedef {{ interval_ms: number, time_ms: number, samples: Sample[] }} History
+ */
+
+export {};

@@ -1,0 +1,61 @@
+// Draws one chart.
+
+/** @import { History, Metric, Sample } from "../api/types.js" */
+import { optional, size } from "../lib/format.js";
+import { roundUp } from "../lib/numbers.js";
+import { h, svg } from "../ui/dom.js";
+import { segments, xOf } from "./series.js";
+
+/** @typedef {{ title: string, format: (value: number) => string, lines: [metric: Metric, name?: string][] }} Chart */
+
+/** @param {Chart} chart @param {History} history @param {Sample} [sample] Its values are shown. @param {number} [cursor] */
+export function drawChart({ title, format, lines }, history, sample, cursor) {
+  const peak = Math.max(0, ...lines.flatMap(([metric]) => history.samples.map((sample) => sample[metric] ?? 0)));
+  const top = format === size ? 2 ** Math.ceil(Math.log2(peak || 1)) : roundUp(peak);
+  const readings = lines.map(([metric, name]) =>
+    h(
+      "span",
+      {},
+      name && h("small", { class: `swatch ${name}` }, `${name} `),
+      h("strong", {}, optional(sample?.[metric], format)),
+    ),
+  );
+  const plot = svg(
+    "svg",
+    {
+      class: "plot",
+      viewBox: "0 0 100 100",
+      preserveAspectRatio: "none",
+      role: "img",
+      "aria-label": `Peak: ${format(peak)}`,
+    },
+    svg("path", { class: "grid", d: "M0 0H100 M0 50H100 M0 100H100" }),
+    lines.flatMap(([metric, name]) => drawLine(segments(history, metric, top), name)),
+    cursor !== undefined && svg("path", { class: "cursor", d: `M${xOf(history, cursor)} 0V100` }),
+  );
+  return h(
+    "figure",
+    { "aria-label": title },
+    h("figcaption", { class: "bar" }, h("h3", {}, title), readings),
+    axis("y", [peak > 0 ? format(top) : "", "0"]),
+    plot,
+    axis("x", ["−15m", "−10m", "−5m", "now"]),
+  );
+}
+
+/** @param {[x: number, y: number][][]} parts */
+function drawLine(parts, name = "") {
+  // "h0" makes a single sample visible as a dot.
+  const line = parts.map((points) => `M${points.join(" ")}h0`).join("");
+  const area = parts.map((points) => `M${points.join(" ")}V100H${points[0]?.[0]}z`).join("");
+  return [!name && svg("path", { class: "area", d: area }), svg("path", { class: `line ${name}`, d: line })];
+}
+
+/** @param {"x" | "y"} direction @param {string[]} labels */
+function axis(direction, labels) {
+  return h(
+    "div",
+    { class: `axis ${direction}`, "aria-hidden": "true" },
+    labels.map((label) => h("span", {}, label)),
+  );
+}

@@ -1,0 +1,120 @@
+// The charts of the last 15 minutes, with one cursor for all.
+
+/** @import { ClusterNode, History } from "../api/types.js" */
+/** @import { Chart } from "./chart.js" */
+import { readHistory } from "../api/cluster.js";
+import { dateTime, latency, number, size } from "../lib/format.js";
+import { clamp } from "../lib/numbers.js";
+import { latestOnly, poll } from "../lib/tasks.js";
+import { adjust } from "../route.js";
+import { h, patch } from "../ui/dom.js";
+import { card, muted } from "../ui/layout.js";
+import { Notice } from "../ui/notice.js";
+import { drawChart } from "./chart.js";
+import { SPAN_MS, sampleAt } from "./series.js";
+
+/** @type {History} */
+const NO_HISTORY = { interval_ms: 0, time_ms: 0, samples: [] };
+
+/** @param {number} value */
+const rate = (value) => `${number(value)}/s`;
+
+/** @param {boolean} isOneNode @returns {Chart[]} */
+const charts = (isOneNode) => [
+  { title: "Writes", format: rate, lines: [["writes_per_second"]] },
+  {
+    title: "Write latency",
+    format: latency,
+    lines: [
+      ["write_p50_ms", "p50"],
+      ["write_p99_ms", "p99"],
+    ],
+  },
+  { title: isOneNode ? "Free disk" : "Free disk, lowest node", format: size, lines: [["disk_free_bytes"]] },
+  { title: "Reads", format: rate, lines: [["reads_per_second"]] },
+  {
+    title: "Read latency",
+    format: latency,
+    lines: [
+      ["read_p50_ms", "p50"],
+      ["read_p99_ms", "p99"],
+    ],
+  },
+  { title: isOneNode ? "Memory" : "Memory, highest node", format: size, lines: [["memory_bytes"]] },
+];
+
+export class Charts {
+  #select = h("select", { "aria-label": "Node in the charts" });
+  #time = muted("");
+  #notice = new Notice();
+  #grid = h("div", {
+    class: "charts",
+    tabindex: 0,
+    role: "group",
+    "aria-label": "Charts. Left and right arrows move through time.",
+  });
+  #history = NO_HISTORY;
+  /** @type {number | undefined} The time that the user points at. */
+  #cursor;
+  /** @type {string | undefined} Empty for the whole cluster. */
+  #node;
+  #nextPoll;
+  element = card("Last 15 minutes", [this.#time, this.#select], this.#notice.element, this.#grid);
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    this.#nextPoll = latestOnly(signal);
+    this.element.hidden = true;
+    this.#select.addEventListener("change", () => adjust({ node: this.#select.value }));
+    this.#grid.addEventListener("pointermove", (event) => this.#onPointer(event));
+    this.#grid.addEventListener("keydown", (event) => this.#onKey(event));
+    for (const type of ["pointerleave", "blur"]) this.#grid.addEventListener(type, () => this.#draw(undefined));
+  }
+
+  /** @param {ClusterNode[]} nodes */
+  show(nodes, node = "") {
+    patch(
+      this.#select,
+      h("option", { value: "" }, "All nodes"),
+      nodes.map(({ id }) => h("option", { value: id }, `n${id}`)),
+    );
+    if (node === this.#node) return;
+    this.#node = node;
+    this.#select.value = node;
+    this.#history = NO_HISTORY;
+    this.element.hidden = false;
+    this.#draw(undefined);
+    const signal = this.#nextPoll();
+    poll(() => this.#load(signal), { everyMs: 5000, signal, report: this.#notice.report });
+  }
+
+  /** @param {AbortSignal} signal */
+  async #load(signal) {
+    this.#history = await readHistory(this.#node, signal);
+    this.#draw(this.#cursor);
+  }
+
+  /** @param {PointerEvent} event */
+  #onPointer({ target, clientX }) {
+    const plot = target instanceof Element ? target.closest(".plot")?.getBoundingClientRect() : undefined;
+    this.#draw(plot && this.#history.time_ms - (SPAN_MS * (plot.right - clientX)) / plot.width);
+  }
+
+  /** @param {KeyboardEvent} event */
+  #onKey({ key }) {
+    const step = { ArrowLeft: -1, ArrowRight: 1 }[key];
+    const { time_ms: now, interval_ms } = this.#history;
+    if (step) this.#draw(clamp((this.#cursor ?? now) + step * interval_ms, now - SPAN_MS, now));
+  }
+
+  /** @param {number | undefined} cursor */
+  #draw(cursor) {
+    this.#cursor = cursor;
+    const sample = sampleAt(this.#history, cursor);
+    patch(this.#time, cursor !== undefined && sample && dateTime(sample.time_ms));
+    patch(
+      this.#grid,
+      charts(Boolean(this.#node)).map((chart) => drawChart(chart, this.#history, sample, cursor)),
+    );
+  }
+}

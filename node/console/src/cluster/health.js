@@ -1,0 +1,39 @@
+// What is wrong and what to do about it. The node words both, so that scripts get the same answer.
+
+/** @import { ClusterNode, Group, Status } from "../api/types.js" */
+import { plural, size } from "../lib/format.js";
+import { sum } from "../lib/numbers.js";
+import { h, prose } from "../ui/dom.js";
+import { icon } from "../ui/icons.js";
+import { muted } from "../ui/layout.js";
+
+const HEALTHY = /** @type {const} */ ({
+  severity: "ok",
+  text: "The cluster is healthy.",
+  advice: "All nodes respond, and every group has a leader.",
+});
+
+/** @param {Status} status */
+export function health({ problems }) {
+  return (problems.length > 0 ? problems : [HEALTHY]).map(({ severity, text, advice }) =>
+    h(
+      "div",
+      { class: `notice ${severity}` },
+      icon(severity, severity),
+      h("p", {}, h("strong", {}, prose(text)), " ", prose(advice)),
+    ),
+  );
+}
+
+/** @param {Status} status */
+export function totals({ nodes, groups }) {
+  const keys = sum(groups, (group) => group.keys);
+  const data = keys > 0 ? [plural(keys, "key"), size(sum(groups, (group) => group.bytes))] : [];
+  return muted([plural(nodes.length, "node"), plural(groups.length, "group"), ...data].join(" · "));
+}
+
+/** @param {ClusterNode["state"] | Group["state"]} state */
+export function severityOf(state) {
+  if (state === "up" || state === "ok") return "ok";
+  return state === "down" || state === "unavailable" ? "error" : "warning";
+}

@@ -1,0 +1,95 @@
+// The page "Keys": the tree or a search on one side, the chosen key on the other.
+
+/** @import { Caller } from "../api/types.js" */
+/** @import { Page, Route } from "../route.js" */
+import { readStatus } from "../api/cluster.js";
+import { Store } from "../api/store.js";
+import { parentOf } from "../lib/key.js";
+import { readableGroups } from "../lib/rights.js";
+import { latestOnly, poll } from "../lib/tasks.js";
+import { href } from "../route.js";
+import { button, h, patch } from "../ui/dom.js";
+import { groupChooser } from "../ui/group-chooser.js";
+import { empty } from "../ui/layout.js";
+import { Notice } from "../ui/notice.js";
+import { askToCreate } from "./create.js";
+import { Detail } from "./detail.js";
+import { SearchView } from "./search-view.js";
+import { Tree } from "./tree.js";
+
+/** @type {number | undefined} */
+let lastGroup;
+
+/** @param {Route} route @param {Caller} caller @param {AbortSignal} signal @returns {Page} */
+export function keysPage(route, caller, signal) {
+  if (!route.group) return openDefaultGroup(caller, signal);
+  lastGroup = route.group;
+  // Only sets the clock for ages, so a failure does no harm.
+  readStatus(signal).catch(() => {});
+  return new KeysPage(new Store(route.group, caller), groupChooser(route, caller, signal), signal);
+}
+
+/** @param {Caller} caller @param {AbortSignal} signal @returns {Page} */
+function openDefaultGroup(caller, signal) {
+  const notice = new Notice();
+  const message = empty("Loading…");
+  async function load() {
+    const groups = readableGroups(caller.rights, (await readStatus(signal)).groups);
+    const group = groups.find(({ id }) => id === lastGroup) ?? groups.find(({ keys }) => keys) ?? groups[0];
+    if (group) location.replace(href({ page: "keys", group: group.id }));
+    else patch(message, "There is no group with keys that you may read.");
+  }
+  poll(load, { everyMs: 3000, signal, report: notice.report });
+  return { element: h("div", { class: "page" }, notice.element, message), show() {} };
+}
+
+class KeysPage {
+  #pane = h("section", { class: "pane", "aria-label": "Chosen key" });
+  /** @type {Detail | undefined} */
+  #detail;
+  /** Where searches begin and new keys go. */
+  #directory = "";
+  #store;
+  #tree;
+  #search;
+  #nextDetail;
+
+  /** @param {Store} store @param {HTMLElement} chooser @param {AbortSignal} signal */
+  constructor(store, chooser, signal) {
+    this.#store = store;
+    this.#tree = new Tree(store, signal);
+    this.#search = new SearchView(store, signal);
+    this.#nextDetail = latestOnly(signal);
+    const create = store.mayCreate && button("New key", () => askToCreate(store, this.#directory, signal));
+    const tools = h("div", { class: "tools" }, h("div", { class: "bar spread" }, chooser, create), this.#search.form);
+    const side = h("div", { class: "side" }, tools, this.#tree.element, this.#search.element);
+    this.element = h("div", { class: "keys" }, side, this.#pane);
+  }
+
+  /** @param {Route} route */
+  show(route) {
+    const key = route.key ?? "";
+    if (this.#detail?.key !== key) this.#choose(key);
+    this.#detail?.setView(route.view);
+    this.#search.show(route);
+    this.#tree.element.hidden = Boolean(route.search);
+    if (!route.search) this.#tree.select(key);
+  }
+
+  /** @param {string} key */
+  #choose(key) {
+    this.#setDirectory(parentOf(key));
+    this.#detail = new Detail(this.#store, key, this.#nextDetail(), (entry) => {
+      this.#setDirectory(entry?.kind === "dir" ? key : parentOf(key));
+    });
+    const hadFocus = this.#pane.matches(":focus-within");
+    this.#pane.replaceChildren(this.#detail.element);
+    if (hadFocus) this.#detail.element.focus();
+  }
+
+  /** @param {string} key */
+  #setDirectory(key) {
+    this.#directory = this.#store.may("read", key) ? key : "";
+    this.#search.setDirectory(this.#directory);
+  }
+}

@@ -1,0 +1,149 @@
+// The search box, the progress of a search, and its matches.
+
+/** @import { Entry, Store } from "../api/store.js" */
+/** @import { Key } from "../lib/key.js" */
+/** @import { Route } from "../route.js" */
+import { number, plural } from "../lib/format.js";
+import { indexOfPart, parseKey, relativeTo, showKey } from "../lib/key.js";
+import { latestOnly } from "../lib/tasks.js";
+import { adjust, href } from "../route.js";
+import { button, form, h, patch, textInput } from "../ui/dom.js";
+import { icon } from "../ui/icons.js";
+import { linkList } from "../ui/link-list.js";
+import { Notice } from "../ui/notice.js";
+import { Search } from "./search.js";
+
+/** A search stops by itself after so many further matches. */
+const MATCHES_PER_RUN = 200;
+
+export class SearchView {
+  #input = textInput({ type: "search", "aria-label": "Search keys", "aria-keyshortcuts": "/" });
+  #status = h("p", { role: "status" });
+  #progress = h("progress", { "aria-label": "Progress of the search" });
+  #stopOrContinue = button("Stop", () => (this.#isRunning ? this.#stop() : this.#run()));
+  #widen = button("Search whole group", () => adjust({ below: undefined }));
+  #matches = linkList("Matches", this.#input);
+  #notice = new Notice();
+  /** @type {Search | undefined} */
+  #search;
+  #isRunning = false;
+  #directory = "";
+  #store;
+  #nextRun;
+  form = form(() => this.#submit(), this.#input);
+
+  /** @param {Store} store @param {AbortSignal} signal */
+  constructor(store, signal) {
+    this.#store = store;
+    this.#nextRun = latestOnly(signal);
+    const buttons = h(
+      "div",
+      { class: "bar" },
+      this.#stopOrContinue,
+      this.#widen,
+      button("Close", () => this.#close()),
+    );
+    const summary = h("div", { class: "tools summary" }, this.#status, this.#progress, buttons);
+    this.element = h("div", { class: "column" }, summary, this.#notice.element, this.#matches);
+    this.#input.addEventListener("input", () => this.#input.value || this.#close());
+    addEventListener("keydown", (event) => this.#onKey(event), { signal });
+  }
+
+  /** Sets where the next search begins. @param {Key} key */
+  setDirectory(key) {
+    this.#directory = key;
+    this.#input.placeholder = key ? `Search below ${showKey(key)}` : "Search this group";
+  }
+
+  /** @param {Route} route */
+  show({ search, below = "" }) {
+    this.element.hidden = !search;
+    if (search !== this.#search?.text || below !== (this.#search?.below ?? "")) this.#begin(search, below);
+    for (const link of this.#matches.querySelectorAll("a")) link.ariaCurrent = String(link.hash === location.hash);
+  }
+
+  /** @param {Key | undefined} text @param {Key} below */
+  #begin(text, below) {
+    this.#search = text ? new Search(this.#store, below, text) : undefined;
+    this.#input.value = showKey(text ?? "");
+    this.#matches.replaceChildren();
+    this.#run();
+  }
+
+  #submit() {
+    const search = parseKey(this.#input.value.trim());
+    const below = this.#search?.below ?? this.#directory;
+    this.#begin(search, below);
+    adjust({ search, below: search && below });
+  }
+
+  #close() {
+    adjust({ search: undefined, below: undefined });
+    this.#input.focus();
+  }
+
+  async #run() {
+    const [search, signal] = [this.#search, this.#nextRun()];
+    if (!search) return;
+    const enough = search.found + MATCHES_PER_RUN;
+    this.#isRunning = true;
+    this.#notice.clear();
+    try {
+      while (!search.isDone && search.found < enough) {
+        this.#showProgress(search);
+        const matches = await search.next(enough - search.found, signal);
+        this.#matches.append(...matches.map((entry) => matchLink(this.#store.group, search, entry)));
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      this.#notice.fail(error);
+    }
+    this.#stop();
+  }
+
+  #stop() {
+    this.#nextRun();
+    this.#isRunning = false;
+    if (this.#search) this.#showProgress(this.#search);
+  }
+
+  /** @param {Search} search */
+  #showProgress({ isDone, found, scanned, known, below }) {
+    const state = !isDone && (this.#isRunning ? "Searching: " : "Stopped: ");
+    const keys = isDone ? plural(scanned, "key") : `${number(scanned)} of ${number(known)}+ keys`;
+    patch(
+      this.#status,
+      state,
+      `${plural(found, "match", "matches")} in ${keys}`,
+      below && [" below ", h("code", {}, showKey(below))],
+    );
+    patch(this.#stopOrContinue, this.#isRunning ? "Stop" : "Continue");
+    this.#progress.value = scanned / (known || 1);
+    this.#progress.hidden = isDone;
+    this.#stopOrContinue.hidden = isDone;
+    this.#widen.hidden = !below;
+  }
+
+  /** @param {KeyboardEvent} event */
+  #onKey(event) {
+    if (!(event.target instanceof Element)) return;
+    if (event.key === "Escape" && event.target.closest(".side") && this.#search) this.#close();
+    if (event.key === "/" && !event.target.closest("input, textarea, dialog")) {
+      event.preventDefault();
+      this.#input.focus();
+    }
+  }
+}
+
+/** @param {number} group @param {Search} search @param {Entry} entry */
+function matchLink(group, { text, below }, { key, kind }) {
+  const name = relativeTo(below, key);
+  const start = Math.max(0, indexOfPart(name, text));
+  const end = start + text.length;
+  const label = [
+    showKey(name.slice(0, start)),
+    h("mark", {}, showKey(name.slice(start, end))),
+    showKey(name.slice(end)),
+  ];
+  return h("a", { href: href({ page: "keys", group, key, search: text, below }) }, icon(kind), h("code", {}, label));
+}

@@ -1,0 +1,46 @@
+// A search that advances page by page, so it can stop and continue anywhere.
+
+/** @import { Entry, Store } from "../api/store.js" */
+/** @import { Key } from "../lib/key.js" */
+import { covers, indexOfPart, relativeTo } from "../lib/key.js";
+
+export class Search {
+  scanned = 0;
+  /** The keys that are known to exist. This grows as the search finds directories. */
+  known = 0;
+  found = 0;
+  /** @type {Key | undefined} */
+  #after;
+  #roots;
+  #store;
+
+  /** @param {Store} store @param {Key} below @param {Key} text */
+  constructor(store, below, text) {
+    this.below = below;
+    this.text = text;
+    this.#store = store;
+    this.#roots = store.may("read", below) ? [below] : store.roots.filter((root) => covers(below, root));
+  }
+
+  get isDone() {
+    return this.#roots.length === 0;
+  }
+
+  /** Returns the matches of the next page, which may be none. @param {number} limit @param {AbortSignal} signal @returns {Promise<Entry[]>} */
+  async next(limit, signal) {
+    const [root = ""] = this.#roots;
+    const isFirstPage = !this.#after;
+    // The node searches only below a readable prefix. If the prefix itself matches, so does every key in it.
+    const rootMatches = indexOfPart(relativeTo(this.below, root), this.text) >= 0;
+    const query = { recursive: true, keys_only: true, search: !rootMatches && this.text, after: this.#after, limit };
+    const page = await this.#store.read(root, query, signal);
+    this.#after = page?.next;
+    if (!this.#after) this.#roots.shift();
+    if (!page) return [];
+    const matches = rootMatches && isFirstPage ? [page, ...page.children] : page.children;
+    this.scanned += page.scanned ?? 0;
+    this.known += (page.discovered ?? 0) + (isFirstPage ? (page.child_count ?? 0) : 0);
+    this.found += matches.length;
+    return matches;
+  }
+}

@@ -1,0 +1,116 @@
+// Fills the model of the tree from the store.
+
+/** @import { Store } from "../api/store.js" */
+/** @import { Key } from "../lib/key.js" */
+/** @import { Item, Row, Window } from "./branch.js" */
+import { pathTo } from "../lib/key.js";
+import { clamp } from "../lib/numbers.js";
+import { Branch } from "./branch.js";
+
+const WINDOW_ROWS = 500;
+const ROWS_BEFORE = 150;
+/** The next window is loaded when the visible rows are this close to the edge. */
+const LOOKAHEAD_ROWS = 50;
+
+/** Whether a row and its neighbours are loaded. @param {Row} row */
+export function isLoaded({ branch, position }) {
+  return [-LOOKAHEAD_ROWS, LOOKAHEAD_ROWS].every((step) =>
+    branch.itemAt(clamp(position + step, 0, branch.window.count - 1)),
+  );
+}
+
+export class TreeLoader {
+  root = new Branch("");
+  #store;
+  #signal;
+
+  /** @param {Store} store @param {AbortSignal} signal */
+  constructor(store, signal) {
+    this.#store = store;
+    this.#signal = signal;
+  }
+
+  /** Loads or refreshes the directories that these rows show. @param {Row[]} rows */
+  async load(rows) {
+    // An open directory without children has no rows, but may get some.
+    const needed = new Set([
+      this.root,
+      ...rows.flatMap(({ branch, item }) => [branch, (item && branch.opened(item.key)) ?? branch]),
+    ]);
+    this.root.keepOnly(needed);
+    const loads = [...needed].map((branch) => {
+      const own = rows.filter((row) => row.branch === branch);
+      return own.every(isLoaded) ? this.#refresh(branch) : this.#moveTo(branch, own[0]?.position ?? 0);
+    });
+    await Promise.all(loads);
+  }
+
+  /** Opens the directories down to a key, and returns its row if it exists. @param {Key} key */
+  async reveal(key) {
+    let branch = this.root;
+    for (const step of pathTo(key).filter((step) => this.#store.may("read", step))) {
+      const position = branch.positionOf(step) ?? (await this.#find(branch, step));
+      const item = position !== undefined && branch.itemAt(position);
+      if (!item) break;
+      if (step === key) return branch.indexOf(position);
+      branch = branch.open(item, position);
+    }
+    return undefined;
+  }
+
+  /** Derives the position of a child from the number of children after it. @param {Branch} branch @param {Key} key */
+  async #find(branch, key) {
+    await this.#refresh(branch);
+    const { items, count } = branch.window;
+    if (branch.positionOf(key) === undefined && items.length < count) {
+      let position = count - 1;
+      for await (const page of this.#store.pages(branch.key, { after: key, count: true }, this.#signal))
+        position -= page.matched ?? 0;
+      await this.#moveTo(branch, position);
+    }
+    return branch.positionOf(key);
+  }
+
+  /** @param {Branch} branch */
+  async #refresh(branch) {
+    branch.update(await this.#read(branch, branch.window.start));
+  }
+
+  /** @param {Branch} branch @param {number} position */
+  async #moveTo(branch, position) {
+    branch.update(await this.#read(branch, Math.max(0, position - ROWS_BEFORE)));
+  }
+
+  /** @param {Branch} branch @param {number} start @returns {Promise<Window>} */
+  async #read(branch, start) {
+    const { key, window } = branch;
+    if (!this.#store.may("read", key)) return this.#readRoots();
+    // Continuing after a known key costs the node far less than skipping from the first one.
+    const after = branch.itemAt(start - 1)?.key;
+    const known = start === window.start ? window.basis : undefined;
+    const query = { keys_only: true, limit: WINDOW_ROWS, after, skip: !after && start };
+    const first = await this.#store.read(key, query, this.#signal, known);
+    if (first === known) return window;
+    const items = [...(first?.children ?? [])];
+    // Long keys fill a page before they fill the window.
+    for (let next = first?.next; next && items.length < WINDOW_ROWS; ) {
+      const page = await this.#store.read(
+        key,
+        { keys_only: true, limit: WINDOW_ROWS - items.length, after: next },
+        this.#signal,
+      );
+      items.push(...(page?.children ?? []));
+      next = page?.next;
+    }
+    return { start, items, count: first?.child_count ?? 0, basis: after ? window.basis : first };
+  }
+
+  /** For a caller who cannot list the root, the readable prefixes take the place of its children. @returns {Promise<Window>} */
+  async #readRoots() {
+    /** @type {(key: Key) => Promise<Item>} */
+    const read = async (key) =>
+      (await this.#store.read(key, { keys_only: true, limit: 1 }, this.#signal)) ?? { key, kind: "dir" };
+    const items = await Promise.all(this.#store.roots.map(read));
+    return { start: 0, items, count: items.length };
+  }
+}

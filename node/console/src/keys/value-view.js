@@ -1,0 +1,127 @@
+// A value as text, formatted JSON or hex.
+
+/** @import { Entry } from "../api/store.js" */
+import { bytesOf } from "../api/store.js";
+import { toBinary, toHex } from "../lib/bytes.js";
+import { size } from "../lib/format.js";
+import { formatJson, isJson } from "../lib/json.js";
+import { showKey } from "../lib/key.js";
+import { sleep } from "../lib/tasks.js";
+import { adjust } from "../route.js";
+import { button, h, patch } from "../ui/dom.js";
+import { VirtualList } from "../ui/virtual-list.js";
+import { textBlocks, visibleText } from "./text.js";
+
+const VIEWS = { text: "Text", json: "JSON", hex: "Hex" };
+const COLOURED_TOKENS_MAX = 10_000;
+const HEX_ROW_HEIGHT = 20;
+
+export class ValueView {
+  #tabs = Object.entries(VIEWS).map(([view, name]) => button(name, () => adjust({ view }), { value: view }));
+  #size = h("span", { class: "muted grow" });
+  #copy = button("Copy", () => this.#copyText());
+  #text = h("div", { class: "text", role: "region", "aria-label": "Value", tabindex: 0 });
+  #hex = new VirtualList({ class: "hex", role: "region", "aria-label": "Value" }, HEX_ROW_HEIGHT, (row) =>
+    this.#hexRow(row),
+  );
+  #bytesPerRow = innerWidth < 1000 ? 8 : 16;
+  #bytes = new Uint8Array();
+  /** @type {Entry | undefined} */
+  #entry;
+  /** @type {string | undefined} */
+  #chosen;
+
+  constructor() {
+    const tabs = h("div", { class: "segments", role: "group", "aria-label": "Format" }, this.#tabs);
+    const header = h(
+      "header",
+      { class: "bar" },
+      tabs,
+      this.#size,
+      this.#copy,
+      button("Download", () => this.#download()),
+    );
+    this.element = h("div", { class: "card column value" }, header, this.#text, this.#hex.element);
+    this.element.addEventListener("animationend", () => this.element.classList.remove("changed"));
+  }
+
+  /** @param {Entry} entry */
+  setEntry(entry) {
+    if (entry.update_index === this.#entry?.update_index) return;
+    this.element.classList.toggle("changed", Boolean(this.#entry));
+    this.#entry = entry;
+    this.#bytes = bytesOf(entry);
+    this.#render();
+  }
+
+  /** @param {string | undefined} view */
+  setView(view) {
+    if (view === this.#chosen) return;
+    this.#chosen = view;
+    this.#render();
+  }
+
+  #render() {
+    const text = this.#entry?.value ?? "";
+    const views = viewsOf(text);
+    const view = views.find((view) => view === this.#chosen) ?? views[0];
+    for (const tab of this.#tabs) {
+      tab.disabled = !views.includes(tab.value);
+      tab.ariaPressed = String(tab.value === view);
+    }
+    patch(this.#size, size(this.#bytes.length));
+    // Insecure origins have no clipboard.
+    this.#copy.hidden = !text || !isSecureContext;
+    this.#text.hidden = view === "hex";
+    this.#hex.element.hidden = view !== "hex";
+    if (view === "hex") this.#hex.setCount(Math.ceil(this.#bytes.length / this.#bytesPerRow));
+    else patch(this.#text, view === "json" ? formatted(text) : textBlocks(text));
+  }
+
+  /** @param {number} row */
+  #hexRow(row) {
+    const start = row * this.#bytesPerRow;
+    const bytes = this.#bytes.subarray(start, start + this.#bytesPerRow);
+    return h(
+      "div",
+      {},
+      h("span", { class: "muted" }, start.toString(16).padStart(5, "0")),
+      `  ${toHex(bytes).padEnd(3 * this.#bytesPerRow)} `,
+      h("span", { class: "muted" }, toBinary(bytes).replace(/[^ -~]/g, "·")),
+    );
+  }
+
+  async #copyText() {
+    const copying = navigator.clipboard.writeText(this.#entry?.value ?? "");
+    patch(
+      this.#copy,
+      await copying.then(
+        () => "Copied",
+        () => "Not allowed",
+      ),
+    );
+    await sleep(1500);
+    patch(this.#copy, "Copy");
+  }
+
+  async #download() {
+    const href = URL.createObjectURL(new Blob([this.#bytes], { type: "application/octet-stream" }));
+    h("a", { href, download: showKey(this.#entry?.key ?? "") }).click();
+    await sleep(10_000);
+    URL.revokeObjectURL(href);
+  }
+}
+
+/** The views that fit a value, the best first. @param {string} text Empty for a binary value. */
+function viewsOf(text) {
+  if (!text) return ["hex"];
+  return /^\s*[[{]/.test(text) && isJson(text) ? ["json", "text", "hex"] : ["text", "hex"];
+}
+
+/** @param {string} json */
+function formatted(json) {
+  const tokens = formatJson(json);
+  if (tokens.length > COLOURED_TOKENS_MAX || json.length > 10 * COLOURED_TOKENS_MAX)
+    return textBlocks(tokens.map(({ text }) => text).join(""));
+  return tokens.map(({ text, kind }) => (kind ? h("span", { class: `json-${kind}` }, visibleText(text)) : text));
+}

@@ -1,0 +1,34 @@
+// Carries a value through a text area, which turns every line ending into LF, without changing a byte.
+
+/** @import { Bytes } from "./bytes.js" */
+import { fromHex, fromText, toHex, toText } from "./bytes.js";
+
+/** @typedef {{ text: string, isHex: boolean, note: string, encode: (text: string) => Bytes }} Editable */
+
+const BOM = "\ufeff";
+
+/** @param {Bytes} bytes @returns {Editable} */
+export function editable(bytes) {
+  const original = toText(bytes);
+  if (original === undefined || original.includes("\0"))
+    return asHex(bytes, "This value is binary, so you edit it as hex.");
+  const endings = new Set(original.match(/\r\n?|\n/g));
+  if (endings.size > 1) return asHex(bytes, "This value mixes line endings, so you edit it as hex.");
+  const [ending = "\n"] = endings;
+  const bom = original.startsWith(BOM) ? BOM : "";
+  const kept = [
+    bom && "the byte order mark",
+    ending !== "\n" && `the ${ending === "\r" ? "CR" : "CRLF"} line endings`,
+  ].filter(Boolean);
+  return {
+    text: original.slice(bom.length).replaceAll(ending, "\n"),
+    isHex: false,
+    note: kept.length > 0 ? `Saving keeps ${kept.join(" and ")}.` : "",
+    encode: (text) => fromText(bom + text.replaceAll("\n", ending)),
+  };
+}
+
+/** 16 bytes in each line. @param {Bytes} bytes @returns {Editable} */
+export function asHex(bytes, note = "") {
+  return { text: toHex(bytes).replace(/(.{47}) /g, "$1\n"), isHex: true, note, encode: fromHex };
+}

@@ -1,0 +1,69 @@
+// Keys are bytes, and need not be UTF-8.
+
+import { fromBinary, fromText, toBinary, toHex, toText } from "./bytes.js";
+
+/**
+ * A string with one character for each byte, so siblings compare as they do in the store. Display it with `showKey`.
+ * @typedef {string} Key
+ */
+
+const SEQUENCE_OR_BYTE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^!-~]/g;
+const INVISIBLE = /[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]/u;
+const ESCAPE = /\\(?:\\|x([0-9a-fA-F]{2})|u\{((?:10|[0-9a-fA-F])?[0-9a-fA-F]{1,4})\})/g;
+
+/** @param {string} digits */
+const byteOf = (digits) => String.fromCharCode(Number.parseInt(digits, 16));
+
+/** @param {string} text @returns {Key} */
+export const keyOfText = (text) => toBinary(fromText(text));
+
+/** For URLs. @param {Key} key */
+export const encodeKey = (key) => key.replace(/[^\w.~-]/g, (byte) => `%${toHex(fromBinary(byte)).toUpperCase()}`);
+
+/** @param {string} encoded @returns {Key} */
+export const decodeKey = (encoded) => keyOfText(encoded).replace(/%([0-9a-f]{2})/gi, (_, digits) => byteOf(digits));
+
+/** @param {string} character */
+export const escapeCharacter = (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`;
+
+/** Escapes invalid bytes, and characters that could hide or reorder a part of the key. @param {Key} key */
+export function showKey(key) {
+  return key.replaceAll("\\", "\\\\").replace(SEQUENCE_OR_BYTE, (sequence) => {
+    const bytes = fromBinary(sequence);
+    const character = toText(bytes);
+    if (character === undefined) return `\\x${toHex(bytes, "\\x")}`;
+    return INVISIBLE.test(character) ? escapeCharacter(character) : character;
+  });
+}
+
+/** The inverse of `showKey`, for what users type. @param {string} text @returns {Key} */
+export function parseKey(text) {
+  return keyOfText(text).replace(ESCAPE, (_, byte, codePoint) => {
+    if (codePoint) return keyOfText(String.fromCodePoint(Number.parseInt(codePoint, 16)));
+    return byte ? byteOf(byte) : "\\";
+  });
+}
+
+/** @param {Key} key */
+export function checkKey(key) {
+  if (key.split(".").includes("")) throw new Error("A key cannot begin or end with a dot, or have two dots in a row.");
+  if (/[^!-~\x80-\xff]/.test(key)) throw new Error("A key cannot contain spaces or control characters.");
+}
+
+/** @param {Key} key */
+export const parentOf = (key) => key.slice(0, Math.max(0, key.lastIndexOf(".")));
+
+/** The part of a key below a directory. @param {Key} directory @param {Key} key */
+export const relativeTo = (directory, key) => (directory ? key.slice(directory.length + 1) : key);
+
+/** Whether a key is the prefix itself or below it. @param {Key} prefix @param {Key} key */
+export const covers = (prefix, key) => prefix === "" || key === prefix || key.startsWith(`${prefix}.`);
+
+/** "a.b.c" gives "a", "a.b" and "a.b.c". @param {Key} key */
+export const pathTo = (key) => Array.from(key.matchAll(/[^.]+/g), (name) => key.slice(0, name.index + name[0].length));
+
+/** Finds a part as the store does, which ignores the case of ASCII letters only. @param {string} key @param {string} part */
+export function indexOfPart(key, part) {
+  const fold = (/** @type {string} */ text) => text.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
+  return fold(key).indexOf(fold(part));
+}

@@ -1,0 +1,52 @@
+// The page "Locks and temporary nodes".
+
+/** @import { Caller } from "../api/types.js" */
+/** @import { Page, Route } from "../route.js" */
+import { parseKey, showKey } from "../lib/key.js";
+import { latestOnly, poll } from "../lib/tasks.js";
+import { adjust, href } from "../route.js";
+import { form, h, patch, textInput } from "../ui/dom.js";
+import { groupChooser } from "../ui/group-chooser.js";
+import { empty } from "../ui/layout.js";
+import { Notice } from "../ui/notice.js";
+import { collect } from "./collect.js";
+import { locksCard, temporaryCard } from "./tables.js";
+
+/** @param {Route} route @param {Caller} caller @param {AbortSignal} signal @returns {Page} */
+export function locksPage(route, caller, signal) {
+  const [failure, incomplete] = [new Notice(), new Notice()];
+  const tables = h("div", { class: "stack" }, empty("Loading…"));
+  const filter = textInput({ type: "search", placeholder: "Filter by key", "aria-label": "Filter by key" });
+  const applyFilter = () => adjust({ search: parseKey(filter.value.trim()) });
+  const nextPoll = latestOnly(signal);
+  filter.addEventListener("input", () => filter.value || applyFilter());
+
+  /** @param {string} search @param {AbortSignal} signal */
+  async function load(search, signal) {
+    const { entries, gaps } = await collect(caller, route.group, search, signal);
+    patch(
+      tables,
+      locksCard(entries.filter(({ kind }) => kind === "lock_entry")),
+      temporaryCard(entries.filter(({ kind }) => kind !== "lock_entry")),
+    );
+    if (gaps.length > 0) incomplete.warn(`This list is incomplete. ${gaps.join(" ")}`);
+    else incomplete.clear();
+  }
+
+  const heading = h(
+    "div",
+    { class: "bar heading" },
+    h("h1", {}, "Locks and temporary nodes"),
+    route.group && h("a", { href: href({ page: "locks" }) }, "Show all groups"),
+    groupChooser(route, caller, signal),
+    form(applyFilter, filter),
+  );
+  return {
+    element: h("div", { class: "page stack" }, heading, failure.element, incomplete.element, tables),
+    show({ search = "" }) {
+      const signal = nextPoll();
+      filter.value = showKey(search);
+      poll(() => load(search, signal), { everyMs: 2000, signal, report: failure.report });
+    },
+  };
+}

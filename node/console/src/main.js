@@ -1,0 +1,85 @@
+// Starts the console, and shows the page that fits the address and the caller.
+
+/** @import { Caller } from "./api/types.js" */
+/** @import { Page, Route } from "./route.js" */
+import { readCaller } from "./api/cluster.js";
+import { ApiError } from "./api/http.js";
+import { takeTokenFromAddress } from "./api/token.js";
+import { clusterPage } from "./cluster/page.js";
+import { createHeader } from "./header.js";
+import { keysPage } from "./keys/page.js";
+import { latestOnly, poll } from "./lib/tasks.js";
+import { locksPage } from "./locks/page.js";
+import { currentRoute } from "./route.js";
+import { signInPage } from "./sign-in.js";
+import { h } from "./ui/dom.js";
+import { Notice } from "./ui/notice.js";
+
+const header = createHeader();
+const connection = new Notice();
+const main = h("main", { tabindex: -1 });
+const nextPage = latestOnly();
+const nextCaller = latestOnly();
+
+/** @type {Caller | ApiError | undefined} The caller, or the reason why the node refuses it. */
+let caller;
+/** @type {{ id: string, page: Page } | undefined} */
+let shown;
+
+/** @param {Route} route @param {Caller | ApiError} caller @param {AbortSignal} signal @returns {Page} */
+function createPage(route, caller, signal) {
+  if (caller instanceof ApiError) return signInPage(followCaller, caller);
+  if (route.page === "sign-in") return signInPage(followCaller);
+  if (route.page === "keys") return keysPage(route, caller, signal);
+  if (route.page === "locks") return locksPage(route, caller, signal);
+  return clusterPage(caller, signal);
+}
+
+function render() {
+  const route = currentRoute();
+  const accepted = caller instanceof ApiError ? undefined : caller;
+  header.show(route, accepted);
+  if (!caller) return;
+  // A page lives as long as these stay the same, so that it keeps its scroll position and focus.
+  const id = JSON.stringify([route.page, route.group, accepted]);
+  if (shown?.id !== id) {
+    shown = { id, page: createPage(route, caller, nextPage()) };
+    main.replaceChildren(shown.page.element);
+    main.scrollTop = 0;
+    if (document.activeElement === document.body) main.focus();
+  }
+  shown.page.show(route);
+}
+
+/** @param {AbortSignal} signal */
+async function refreshCaller(signal) {
+  const before = JSON.stringify(caller);
+  caller = await readCaller(signal).catch((error) => {
+    if (error instanceof ApiError && ["UNAUTHENTICATED", "FORBIDDEN"].includes(error.code)) return error;
+    throw error;
+  });
+  if (JSON.stringify(caller) !== before) render();
+}
+
+/** @param {unknown} [error] */
+function reportConnection(error) {
+  const isUnreachable = error instanceof ApiError && error.isUnreachable;
+  main.classList.toggle("outdated", isUnreachable);
+  if (isUnreachable) connection.warn(`Cannot reach ${location.host}. This page may be out of date. Trying again…`);
+  else connection.report(error);
+}
+
+/** Notices changed rules, an expired token and an unreachable node on every page. */
+function followCaller() {
+  const signal = nextCaller();
+  poll(() => refreshCaller(signal), { everyMs: 3000, signal, report: reportConnection });
+}
+
+addEventListener("hashchange", () => {
+  if (takeTokenFromAddress()) followCaller();
+  render();
+});
+takeTokenFromAddress();
+document.body.append(header.element, connection.element, main);
+render();
+followCaller();

@@ -1,0 +1,48 @@
+// A place for one message, which screen readers announce.
+
+import { ApiError } from "../api/http.js";
+import { h, patch, prose } from "./dom.js";
+import { icon } from "./icons.js";
+
+export class Notice {
+  element = h("div", { role: "alert" });
+
+  clear() {
+    patch(this.element);
+  }
+
+  /** @param {string} text */
+  warn(text) {
+    this.#show("warning", text);
+  }
+
+  /** @param {unknown} error */
+  fail(error) {
+    this.#show("error", sentence(error));
+  }
+
+  /** @param {unknown} error */
+  failWrite(error) {
+    const isUnknown = error instanceof ApiError && error.mayHaveHappened;
+    const outcome = isUnknown ? "The outcome is unknown: check the key before you try again." : "Nothing was changed.";
+    this.#show("error", `${sentence(error)} ${outcome}`);
+  }
+
+  /** Shows the result of a poll. @param {unknown} [error] */
+  report = (error) => {
+    if (!error) this.clear();
+    else if (error instanceof ApiError && error.isTransient) this.warn(`${sentence(error)} Trying again…`);
+    else this.fail(error);
+  };
+
+  /** @param {"warning" | "error"} severity @param {string} text */
+  #show(severity, text) {
+    patch(this.element, h("div", { class: `notice ${severity}` }, icon(severity), h("p", {}, prose(text))));
+  }
+}
+
+/** Messages of the node begin in lower case and have no period. @param {unknown} error */
+function sentence(error) {
+  const text = error instanceof Error ? error.message : String(error);
+  return text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/\.?$/, ".");
+}
