@@ -6,6 +6,7 @@ mod cluster {
     mod bad_input;
     mod bench_suite;
     mod command_line;
+    mod console;
     mod credentials_commands;
     mod destroy_group;
     mod election;

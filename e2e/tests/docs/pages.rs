@@ -35,7 +35,7 @@ fn find(directory: &Path, pages: &mut Vec<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| format!("read {}", directory.display()))? {
         let entry = entry?;
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-        let is_ours = !name.starts_with('.') && name != "target";
+        let is_ours = !name.starts_with('.') && name != "target" && name != "node_modules";
         if is_ours && entry.file_type()?.is_dir() {
             find(&path, pages)?;
         } else if is_ours && name.ends_with(".md") {

@@ -1,0 +1,113 @@
+//! The console in Chromium. Each test provides a cluster for one script in `node/console/tests/browser`;
+//! `e2e/console.sh` installs what the scripts need.
+
+use anyhow::{Context, Result, bail, ensure};
+use dtkv_credentials::Files;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use std::process::Stdio;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::Command;
+
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/console/tests/browser");
+
+const RULES: &str = r#"
+mode = "enforce"
+allow = [
+    { who = ["token:shop"], groups = [1], prefix = "shop", verbs = ["read"] },
+    { who = ["token:shop"], groups = [1], prefix = "shop.cart", verbs = ["read", "write"] },
+]
+"#;
+
+#[tokio::test]
+async fn it_shows_keys_and_locks_as_they_change() -> Result<()> {
+    run_on_shared_cluster("look").await
+}
+
+#[tokio::test]
+async fn it_changes_only_what_the_user_has_seen() -> Result<()> {
+    run_on_shared_cluster("change").await
+}
+
+#[tokio::test]
+async fn html_stays_text_and_foreign_pages_cannot_write() -> Result<()> {
+    run_on_shared_cluster("foreign").await
+}
+
+#[tokio::test]
+async fn it_scrolls_and_searches_a_million_keys() -> Result<()> {
+    let options = ClusterOptions::new(1, 1).in_plaintext();
+    let cluster = Cluster::start("console-million", "the keys need much memory", options).await?;
+    run(script("million", "http", &cluster, 1), cluster).await
+}
+
+#[tokio::test]
+async fn it_keeps_working_when_nodes_are_killed() -> Result<()> {
+    let cluster = Cluster::start("console-faults", "the test kills nodes", ClusterOptions::new(3, 1)).await?;
+    let follower = cluster.follower(1).await?;
+    run(script("faults", "http", &cluster, follower), cluster).await
+}
+
+#[tokio::test]
+async fn it_offers_only_what_a_token_allows() -> Result<()> {
+    let options = ClusterOptions::new(1, 2).with_rules();
+    let cluster = Cluster::start("console-rights", "the test sets rules", options).await?;
+    cluster.set_rules(&format!("{RULES}[tokens]\n{}", cluster.keys().token("shop")?)).await?;
+    let group = cluster.client().group(1);
+    for directory in ["shop", "bank"] {
+        group.mkdir(directory).await?;
+    }
+    for key in ["shop.name", "shop.cart", "bank.name"] {
+        group.put(key, "original").await?;
+    }
+    let mut script = script("rights", "https", &cluster, 1);
+    script.env("DTKV_TOKEN", Files::read(&cluster.keys().path("shop"))?.token.context("no token")?);
+    run(script, cluster).await
+}
+
+async fn run_on_shared_cluster(name: &str) -> Result<()> {
+    let cluster = Cluster::share(&format!("console-{name}"), 1).await?;
+    let follower = cluster.follower(cluster.group()).await?;
+    run(script(name, "http", &cluster, follower), cluster).await
+}
+
+/// The command for a script that opens the console of `node`.
+fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
+    let mut command = Command::new("node");
+    command
+        .arg("--test-reporter=spec")
+        .arg(format!("{SCRIPTS}/{name}.js"))
+        .env("DTKV_ORIGIN", format!("{scheme}://{}", cluster.node(node).client_address()))
+        .env("DTKV_GROUP", cluster.group().to_string());
+    command
+}
+
+/// Runs a script to its end. It requests faults on standard error, and waits for a line on standard input.
+async fn run(mut script: Command, mut cluster: Cluster) -> Result<()> {
+    script.stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = script.spawn().context("start Node.js, which e2e/console.sh installs")?;
+    let mut answers = child.stdin.take().context("no standard input")?;
+    let mut lines = BufReader::new(child.stderr.take().context("no standard error")?).lines();
+    while let Some(line) = lines.next_line().await? {
+        eprintln!("{line}");
+        if let Some(request) = line.strip_prefix("request: ") {
+            perform(request, &mut cluster).await?;
+            answers.write_all(b"done\n").await?;
+        }
+    }
+    let status = child.wait().await?;
+    ensure!(status.success(), "the script failed with {status}");
+    cluster.finish()
+}
+
+async fn perform(request: &str, cluster: &mut Cluster) -> Result<()> {
+    match request {
+        "kill leader" => {
+            let leader = cluster.leader(cluster.group()).await?;
+            cluster.node_mut(leader).kill()
+        }
+        "kill all" => cluster.kill_all(),
+        "restart all" => cluster.restart_all().await,
+        "revoke tokens" => cluster.set_rules(r#"mode = "enforce""#).await,
+        _ => bail!("unknown request: {request}"),
+    }
+}

@@ -1,0 +1,108 @@
+// Runs each test in a new profile of one Chromium, and checks what must hold on every page.
+
+/** @import { Locator, Page } from "playwright-core" */
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { homedir } from "node:os";
+import { join, resolve } from "node:path";
+import { test as nodeTest } from "node:test";
+import { group, origin, PATIENCE_MS, setting } from "./cluster.js";
+
+/** The browser resolves this name to the test's own machine, and no other name at all. */
+export const FOREIGN_HOST = "foreign.test";
+
+const tools = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "dtkv/console/package.json");
+const program = process.env.DTKV_CHROMIUM ?? "chromium";
+const executablePath = setting("PATH")
+  .split(":")
+  .map((directory) => resolve(directory, program))
+  .find(existsSync);
+assert.ok(executablePath && existsSync(tools), "Chromium or Playwright is missing; run e2e/console.sh");
+
+/** @type {typeof import("playwright-core")} */
+const { chromium } = createRequire(tools)("playwright-core");
+const browser = await chromium.launch({
+  executablePath,
+  args: [
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-proxy-server",
+    `--host-resolver-rules=MAP ${FOREIGN_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
+  ],
+});
+let unfinished = 0;
+
+/** For pages other than the console. @param {string} name @param {(page: Page) => Promise<void>} run */
+export function uncheckedTest(name, run) {
+  unfinished++;
+  nodeTest(name, async () => {
+    // The certificates come from the test's own CA.
+    const page = await browser.newPage({ ignoreHTTPSErrors: true, reducedMotion: "reduce" });
+    page.setDefaultTimeout(PATIENCE_MS);
+    try {
+      await run(page);
+    } catch (error) {
+      console.error(`${name}: ${page.url()} shows\n${(await page.innerText("body")).slice(0, 2000)}`);
+      throw error;
+    } finally {
+      await (--unfinished > 0 ? page : browser).close();
+    }
+  });
+}
+
+/** @param {string} name @param {(page: Page) => Promise<void>} run */
+export function test(name, run) {
+  uncheckedTest(name, async (page) => {
+    /** @type {string[]} */
+    const faults = [];
+    page.on("pageerror", (error) => faults.push(String(error.stack)));
+    page.on(
+      "console",
+      (message) => /Content.Security.Policy|Trusted/i.test(message.text()) && faults.push(message.text()),
+    );
+    page.on("request", (request) => new URL(request.url()).origin === origin || faults.push(request.url()));
+    await run(page).finally(() => assert.deepEqual(faults, []));
+    assert.deepEqual(await page.context().cookies(), []);
+    assert.equal(await page.evaluate(() => localStorage.length), 0);
+  });
+}
+
+/** @param {Page} page @param {string} route */
+export const open = (page, route) => page.goto(`${origin}/console/#${route}`);
+
+/** @param {Page} page @param {string} key Percent-encoded. */
+export const openKey = (page, key) => open(page, `/keys/${group}/${key}`);
+
+/** @param {Page | Locator} place @param {string} name */
+export const button = (place, name) => place.getByRole("button", { name, exact: true });
+
+/** @param {Page} page @param {string} name */
+export const region = (page, name) => page.getByRole("region", { name, exact: true });
+
+/** @param {Page} page @param {string} name */
+export const treeItem = (page, name) => page.getByRole("treeitem", { name, exact: true });
+
+/** Waits until an element contains a text. @param {Locator} place @param {string | RegExp} text */
+export const sees = (place, text) => place.filter({ hasText: text }).first().waitFor();
+
+/** @param {Page} page @param {string | RegExp} text */
+export const seesValue = (page, text) => sees(region(page, "Value"), text);
+
+/** @param {Page} page @param {string} text */
+export async function search(page, text) {
+  await page.getByRole("searchbox").fill(text);
+  await page.keyboard.press("Enter");
+}
+
+/** @param {Page} page @param {string} text */
+export async function edit(page, text) {
+  await button(page, "Edit").click();
+  await page.getByLabel("New value").fill(text);
+}
+
+/** @param {Page} page */
+export async function save(page, label = "Save") {
+  await button(page, label).click();
+  await sees(page.getByRole("status"), "Saved");
+}
