@@ -32,7 +32,11 @@ export class ApiError extends Error {
 /** @param {unknown} error @param {string} code */
 export const hasCode = (error, code) => error instanceof ApiError && error.code === code;
 
-/** Starts a request to a path below /v1. @param {string} path @param {Options} options */
+/**
+ * Starts a request to a path below /v1.
+ * @param {string} path
+ * @param {Options} options
+ */
 export function send(path, options) {
   const token = storedToken();
   const headers = {
@@ -45,7 +49,9 @@ export function send(path, options) {
 
 /**
  * Returns the JSON of the response, or nothing for "304 Not Modified".
- * @param {string} path @param {Options} options @returns {Promise<unknown>}
+ * @param {string} path
+ * @param {Options} options
+ * @returns {Promise<unknown>}
  */
 export async function request(path, options) {
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
@@ -72,7 +78,8 @@ async function failureOf(response) {
 
 /**
  * Repeats a write until the store decides it. The idempotency key makes the store apply it at most once.
- * @param {string} path @param {Options} options
+ * @param {string} path
+ * @param {Options} options
  */
 export async function write(path, options) {
   // crypto.randomUUID is missing on insecure origins.

@@ -32,7 +32,10 @@ export class Store {
 
   /**
    * Returns null if the key does not exist, and `known` itself if nothing has changed since it was read.
-   * @param {Key} key @param {Query} query @param {AbortSignal} [signal] @param {Listing | null} [known]
+   * @param {Key} key
+   * @param {Query} query
+   * @param {AbortSignal} [signal]
+   * @param {Listing | null} [known]
    * @returns {Promise<Listing | null>}
    */
   async read(key, query, signal, known) {
@@ -46,7 +49,12 @@ export class Store {
     }
   }
 
-  /** All pages of a listing, without values. @param {Key} key @param {Query} query @param {AbortSignal} signal */
+  /**
+   * All pages of a listing, without values.
+   * @param {Key} key
+   * @param {Query} query
+   * @param {AbortSignal} signal
+   */
   async *pages(key, query, signal) {
     let page = await this.read(key, { ...query, keys_only: true }, signal);
     while (page) {
@@ -63,7 +71,10 @@ export class Store {
 
   /**
    * Stores a value if the key still has this update index; 0 means that it must not exist.
-   * @param {Key} key @param {Bytes} body @param {number} index @param {Query} [query]
+   * @param {Key} key
+   * @param {Bytes} body
+   * @param {number} index
+   * @param {Query} [query]
    */
   put(key, body, index, query = {}) {
     return write(this.#path(key, query), { method: "PUT", body, headers: expecting(index) });

@@ -7,7 +7,9 @@ const RECONNECT_MS = 2000;
 
 /**
  * Calls `onChange` for each state. A watch begins with the current state, so a reconnection misses nothing.
- * @param {string} path @param {() => void} onChange @param {AbortSignal} signal
+ * @param {string} path
+ * @param {() => void} onChange
+ * @param {AbortSignal} signal
  */
 export async function watch(path, onChange, signal) {
   while (await untilVisible(signal)) {

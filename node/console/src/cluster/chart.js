@@ -8,10 +8,16 @@ import { segments, xOf } from "./series.js";
 
 /** @typedef {{ title: string, format: (value: number) => string, lines: [metric: Metric, name?: string][] }} Chart */
 
-/** @param {Chart} chart @param {History} history @param {Sample} [sample] Its values are shown. @param {number} [cursor] */
+/**
+ * @param {Chart} chart
+ * @param {History} history
+ * @param {Sample} [sample] Its values are shown.
+ * @param {number} [cursor]
+ */
 export function drawChart({ title, format, lines }, history, sample, cursor) {
   const peak = Math.max(0, ...lines.flatMap(([metric]) => history.samples.map((sample) => sample[metric] ?? 0)));
-  const top = format === size ? 2 ** Math.ceil(Math.log2(peak || 1)) : roundUp(peak);
+  // Sizes get room above them, so that the top of the axis does not look like a limit that is almost reached.
+  const top = format === size ? 2 ** Math.ceil(Math.log2(1.3 * peak || 1)) : roundUp(peak);
   const readings = lines.map(([metric, name]) =>
     h(
       "span",

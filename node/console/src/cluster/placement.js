@@ -16,7 +16,8 @@ const COLUMN_WIDTH_MIN = 42;
 /** So few groups need no ranges, even on a phone. */
 const FEW_GROUPS = 10;
 const FOLDED =
-  "Each column is a range of groups; select its number to zoom in. A cell counts the node's leaders in that range, or its replicas with a problem. ";
+  "Each column is a range of groups; select its number to zoom in. " +
+  "A cell counts the node's leaders in that range, or its replicas with a problem. ";
 
 /** @param {ClusterNode[]} nodes @param {Group[]} groups @param {Route} route @param {number} width */
 export function placement(nodes, groups, route, width) {
@@ -37,6 +38,7 @@ export function placement(nodes, groups, route, width) {
       columns.map((column) => cell(node, column, isFolded)),
     ),
   );
+  const zoomOut = h("a", { href: href({ ...route, groups: undefined }) }, "Show all groups");
   return card(
     "Nodes and groups",
     h(
@@ -44,13 +46,8 @@ export function placement(nodes, groups, route, width) {
       { class: "bar legend" },
       MARKS.map((mark) => labelled(mark, mark)),
     ),
+    h("p", { class: "caption" }, isFolded && FOLDED, route.groups && zoomOut),
     h("table", { class: isFolded ? "placement folded" : "placement" }, h("thead", {}, head), h("tbody", {}, rows)),
-    h(
-      "footer",
-      {},
-      isFolded && FOLDED,
-      route.groups && h("a", { href: href({ ...route, groups: undefined }) }, "Show all groups"),
-    ),
   );
 }
 

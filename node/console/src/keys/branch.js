@@ -56,7 +56,11 @@ export class Branch {
     return { branch: this, position, item: this.itemAt(position) };
   }
 
-  /** The row of a child in the whole tree. @param {number} position @returns {number} */
+  /**
+   * The row of a child in the whole tree.
+   * @param {number} position
+   * @returns {number}
+   */
   indexOf(position) {
     const first = this.parent ? this.parent.indexOf(this.position) + 1 : 0;
     return first + position + sum(this.branches, (branch) => (branch.position < position ? branch.size : 0));
@@ -98,12 +102,16 @@ export class Branch {
     for (const branch of this.branches) branch.keepOnly(needed);
   }
 
-  /** An estimate is enough, because the row is not visible. Returns nothing if the child is gone. @param {Branch} branch */
+  /**
+   * An estimate is enough, because the row is not visible. Returns nothing if the child is gone.
+   * @param {Branch} branch
+   */
   #positionOutside({ key, position }) {
     const { start, items, count } = this.window;
     const end = start + items.length;
-    if (start > 0 && count > 0 && items.every((item) => key < item.key))
+    if (start > 0 && count > 0 && items.every((item) => key < item.key)) {
       return Math.min(position, start - 1, count - 1);
+    }
     if (end < count && items.every((item) => key > item.key)) return clamp(position, end, count - 1);
     return undefined;
   }

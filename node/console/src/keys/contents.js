@@ -45,8 +45,9 @@ function childrenCard(group, directory) {
 
 /** @param {Entry} entry */
 function preview({ kind, value, child_count = 0 }) {
-  if (kind !== "value")
+  if (kind !== "value") {
     return muted(kind === "lock" ? plural(child_count, "client") : plural(child_count, "child", "children"));
+  }
   if (value === undefined) return muted("binary");
   return h("code", {}, visibleText(value.slice(0, PREVIEW_LENGTH)), value.length > PREVIEW_LENGTH && "…");
 }

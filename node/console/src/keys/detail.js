@@ -29,7 +29,12 @@ export class Detail {
   #store;
   #signal;
 
-  /** @param {Store} store @param {Key} key @param {AbortSignal} signal @param {(entry: Listing | null) => void} onRead */
+  /**
+   * @param {Store} store
+   * @param {Key} key
+   * @param {AbortSignal} signal
+   * @param {(entry: Listing | null) => void} onRead
+   */
   constructor(store, key, signal, onRead) {
     this.key = key;
     this.#store = store;
@@ -49,7 +54,11 @@ export class Detail {
       this.#render();
       onRead(entry);
     };
-    this.#readSoon = follow(store, key, update, { signal, report: notice.report });
+    const report = (/** @type {unknown} */ error) => {
+      notice.report(error);
+      this.#contents.hidden = Boolean(error) && !this.#entry;
+    };
+    this.#readSoon = follow(store, key, update, { signal, report });
   }
 
   /** @param {string | undefined} view */

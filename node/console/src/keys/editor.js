@@ -3,7 +3,7 @@
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Draft } from "./drafts.js" */
 import { hasCode } from "../api/http.js";
-import { isJson } from "../lib/json.js";
+import { isJson, isJsonDocument } from "../lib/json.js";
 import { button, fill, form, h, patch, textArea } from "../ui/dom.js";
 import { muted } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
@@ -16,7 +16,7 @@ export class Editor {
   #cancel = button("Cancel", () => this.#close(false));
   #hint = muted("");
   #notice = new Notice();
-  #conflict = h("div");
+  #conflict = h("div", { tabindex: -1 });
   #isSaving = false;
   #hasTriedToSave = false;
   #wasJson;
@@ -29,7 +29,7 @@ export class Editor {
     this.#store = store;
     this.#draft = draft;
     this.#onClose = onClose;
-    this.#wasJson = /^\s*[[{]/.test(draft.original.text) && isJson(draft.original.text);
+    this.#wasJson = isJsonDocument(draft.original.text);
     this.#input.value = draft.text;
     this.#input.addEventListener("input", () => this.#onInput());
     this.#input.addEventListener("keydown", (event) => this.#onKey(event));
@@ -96,6 +96,7 @@ export class Editor {
     ];
     this.#notice.warn(`Not saved: this key was ${theirs ? "changed" : "removed"} while you were editing.`);
     fill(this.#conflict, conflictCard(this.#draft, theirs, choices));
+    this.#conflict.focus();
     this.#conflict.scrollIntoView({ block: "nearest" });
   }
 

@@ -9,8 +9,11 @@ const CHILDREN_SHOWN = 50;
 const LOCK_ENTRIES_MAX = 10_000;
 
 /**
- * Reads a key regularly, and a value also whenever a watch reports a change. Busy directories change too often for that.
- * @param {Store} store @param {Key} key @param {(entry: Listing | null) => void} onRead
+ * Reads a key regularly, and a value also whenever a watch reports a change.
+ * Busy directories change too often for that.
+ * @param {Store} store
+ * @param {Key} key
+ * @param {(entry: Listing | null) => void} onRead
  * @param {{ signal: AbortSignal, report: (error?: unknown) => void }} options
  * @returns {() => void} Brings the next read forward.
  */

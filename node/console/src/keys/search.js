@@ -26,7 +26,12 @@ export class Search {
     return this.#roots.length === 0;
   }
 
-  /** Returns the matches of the next page, which may be none. @param {number} limit @param {AbortSignal} signal @returns {Promise<Entry[]>} */
+  /**
+   * Returns the matches of the next page, which may be none.
+   * @param {number} limit
+   * @param {AbortSignal} signal
+   * @returns {Promise<Entry[]>}
+   */
   async next(limit, signal) {
     const [root = ""] = this.#roots;
     const isFirstPage = !this.#after;

@@ -58,14 +58,19 @@ export class TreeLoader {
     return undefined;
   }
 
-  /** Derives the position of a child from the number of children after it. @param {Branch} branch @param {Key} key */
+  /**
+   * Derives the position of a child from the number of children after it.
+   * @param {Branch} branch
+   * @param {Key} key
+   */
   async #find(branch, key) {
     await this.#refresh(branch);
     const { items, count } = branch.window;
     if (branch.positionOf(key) === undefined && items.length < count) {
       let position = count - 1;
-      for await (const page of this.#store.pages(branch.key, { after: key, count: true }, this.#signal))
+      for await (const page of this.#store.pages(branch.key, { after: key, count: true }, this.#signal)) {
         position -= page.matched ?? 0;
+      }
       await this.#moveTo(branch, position);
     }
     return branch.positionOf(key);
@@ -105,7 +110,10 @@ export class TreeLoader {
     return { start, items, count: first?.child_count ?? 0, basis: after ? window.basis : first };
   }
 
-  /** For a caller who cannot list the root, the readable prefixes take the place of its children. @returns {Promise<Window>} */
+  /**
+   * For a caller who cannot list the root, the readable prefixes take the place of its children.
+   * @returns {Promise<Window>}
+   */
   async #readRoots() {
     /** @type {(key: Key) => Promise<Item>} */
     const read = async (key) =>

@@ -69,7 +69,10 @@ export class Tree {
     if (key !== this.#selected) return;
     this.#isRevealed = true;
     this.#render();
-    if (index !== undefined) this.#moveTo(index);
+    if (index === undefined) return;
+    // Also shows some of the rows that follow.
+    this.#list.reveal(index + Math.floor(this.#list.rowsPerPage / 4));
+    this.#moveTo(index);
   }
 
   #render() {

@@ -4,7 +4,7 @@
 import { bytesOf } from "../api/store.js";
 import { toBinary, toHex } from "../lib/bytes.js";
 import { size } from "../lib/format.js";
-import { formatJson, isJson } from "../lib/json.js";
+import { formatJson, isJsonDocument } from "../lib/json.js";
 import { showKey } from "../lib/key.js";
 import { sleep } from "../lib/tasks.js";
 import { adjust } from "../route.js";
@@ -14,6 +14,8 @@ import { textBlocks, visibleText } from "./text.js";
 
 const VIEWS = { text: "Text", json: "JSON", hex: "Hex" };
 const COLOURED_TOKENS_MAX = 10_000;
+const COLOURED_LENGTH_MAX = 100_000;
+const HEX_WIDTH_FOR_16 = 600;
 const HEX_ROW_HEIGHT = 20;
 
 export class ValueView {
@@ -24,7 +26,7 @@ export class ValueView {
   #hex = new VirtualList({ class: "hex", role: "region", "aria-label": "Value" }, HEX_ROW_HEIGHT, (row) =>
     this.#hexRow(row),
   );
-  #bytesPerRow = innerWidth < 1000 ? 8 : 16;
+  #bytesPerRow = 16;
   #bytes = new Uint8Array();
   /** @type {Entry | undefined} */
   #entry;
@@ -43,6 +45,7 @@ export class ValueView {
     );
     this.element = h("div", { class: "card column value" }, header, this.#text, this.#hex.element);
     this.element.addEventListener("animationend", () => this.element.classList.remove("changed"));
+    new ResizeObserver(() => requestAnimationFrame(() => this.#fitHex())).observe(this.element);
   }
 
   /** @param {Entry} entry */
@@ -74,8 +77,13 @@ export class ValueView {
     this.#copy.hidden = !text || !isSecureContext;
     this.#text.hidden = view === "hex";
     this.#hex.element.hidden = view !== "hex";
-    if (view === "hex") this.#hex.setCount(Math.ceil(this.#bytes.length / this.#bytesPerRow));
+    if (view === "hex") this.#fitHex();
     else patch(this.#text, view === "json" ? formatted(text) : textBlocks(text));
+  }
+
+  #fitHex() {
+    this.#bytesPerRow = this.element.clientWidth < HEX_WIDTH_FOR_16 ? 8 : 16;
+    this.#hex.setCount(Math.ceil(this.#bytes.length / this.#bytesPerRow));
   }
 
   /** @param {number} row */
@@ -115,13 +123,14 @@ export class ValueView {
 /** The views that fit a value, the best first. @param {string} text Empty for a binary value. */
 function viewsOf(text) {
   if (!text) return ["hex"];
-  return /^\s*[[{]/.test(text) && isJson(text) ? ["json", "text", "hex"] : ["text", "hex"];
+  return isJsonDocument(text) ? ["json", "text", "hex"] : ["text", "hex"];
 }
 
 /** @param {string} json */
 function formatted(json) {
   const tokens = formatJson(json);
-  if (tokens.length > COLOURED_TOKENS_MAX || json.length > 10 * COLOURED_TOKENS_MAX)
+  if (tokens.length > COLOURED_TOKENS_MAX || json.length > COLOURED_LENGTH_MAX) {
     return textBlocks(tokens.map(({ text }) => text).join(""));
+  }
   return tokens.map(({ text, kind }) => (kind ? h("span", { class: `json-${kind}` }, visibleText(text)) : text));
 }

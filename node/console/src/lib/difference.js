@@ -2,7 +2,8 @@
 
 /**
  * The lines from the first to the last that differ. Unlike a full diff, this takes linear time for any value.
- * @param {string} before @param {string} after
+ * @param {string} before
+ * @param {string} after
  */
 export function difference(before, after) {
   const [old, now] = [before.split("\n"), after.split("\n")];

@@ -6,12 +6,15 @@ import { fromHex, fromText, toHex, toText } from "./bytes.js";
 /** @typedef {{ text: string, isHex: boolean, note: string, encode: (text: string) => Bytes }} Editable */
 
 const BOM = "\ufeff";
+/** A text area would not show these. */
+const CONTROL = /[^\P{Cc}\t\r\n]/u;
 
 /** @param {Bytes} bytes @returns {Editable} */
 export function editable(bytes) {
   const original = toText(bytes);
-  if (original === undefined || original.includes("\0"))
+  if (original === undefined || CONTROL.test(original)) {
     return asHex(bytes, "This value is binary, so you edit it as hex.");
+  }
   const endings = new Set(original.match(/\r\n?|\n/g));
   if (endings.size > 1) return asHex(bytes, "This value mixes line endings, so you edit it as hex.");
   const [ending = "\n"] = endings;
@@ -28,7 +31,11 @@ export function editable(bytes) {
   };
 }
 
-/** 16 bytes in each line. @param {Bytes} bytes @returns {Editable} */
+/**
+ * 16 bytes in each line.
+ * @param {Bytes} bytes
+ * @returns {Editable}
+ */
 export function asHex(bytes, note = "") {
   return { text: toHex(bytes).replace(/(.{47}) /g, "$1\n"), isHex: true, note, encode: fromHex };
 }

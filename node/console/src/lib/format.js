@@ -36,5 +36,9 @@ export function duration(ms) {
 /** @param {number} ms */
 export const dateTime = (ms) => localTime.format(ms);
 
-/** A dash stands for a number that is not known. @param {number | undefined} value @param {(value: number) => string} format */
+/**
+ * A dash stands for a number that is not known.
+ * @param {number | undefined} value
+ * @param {(value: number) => string} format
+ */
 export const optional = (value, format) => (value === undefined ? "–" : format(value));

@@ -16,6 +16,9 @@ export function isJson(text) {
   }
 }
 
+/** A bare number or word is more likely meant as text. @param {string} text */
+export const isJsonDocument = (text) => /^\s*[[{]/.test(text) && isJson(text);
+
 /** @param {string} json Must be valid. @returns {Token[]} */
 export function formatJson(json) {
   let depth = 0;

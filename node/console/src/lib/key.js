@@ -36,7 +36,11 @@ export function showKey(key) {
   });
 }
 
-/** The inverse of `showKey`, for what users type. @param {string} text @returns {Key} */
+/**
+ * The inverse of `showKey`, for what users type.
+ * @param {string} text
+ * @returns {Key}
+ */
 export function parseKey(text) {
   return keyOfText(text).replace(ESCAPE, (_, byte, codePoint) => {
     if (codePoint) return keyOfText(String.fromCodePoint(Number.parseInt(codePoint, 16)));
@@ -53,16 +57,28 @@ export function checkKey(key) {
 /** @param {Key} key */
 export const parentOf = (key) => key.slice(0, Math.max(0, key.lastIndexOf(".")));
 
-/** The part of a key below a directory. @param {Key} directory @param {Key} key */
+/**
+ * The part of a key below a directory.
+ * @param {Key} directory
+ * @param {Key} key
+ */
 export const relativeTo = (directory, key) => (directory ? key.slice(directory.length + 1) : key);
 
-/** Whether a key is the prefix itself or below it. @param {Key} prefix @param {Key} key */
+/**
+ * Whether a key is the prefix itself or below it.
+ * @param {Key} prefix
+ * @param {Key} key
+ */
 export const covers = (prefix, key) => prefix === "" || key === prefix || key.startsWith(`${prefix}.`);
 
 /** "a.b.c" gives "a", "a.b" and "a.b.c". @param {Key} key */
 export const pathTo = (key) => Array.from(key.matchAll(/[^.]+/g), (name) => key.slice(0, name.index + name[0].length));
 
-/** Finds a part as the store does, which ignores the case of ASCII letters only. @param {string} key @param {string} part */
+/**
+ * Finds a part as the store does, which ignores the case of ASCII letters only.
+ * @param {string} key
+ * @param {string} part
+ */
 export function indexOfPart(key, part) {
   const fold = (/** @type {string} */ text) => text.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
   return fold(key).indexOf(fold(part));

@@ -15,7 +15,11 @@ export function prefixes(rights, verb, group) {
 export const mayAccess = (rights, verb, group, key) =>
   prefixes(rights, verb, group).some((prefix) => covers(prefix, key));
 
-/** The readable prefixes that are not below another one, in order. @param {Right[]} rights @param {number} group */
+/**
+ * The readable prefixes that are not below another one, in order.
+ * @param {Right[]} rights
+ * @param {number} group
+ */
 export function readableRoots(rights, group) {
   const all = [...new Set(prefixes(rights, "read", group))].sort();
   return all.filter((prefix) => !all.some((other) => other !== prefix && covers(other, prefix)));

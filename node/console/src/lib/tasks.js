@@ -6,7 +6,12 @@ const PAUSE_MS_MAX = 10_000;
 /** @param {number} ms @returns {Promise<void>} */
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Waits for an event, or until the signal aborts. @param {EventTarget} target @param {string} type @param {AbortSignal} signal */
+/**
+ * Waits for an event, or until the signal aborts.
+ * @param {EventTarget} target
+ * @param {string} type
+ * @param {AbortSignal} signal
+ */
 export async function nextEvent(target, type, signal) {
   if (signal.aborted) return;
   const listeners = new AbortController();

@@ -16,7 +16,10 @@ const ENTRIES_MAX = 10_000;
 
 /**
  * `gaps` has a sentence for each reason why entries may be missing.
- * @param {Caller} caller @param {number | undefined} group @param {Key} search @param {AbortSignal} signal
+ * @param {Caller} caller
+ * @param {number | undefined} group
+ * @param {Key} search
+ * @param {AbortSignal} signal
  */
 export async function collect(caller, group, search, signal) {
   const readable = readableGroups(caller.rights, (await readStatus(signal)).groups);
@@ -42,10 +45,12 @@ function groupsToRead(groups) {
   const available = groups.filter(({ state }) => state !== "unavailable");
   const ids = available.filter(({ temporary }) => temporary !== 0).map(({ id }) => id);
   const gaps = [];
-  if (available.length < groups.length)
+  if (available.length < groups.length) {
     gaps.push(`${plural(groups.length - available.length, "group is", "groups are")} unavailable.`);
-  if (ids.length > GROUPS_MAX)
+  }
+  if (ids.length > GROUPS_MAX) {
     gaps.push(`It covers ${GROUPS_MAX} of ${number(ids.length)} groups; choose a group to see another one.`);
+  }
   return { ids: ids.slice(0, GROUPS_MAX), gaps };
 }
 

@@ -22,8 +22,8 @@ const OWNER = {
   cell: ({ owner = "" }) =>
     h("code", { class: "owner", title: owner }, h("span", { class: "wide" }, owner.slice(0, -6)), owner.slice(-6)),
 };
-/** @type {Column<Owned>} */
-const TIME_LEFT = { title: "Time left", style: "number", cell: (entry) => timeUntil(entry.expiresAt) };
+/** @type {Column<Owned & { place?: number }>} A waiter keeps renewing its place, so its TTL means little. */
+const TIME_LEFT = { title: "Time left", style: "number", cell: (entry) => !entry.place && timeUntil(entry.expiresAt) };
 
 /** @type {Column<Queued>[]} */
 const QUEUE = [

@@ -23,20 +23,30 @@ function build(element, attributes, content) {
   return element;
 }
 
-/** @template {keyof HTMLElementTagNameMap} T @param {T} tag @param {Attributes} [attributes] @param {Content[]} content */
+/**
+ * @template {keyof HTMLElementTagNameMap} T
+ * @param {T} tag
+ * @param {Attributes} [attributes]
+ * @param {Content[]} content
+ */
 export const h = (tag, attributes = {}, ...content) => build(document.createElement(tag), attributes, content);
 
 /** @param {string} tag @param {Attributes} attributes @param {Content[]} content */
 export const svg = (tag, attributes, ...content) =>
   build(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, content);
 
-/** Replaces the content of an element. @param {Element} parent @param {Content[]} content */
+/**
+ * Replaces the content of an element.
+ * @param {Element} parent
+ * @param {Content[]} content
+ */
 export const fill = (parent, ...content) => parent.replaceChildren(...toNodes(content));
 
 /**
  * Like `fill`, but changes only what differs, so that focus, selected text and a click in progress survive a refresh.
  * It does not move listeners, so the content must have none.
- * @param {Element} parent @param {Content[]} content
+ * @param {Element} parent
+ * @param {Content[]} content
  */
 export function patch(parent, ...content) {
   const [present, wanted] = [[...parent.childNodes], toNodes(content)];
@@ -50,8 +60,9 @@ export function patch(parent, ...content) {
 
 /** @param {ChildNode} old @param {Node} node */
 function patchNode(old, node) {
-  if (!(old instanceof Element && node instanceof Element && old.tagName === node.tagName))
+  if (!(old instanceof Element && node instanceof Element && old.tagName === node.tagName)) {
     return old.replaceWith(node);
+  }
   for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of node.attributes) old.setAttribute(name, value);
   patch(old, [...node.childNodes]);
@@ -64,7 +75,11 @@ export function button(label, onClick, attributes) {
   return element;
 }
 
-/** A form that ignores further submissions while one is running. @param {() => unknown} onSubmit @param {Content[]} content */
+/**
+ * A form that ignores further submissions while one is running.
+ * @param {() => unknown} onSubmit
+ * @param {Content[]} content
+ */
 export function form(onSubmit, ...content) {
   const element = h("form", { class: "stack" }, ...content);
   element.addEventListener("submit", async (event) => {

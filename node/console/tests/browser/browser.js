@@ -33,7 +33,11 @@ const browser = await chromium.launch({
 });
 let unfinished = 0;
 
-/** For pages other than the console. @param {string} name @param {(page: Page) => Promise<void>} run */
+/**
+ * For pages other than the console.
+ * @param {string} name
+ * @param {(page: Page) => Promise<void>} run
+ */
 export function uncheckedTest(name, run) {
   unfinished++;
   nodeTest(name, async () => {
@@ -83,7 +87,11 @@ export const region = (page, name) => page.getByRole("region", { name, exact: tr
 /** @param {Page} page @param {string} name */
 export const treeItem = (page, name) => page.getByRole("treeitem", { name, exact: true });
 
-/** Waits until an element contains a text. @param {Locator} place @param {string | RegExp} text */
+/**
+ * Waits until an element contains a text.
+ * @param {Locator} place
+ * @param {string | RegExp} text
+ */
 export const sees = (place, text) => place.filter({ hasText: text }).first().waitFor();
 
 /** @param {Page} page @param {string | RegExp} text */

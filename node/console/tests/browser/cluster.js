@@ -15,7 +15,11 @@ export const setting = (name) => process.env[name] ?? assert.fail(`${name} is no
 export const origin = setting("DTKV_ORIGIN");
 export const group = setting("DTKV_GROUP");
 
-/** Repeats a check until it passes. @template T @param {() => Promise<T>} check */
+/**
+ * Repeats a check until it passes.
+ * @template T
+ * @param {() => Promise<T>} check
+ */
 export async function eventually(check) {
   const deadline = performance.now() + PATIENCE_MS;
   for (;;) {

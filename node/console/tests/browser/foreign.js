@@ -1,9 +1,10 @@
 // Neither stored HTML nor another site can act in the visitor's name.
 
+/** @import { RequestListener } from "node:http" */
 /** @import { AddressInfo } from "node:net" */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer } from "node:http";
+import { createServer, request } from "node:http";
 import { FOREIGN_HOST, openKey, region, search, sees, seesValue, test, treeItem, uncheckedTest } from "./browser.js";
 import { get, group, origin, put } from "./cluster.js";
 
@@ -35,10 +36,9 @@ uncheckedTest("the URL of a value is never a page", async (page) => {
 uncheckedTest("a foreign page cannot write", async (page) => {
   const target = `${KEYS}/forged`;
   const html = `<form method="post" enctype="text/plain" action="${target}"><button name="a">Send</button></form>`;
-  const server = createServer((_, response) => response.setHeader("Content-Type", "text/html").end(html));
-  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  const port = await serve((_, response) => response.setHeader("Content-Type", "text/html").end(html));
   for (const host of [FOREIGN_HOST, "127.0.0.1"]) {
-    await page.goto(`http://${host}:${/** @type {AddressInfo} */ (server.address()).port}/`);
+    await page.goto(`http://${host}:${port}/`);
     await page.evaluate(async (url) => {
       await Promise.allSettled([
         fetch(url, { method: "POST", mode: "no-cors", body: "x" }),
@@ -54,17 +54,27 @@ uncheckedTest("a foreign page cannot write", async (page) => {
 });
 
 uncheckedTest("nor can a page whose own name leads to the node", async (page) => {
-  const target = new URL(`${KEYS}/rebound`);
-  target.hostname = FOREIGN_HOST;
-  // As after DNS rebinding: the page came from elsewhere, and now shares its origin with the node.
-  await page.route(`${target.origin}/`, (route) => route.fulfill({ contentType: "text/html", body: "foreign" }));
-  await page.goto(target.origin);
+  // As with DNS rebinding, one origin first serves a page and then reaches the node, with unchanged headers.
+  const port = await serve((incoming, response) => {
+    const { url, method, headers } = incoming;
+    if (url === "/") return response.end("foreign");
+    incoming.pipe(request(`${KEYS}/rebound`, { method, headers }, (answer) => answer.pipe(response)));
+  });
+  await page.goto(`http://${FOREIGN_HOST}:${port}/`);
   for (const options of [{ method: "PUT", body: "x" }, { method: "GET" }]) {
-    const problem = await page.evaluate(async ({ url, options }) => (await fetch(url, options)).json(), {
-      url: target.href,
-      options,
-    });
-    assert.equal(problem.code, "FOREIGN_ORIGIN");
+    assert.match(
+      await page.evaluate(async (options) => (await fetch("/key", options)).text(), options),
+      /FOREIGN_ORIGIN/,
+    );
   }
   assert.equal(await get("rebound"), undefined);
+  const direct = await page.goto(`http://${FOREIGN_HOST}:${new URL(origin).port}/console/`);
+  assert.equal(direct?.status(), 403);
 });
+
+/** Starts the foreign site, and returns its port. @param {RequestListener} listener */
+async function serve(listener) {
+  const server = createServer(listener).listen(0, "127.0.0.1").unref();
+  await once(server, "listening");
+  return /** @type {AddressInfo} */ (server.address()).port;
+}

@@ -122,8 +122,9 @@ test("no page is wider than a phone", async (page) => {
 test("one lagging replica can be found among 30 nodes and 5,000 groups", async (page) => {
   await page.route("**/v1/status", (route) => route.fulfill({ json: largeStatus() }));
   await open(page, "/cluster");
-  for (const name of ["Groups 4201 to 4400", "Groups 4321 to 4330", "Group 4321"])
+  for (const name of ["Groups 4201 to 4400", "Groups 4321 to 4330", "Group 4321"]) {
     await page.getByLabel(`${name}: degraded`).click();
+  }
   await sees(region(page, "Groups"), "n3 (9,000 entries behind)");
   await openKey(page, "");
   await button(page, `Group ${group}`).click();

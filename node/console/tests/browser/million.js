@@ -10,8 +10,9 @@ const keyOf = (number) => `big.k${String(number).padStart(6, "0")}`;
 
 await Promise.all(
   range(0, 8).map(async (writer) => {
-    for (let first = 1000 * writer; first < 1_000_000; first += 8000)
+    for (let first = 1000 * writer; first < 1_000_000; first += 8000) {
       await putAll(range(first, first + 1000).map(keyOf));
+    }
   }),
 );
 
