@@ -29,7 +29,9 @@ let shown;
 /** @param {Route} route @param {Caller | ApiError} caller @param {AbortSignal} signal @returns {Page} */
 function createPage(route, caller, signal) {
   if (caller instanceof ApiError) return signInPage(followCaller, caller);
-  if (route.page === "sign-in") return signInPage(followCaller);
+  // Without credentials, a caller on the node's own machine may see the cluster but no key.
+  const needsToken = route.page !== "cluster" && caller.identity === "anyone" && caller.rights.length === 0;
+  if (route.page === "sign-in" || needsToken) return signInPage(followCaller);
   if (route.page === "keys") return keysPage(route, caller, signal);
   if (route.page === "locks") return locksPage(route, caller, signal);
   return clusterPage(caller, signal);

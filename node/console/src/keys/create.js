@@ -22,9 +22,10 @@ export function askToCreate(store, directory, signal) {
   async function create() {
     const key = parseKey(name.value.trim());
     const query = { parents: true, ttl: keyOfText(ttl.value.trim()) };
+    const encode = kind.value === "hex" ? fromHex : fromText;
     try {
-      if (kind.value === "dir") await store.makeDirectory(key, query);
-      else await store.put(key, (kind.value === "hex" ? fromHex : fromText)(value.value), 0, query);
+      if (kind.value === "dir") await dialog.waitFor(store.makeDirectory(key, query));
+      else await dialog.waitFor(store.put(key, encode(value.value), 0, query));
       if (!dialog.signal.aborted) go({ page: "keys", group: store.group, key });
       dialog.close();
     } catch (error) {

@@ -37,7 +37,7 @@ export function askToRemove(store, key, signal) {
   async function remove() {
     if (!counted) return;
     try {
-      await store.remove(counted);
+      await dialog.waitFor(store.remove(counted));
       const parent = store.may("read", parentOf(key)) ? parentOf(key) : "";
       if (!dialog.signal.aborted) go({ page: "keys", group: store.group, key: parent });
       dialog.close();

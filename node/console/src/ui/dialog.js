@@ -8,6 +8,8 @@ export function createDialog(title, view) {
   const element = h("dialog", { "aria-label": title });
   const lifetime = new AbortController();
   const close = () => element.close();
+  const cancel = button("Cancel", close);
+  element.addEventListener("cancel", (event) => cancel.disabled && event.preventDefault());
   view.addEventListener("abort", close, { signal: lifetime.signal });
   element.addEventListener("close", () => {
     lifetime.abort();
@@ -17,7 +19,16 @@ export function createDialog(title, view) {
     close,
     signal: lifetime.signal,
     /** @param {HTMLElement} [confirm] */
-    buttons: (confirm) => h("div", { class: "bar end" }, button("Cancel", close), confirm),
+    buttons: (confirm) => h("div", { class: "bar end" }, cancel, confirm),
+    /** A write that has been sent cannot be cancelled, so the dialog waits for it. @param {Promise<unknown>} write */
+    async waitFor(write) {
+      cancel.disabled = true;
+      try {
+        await write;
+      } finally {
+        cancel.disabled = false;
+      }
+    },
     /** @param {Content} content */
     open(content) {
       element.append(h("div", { class: "stack" }, h("h2", {}, title), content));

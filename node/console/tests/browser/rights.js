@@ -48,6 +48,8 @@ test("a token leaves the address at once, and lasts until it is revoked", async 
   assert.ok(entries.every(({ url }) => !url.includes("token")));
   await page.reload();
   await region(page, "Nodes").waitFor();
+  await openKey(page, "shop.name");
+  await seesValue(page, "original");
   await ask("revoke tokens");
   await page.getByLabel("Token").waitFor();
 });
