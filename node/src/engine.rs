@@ -249,7 +249,22 @@ impl Engine {
     /// # Errors
     /// When the disk failed or the engine was shut down.
     pub fn write_state_blocking(&self, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
-        let written = self.0.rocks.write_state(ops);
+        self.write_state_batch(self.0.rocks.state_batch(ops))
+    }
+
+    /// Like [`Engine::write_state_blocking`], but only when everything is done that was queued before the last operation
+    /// was taken from `ops`.
+    ///
+    /// # Errors
+    /// When the disk failed or the engine was shut down.
+    pub fn write_state_after_log(&self, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
+        let batch = self.0.rocks.state_batch(ops);
+        self.write_blocking(Vec::new())?;
+        self.write_state_batch(batch)
+    }
+
+    fn write_state_batch(&self, batch: rocksdb::WriteBatch) -> io::Result<Mark> {
+        let written = self.0.rocks.write_state(batch);
         // RocksDB interrupts what waits when it stops. That is no failure of the disk.
         if self.0.stopped.load(Ordering::SeqCst) {
             return Err(commit::stopped());

@@ -150,6 +150,8 @@ struct Inner {
     heard: Arc<Heard>,
     promise: Arc<Promise>,
     catch_up: Arc<CatchUp>,
+    /// Held by the receiver of a snapshot.
+    receiving: Arc<tokio::sync::Mutex<()>>,
     search: Search,
     heartbeat: Heartbeat,
     refresh: Refresh,

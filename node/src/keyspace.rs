@@ -265,11 +265,14 @@ pub fn progress_key(group: GroupId) -> [u8; 12] {
     state_prefix(group, 0)
 }
 
-/// The state records of one group in other epochs than this one, without its progress.
-pub fn other_epochs(group: GroupId, epoch: u64) -> [KeyRange; 2] {
-    let (from, to) = state_range(group, epoch);
-    let (_, end) = group_state_range(group);
-    [(state_prefix(group, 1).to_vec(), from), (to, end)]
+/// The state records of one group in the epochs before this one, without its progress.
+pub fn epochs_before(group: GroupId, epoch: u64) -> KeyRange {
+    (state_prefix(group, 1).to_vec(), state_prefix(group, epoch).to_vec())
+}
+
+/// The state records of one group in the epochs after this one.
+pub fn epochs_after(group: GroupId, epoch: u64) -> KeyRange {
+    (state_range(group, epoch).1, group_state_range(group).1)
 }
 
 /// All state records of one group in one epoch.

@@ -22,6 +22,7 @@ mod reload;
 pub mod service;
 pub mod session;
 pub mod store;
+pub mod tally;
 pub mod telemetry;
 pub mod tls;
 pub mod transport;

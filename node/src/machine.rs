@@ -14,6 +14,7 @@ pub use record::BadState;
 use crate::keyspace::{self, StateKey};
 use crate::planted::{self, Fault};
 use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
+use crate::tally::Tally;
 use crate::tree::{Ahead, ApplyContext, Digest, Dirty, Tree};
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
@@ -81,7 +82,7 @@ pub struct Machine {
     /// The keys.
     pub tree: Tree,
     sessions: Sessions,
-    /// The machine's own record when the changes were frozen.
+    /// The machine's own record when the changes were frozen, or as it was loaded.
     frozen: Vec<u8>,
 }
 
@@ -200,6 +201,15 @@ impl Machine {
         nodes_drained && sessions_drained
     }
 
+    /// The tally of all records on disk. Valid after loading, and whenever [`Machine::drain_frozen`] has returned true.
+    pub fn tally(&self) -> Tally {
+        let mut tally = self.tree.tally() + self.sessions.tally();
+        if !self.frozen.is_empty() {
+            tally.add(&keyspace::MACHINE_KEY, &self.frozen);
+        }
+        tally
+    }
+
     /// Restores one record. Keys arrive in byte order.
     ///
     /// # Errors
@@ -209,6 +219,7 @@ impl Machine {
             StateKey::Node(key) => Ok(self.tree.load(key, record)?),
             StateKey::Session(id) => Ok(self.sessions.load(id, record)?),
             StateKey::Machine => {
+                self.frozen = record.to_vec();
                 let record = MachineRecord::decode(record).ok_or(BadState::Machine)?;
                 self.tree.restore_counters(record.counters);
                 self.sessions.set_suspect_until_ms(record.suspect_until_ms);

@@ -40,6 +40,16 @@ pub enum Fault {
     SnapshotSwitchedEarly,
     /// The records of a snapshot are deleted while openraft, which has been stopped, still installs them.
     OfferedSnapshotDeleted,
+    /// A second snapshot is received while one is being installed, which then deletes its records.
+    SecondSnapshotDeleted,
+    /// A base that moves to its own database deletes a snapshot that is being received in the old place.
+    MoveDeletesSnapshot,
+    /// A snapshot is written over the records of one that a crash has interrupted.
+    EpochUsedTwice,
+    /// A base reaches the disk before the truncation of the log, and a start does not drop such a log.
+    StateAheadOfLog,
+    /// Records that are read back are not compared with those that were written.
+    RecordsTrusted,
     /// A membership change ignores the expected configuration index.
     ConfigIndexIgnored,
     /// A leader answers reads without asking a quorum whether it still leads.

@@ -248,6 +248,7 @@ impl Sessions {
         self.bytes += client.bytes();
         self.uses.insert((client.used.index, id), client.used.clock_ms);
         self.clients.insert(id, client);
+        self.changes.note_stored(id, Some(record));
         Ok(())
     }
 }

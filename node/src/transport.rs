@@ -24,7 +24,7 @@ pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;
 pub use server::{PeerServer, PeerService, ReplySender};
-pub use snapshot_stream::{Records, unpack_records};
+pub use snapshot_stream::{Records, StreamSum, unpack_records};
 
 use crate::accept::Port;
 use crate::clock;

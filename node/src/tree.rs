@@ -115,6 +115,7 @@ impl Tree {
             parent: ROOT,
             mark: Mark::CLEAN,
             stored: true,
+            checksum: None,
             live: true,
             lock: false,
             meta: Meta::default(),
@@ -182,7 +183,9 @@ impl Tree {
             [] => self.load_root(record),
             _ => self.load_node(&spare_key.unwrap_or_else(|| Arc::from(key)), record),
         });
-        loaded.map_err(|what| BadRecord { key: key.to_vec(), what })
+        let slot = loaded.map_err(|what| BadRecord { key: key.to_vec(), what })?;
+        self.note_loaded(slot, record);
+        Ok(())
     }
 
     /// Returns the state to save along with the nodes.
@@ -195,15 +198,15 @@ impl Tree {
         self.counters = counters;
     }
 
-    fn load_root(&mut self, record: NodeRecord) -> Result<(), &'static str> {
+    fn load_root(&mut self, record: NodeRecord) -> Result<Slot, &'static str> {
         if record.value.is_some() || record.ttl.is_some() || record.lock {
             return Err("the root is a plain directory");
         }
         self.slab[ROOT].meta = record.meta;
-        Ok(())
+        Ok(ROOT)
     }
 
-    fn load_node(&mut self, key: &Arc<[u8]>, record: NodeRecord) -> Result<(), &'static str> {
+    fn load_node(&mut self, key: &Arc<[u8]>, record: NodeRecord) -> Result<Slot, &'static str> {
         check_key(key).map_err(|_| "the key breaks the syntax")?;
         let hash = self.index.hash(key);
         if self.index.find(&self.slab, hash, key).is_some() {
@@ -224,14 +227,14 @@ impl Tree {
             parent,
             mark: Mark::CLEAN,
             stored: true,
+            checksum: None,
             live: true,
             lock: record.lock,
             meta: record.meta,
             body: record.value.map_or_else(Body::dir, Body::Value),
             ttl: record.ttl,
         };
-        self.link(hash, node);
-        Ok(())
+        Ok(self.link(hash, node))
     }
 
     fn check_lock_record(&self, parent: Slot, record: &NodeRecord) -> Result<(), &'static str> {
@@ -289,6 +292,7 @@ impl Tree {
                     parent,
                     mark: Mark::CLEAN,
                     stored: false,
+                    checksum: None,
                     live: true,
                     lock: new.lock,
                     meta,

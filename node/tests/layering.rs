@@ -5,9 +5,9 @@ use std::path::Path;
 
 const LAYERS: Layers<'static> = Layers(&[
     &["ids", "clock", "planted", "work", "peer_v1", "storage_v1"],
-    &["failure", "config", "memory", "reload", "telemetry", "peer_codec"],
-    &["audit", "tls"],
-    &["accept", "keyspace", "tree", "session"],
+    &["failure", "config", "memory", "reload", "telemetry", "peer_codec", "tally"],
+    &["audit", "tls", "keyspace"],
+    &["accept", "tree", "session"],
     &["access", "machine", "engine", "transport", "watch"],
     &["group"],
     &["store"],

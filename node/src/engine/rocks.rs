@@ -64,15 +64,20 @@ impl Rocks {
         self.logged_bytes.load(Ordering::Relaxed)
     }
 
-    /// Writes state in one batch, so that a reader and a table file have all of it or nothing. It becomes durable with
-    /// the next [`Rocks::flush_state`]. Returns its sequence number or a later one.
-    pub(super) fn write_state(&self, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<u64> {
+    /// Collects operations for [`Rocks::write_state`].
+    pub(super) fn state_batch(&self, ops: impl IntoIterator<Item = WriteOp>) -> WriteBatch {
         let handle = self.family(Family::State);
         let mut batch = WriteBatch::default();
         for op in ops {
             debug_assert_eq!(op.family(), Family::State);
             add(&mut batch, handle, &op);
         }
+        batch
+    }
+
+    /// Writes state in one batch, so that a reader and a table file have all of it or nothing. It becomes durable with
+    /// the next [`Rocks::flush_state`]. Returns its sequence number or a later one.
+    pub(super) fn write_state(&self, batch: WriteBatch) -> io::Result<u64> {
         self.state.write_without_wal(batch).map_err(io_error)?;
         Ok(self.latest_sequence(Family::State))
     }

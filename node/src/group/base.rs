@@ -1,5 +1,5 @@
 //! The base of a replica on disk, from which a restart continues: the records of one epoch, and its progress, which says
-//! to which log id they belong.
+//! to which log id they belong and what their tally is.
 //!
 //! All bases were beside the log once. A new one is written there only until every node of the cluster knows the place
 //! that it has now; then it moves with the next checkpoint.
@@ -8,7 +8,9 @@ use crate::engine::{Engine, Mark, WriteOp};
 use crate::ids::GroupId;
 use crate::keyspace::{self, Family, GroupKind, MetaKey, STATE_APART};
 use crate::machine::Machine;
+use crate::planted::{self, Fault};
 use crate::storage_v1::Applied;
+use crate::tally::Tally;
 use crate::tree::Spares;
 use std::io;
 
@@ -92,6 +94,18 @@ impl Place {
         }
     }
 
+    /// Like [`Place::write_blocking`], for a write with a progress record. That must not reach the disk before the log
+    /// does: after a crash, the log could still have entries that the base contradicts.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn write_base(self, engine: &Engine, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
+        match self {
+            Place::Apart if !planted::has(Fault::StateAheadOfLog) => engine.write_state_after_log(ops),
+            _ => self.write_blocking(engine, ops),
+        }
+    }
+
     /// Drops a machine, except for the memory that the records of an epoch can use.
     ///
     /// # Errors
@@ -129,10 +143,14 @@ impl Place {
         Ok(machine)
     }
 
-    /// Deletes the records of other epochs.
-    pub fn delete_others(self, id: GroupId, epoch: u64) -> impl Iterator<Item = WriteOp> {
-        let others = keyspace::other_epochs(id, epoch).into_iter();
-        others.map(move |range| WriteOp::delete_range(self.family(), range))
+    /// Deletes the records of an epoch.
+    pub fn delete_op(self, id: GroupId, epoch: u64) -> WriteOp {
+        WriteOp::delete_range(self.family(), keyspace::state_range(id, epoch))
+    }
+
+    /// Deletes the records of earlier epochs. A later one may belong to a snapshot that is being received.
+    pub fn delete_before_op(self, id: GroupId, epoch: u64) -> WriteOp {
+        WriteOp::delete_range(self.family(), keyspace::epochs_before(id, epoch))
     }
 }
 
@@ -160,24 +178,35 @@ impl Base {
     /// When the engine fails.
     pub fn delete_leftovers(&self, engine: &Engine, id: GroupId) -> io::Result<()> {
         if self.place == Place::Apart && Place::BesideLog.progress(engine, id)?.is_some() {
-            engine.write_blocking(delete_beside_log(id))?;
+            engine.write_blocking(leave_log_ops(id, self.epoch))?;
         }
-        let family = self.place.family();
-        for range in keyspace::other_epochs(id, self.epoch) {
-            if engine.scan(family, &range.0, &range.1).next().transpose()?.is_some() {
-                self.place.write_blocking(engine, vec![WriteOp::delete_range(family, range)])?;
+        // A snapshot is received where new bases belong, which need not be the place of this one.
+        let elsewhere = if self.place == Place::Apart { Place::BesideLog } else { Place::Apart };
+        let leftovers = [
+            (self.place, keyspace::epochs_before(id, self.epoch)),
+            (self.place, keyspace::epochs_after(id, self.epoch)),
+            (elsewhere, keyspace::epochs_after(id, 0)),
+        ];
+        let is_kept = |place| place == elsewhere && planted::has(Fault::EpochUsedTwice);
+        for (place, range) in leftovers.into_iter().filter(|(place, _)| !is_kept(*place)) {
+            if engine.scan(place.family(), &range.0, &range.1).next().transpose()?.is_some() {
+                place.write_blocking(engine, [WriteOp::delete_range(place.family(), range)])?;
             }
         }
         Ok(())
     }
+
+    /// The tally that the records must have; None if an earlier release wrote the base.
+    pub fn promised(&self) -> Option<Tally> {
+        self.progress.as_ref().map_or(Some(Tally::default()), |progress| progress.tally.map(Tally::from))
+    }
 }
 
-fn delete_beside_log(id: GroupId) -> Vec<WriteOp> {
+/// Deletes the base beside the log, once this epoch is durable in the other place.
+pub fn leave_log_ops(id: GroupId, epoch: u64) -> Vec<WriteOp> {
     let (family, progress) = Place::BesideLog.progress_key(id);
-    vec![
-        WriteOp::delete_range(Family::State1, keyspace::group_state_range(id)),
-        WriteOp::delete(family, progress),
-    ]
+    let first_kept = if planted::has(Fault::MoveDeletesSnapshot) { u64::MAX } else { epoch + 1 };
+    vec![Place::BesideLog.delete_before_op(id, first_kept), WriteOp::delete(family, progress)]
 }
 
 /// Copies the records of an epoch that are beside the log to their new place, where its progress must follow.
@@ -187,7 +216,7 @@ fn delete_beside_log(id: GroupId) -> Vec<WriteOp> {
 pub fn copy_apart(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
     let range = keyspace::state_range(id, epoch);
     // An earlier attempt may have been interrupted.
-    let mut ops = vec![WriteOp::delete_range(Family::State, range.clone())];
+    let mut ops = vec![Place::Apart.delete_op(id, epoch)];
     let mut bytes = 0;
     for item in engine.scan(Family::State1, &range.0, &range.1) {
         let (key, record) = item?;
@@ -199,12 +228,4 @@ pub fn copy_apart(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
         }
     }
     engine.write_state_blocking(ops).map(drop)
-}
-
-/// Deletes the base beside the log after it has moved. The new one must be durable.
-///
-/// # Errors
-/// When the engine fails.
-pub async fn leave_log(engine: &Engine, id: GroupId) -> io::Result<()> {
-    engine.write(delete_beside_log(id)).await
 }

@@ -82,7 +82,7 @@ impl Group {
         let opened = tokio::task::spawn_blocking(move || {
             let replica = Replica::open(engine.clone(), id, first_epoch, &watch, metrics)?;
             let log = LogStore::open(engine, id, log_budget)?;
-            log.check_base(replica.applied_index())?;
+            log.fit_to_base(replica.applied_state().0)?;
             Ok::<_, io::Error>((replica, log))
         });
         let (replica, log) = opened.await.map_err(io::Error::other)??;
@@ -160,6 +160,7 @@ impl Group {
             heard,
             promise,
             catch_up,
+            receiving: Arc::default(),
             search: Search::default(),
             heartbeat: Heartbeat::default(),
             refresh: Refresh::default(),

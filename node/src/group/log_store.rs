@@ -109,20 +109,32 @@ impl LogStore {
         Ok(LogStore(Arc::new(Shared { group, engine, log: Arc::new(RwLock::new(log)) })))
     }
 
-    /// Checks that no entries are missing between the base, which contains everything up to `index`, and the log.
+    /// Makes sure that the log continues the base, which contains everything up to `base`. Blocks the thread.
     ///
     /// # Errors
-    /// When the disk has lost the base or a part of it.
-    pub fn check_base(&self, index: u64) -> io::Result<()> {
-        let purged = self.0.log.read().window.purged().map_or(0, |id| id.index());
-        if purged <= index {
-            return Ok(());
+    /// When the engine fails, or the disk has lost the base or a part of it.
+    pub fn fit_to_base(&self, base: Option<LogId>) -> io::Result<()> {
+        let (group, mut log) = (self.0.group, self.0.log.write());
+        let [purged, index] = [log.window.purged(), base].map(|id| id.map_or(0, |id| id.index()));
+        if purged > index {
+            return Err(broken(format!(
+                "{group}: the disk has lost state: it ends at entry {index}, but the log before entry {purged} was purged \
+                 because the state contained it"
+            )));
         }
-        Err(broken(format!(
-            "{}: the disk has lost state: it ends at entry {index}, but the log before entry {purged} was purged because \
-             the state contained it",
-            self.0.group
-        )))
+        // The base contains whatever such a log has that was committed. The rest is of an earlier term, and never will be.
+        let is_overtaken =
+            |base: &LogId| log.window.last() < Some(*base) && !planted::has(Fault::StateAheadOfLog);
+        let Some(base) = base.filter(is_overtaken) else { return Ok(()) };
+        log.window.truncate(0);
+        log.window.purge(base);
+        log.count();
+        drop(log);
+        let record = pb::LogMeta { purged: Some(log_id_to_pb(&base)) };
+        self.0.engine.write_blocking(vec![
+            self.0.meta_op(GroupKind::LogMeta, &record),
+            WriteOp::delete_range(Family::Log, keyspace::group_log_range(group)),
+        ])
     }
 
     /// Waits until everything written so far is durable.
@@ -424,8 +436,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             log.count();
             next
         };
-        // There is no need to wait: later writes are behind this one in the engine's queue, and entries that
-        // reappear after a crash are not committed.
+        // There is no need to wait: later appends are behind this write in the engine's queue, a base waits for the
+        // queue, and entries that reappear after a crash are not committed.
         let ops = vec![WriteOp::delete_range(Family::Log, keyspace::log_range(self.0.group, from, next))];
         self.0.engine.submit(Write { ops, done: None });
         Ok(())

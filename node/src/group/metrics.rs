@@ -21,6 +21,8 @@ pub struct ReplicaMetrics {
     pub checkpoints: IntCounter,
     /// Snapshots received and installed.
     pub snapshots_installed: IntCounter,
+    /// Times that records on disk were not those that had been written.
+    pub record_mismatches: IntCounter,
     /// Tree nodes removed because their TTL had expired.
     pub expired: IntCounter,
     /// Time from the expiry of a TTL to the removal of its node, in seconds.
@@ -69,6 +71,10 @@ impl ReplicaMetrics {
             snapshots_installed: counter(
                 "dtkv_group_snapshots_installed_total",
                 "Snapshots received from a leader and installed",
+            )?,
+            record_mismatches: counter(
+                "dtkv_group_record_mismatches_total",
+                "Times that the records of a checkpoint or snapshot on disk were not those that had been written",
             )?,
             expired: counter(
                 "dtkv_group_expired_nodes_total",

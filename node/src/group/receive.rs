@@ -1,19 +1,26 @@
 //! The receiving end of a snapshot.
 
-use crate::engine::{Engine, WriteOp};
+use crate::engine::{Engine, Mark, WriteOp};
 use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::base::Place;
 use crate::group::parking::InUse;
 use crate::group::raft::{SnapshotMeta, log_id_from_pb, stored_membership_from_pb, vote_from_pb, vote_to_pb};
-use crate::group::snapshot::SnapshotHandle;
+use crate::group::replica::read_back;
+use crate::group::snapshot::{Received, SnapshotHandle};
 use crate::keyspace;
 use crate::peer_v1 as pb;
 use crate::planted::{self, Fault};
-use crate::transport::SnapshotSink;
+use crate::tally::Tally;
+use crate::transport::{SnapshotSink, StreamSum, unpack_records};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use std::io;
 use tokio::runtime::Handle;
+use tokio::sync::OwnedMutexGuard;
+
+/// When a leader should try again if the replica is busy with another snapshot.
+const BUSY_RETRY_AFTER_MS: u32 = 1_000;
 
 /// Stores the records of one snapshot under an epoch of their own and installs them at the end. If it is
 /// dropped before that, it deletes them.
@@ -21,6 +28,8 @@ pub struct SnapshotReceiver {
     group: Group,
     /// The replica must not rest meanwhile: openraft would stop in the middle of the installation.
     _use: InUse,
+    /// A replica has one receiver, until the installation has ended. So epochs become valid in their order.
+    _turn: Option<OwnedMutexGuard<()>>,
     /// Whether openraft may install the records, now or even after it has stopped. The next start or snapshot deletes
     /// them if it does not.
     is_offered: bool,
@@ -28,55 +37,77 @@ pub struct SnapshotReceiver {
     header: pb::SnapshotHeader,
     epoch: u64,
     place: Place,
-    records: u64,
+    /// When the records are durable.
+    mark: Mark,
 }
 
 impl Group {
     /// Begins to receive a snapshot.
-    pub fn receive_snapshot(&self, engine: Engine, header: pb::SnapshotHeader) -> Box<dyn SnapshotSink> {
+    ///
+    /// # Errors
+    /// OVERLOADED while the replica receives or installs another one.
+    pub async fn receive_snapshot(
+        &self,
+        engine: Engine,
+        header: pb::SnapshotHeader,
+    ) -> Result<Box<dyn SnapshotSink>, Failure> {
+        let turn = self.0.receiving.clone().try_lock_owned().ok();
+        if turn.is_none() && !planted::has(Fault::SecondSnapshotDeleted) {
+            let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
+            return Err(Failure::overloaded(message, BUSY_RETRY_AFTER_MS));
+        }
         let (epoch, place) = (self.0.replica.allocate_epoch(), Place::of_new(&engine));
         tracing::info!(group = %self.id(), epoch, "receiving a snapshot");
-        Box::new(SnapshotReceiver {
+        let mut receiver = Box::new(SnapshotReceiver {
             group: self.clone(),
             _use: self.keep_awake(),
+            _turn: turn,
             is_offered: false,
             engine,
             header,
             epoch,
             place,
-            records: 0,
-        })
+            mark: Mark::default(),
+        });
+        // Epochs count on from the valid one at every start, so this one may have been used before.
+        if !planted::has(Fault::EpochUsedTwice) {
+            receiver.write(vec![place.delete_op(self.id(), epoch)]).await?;
+        }
+        Ok(receiver)
     }
 }
 
 impl SnapshotReceiver {
-    fn parse(&mut self, chunk: &Bytes) -> Result<Vec<WriteOp>, Failure> {
-        let mut ops = Vec::new();
-        let mut rest = &chunk[..];
-        while !rest.is_empty() {
-            let (key, value) = take_record(&mut rest)
-                .ok_or_else(|| Failure::invalid("the snapshot chunk ends in the middle of a record"))?;
-            ops.push(WriteOp::Put {
-                family: self.place.family(),
-                key: keyspace::state_key(self.group.id(), self.epoch, key),
-                value: chunk.slice_ref(value),
-            });
-        }
-        self.records += ops.len() as u64;
-        Ok(ops)
+    async fn write(&mut self, ops: Vec<WriteOp>) -> Result<(), Failure> {
+        self.mark = self.place.write(&self.engine, ops).await.map_err(internal)?;
+        Ok(())
     }
 
-    async fn finish_install(mut self, end: pb::SnapshotEnd) -> Result<pb::SnapshotReply, Failure> {
-        if end.records != self.records {
-            let (sent, received) = (end.records, self.records);
-            return Err(Failure::invalid(format!(
-                "received {received} records of the snapshot, but its sender counted {sent}"
-            )));
-        }
-        self.install().await
+    /// Makes the records durable, and then reads them from the disk.
+    async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
+        self.engine.settle(self.mark).await?;
+        let (engine, family) = (self.engine.clone(), self.place.family());
+        let (from, to) = keyspace::state_range(self.group.id(), self.epoch);
+        let read = tokio::task::spawn_blocking(move || {
+            let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
+            for item in engine.scan(family, &from, &to) {
+                let (key, record) = item?;
+                sum.add(&key[from.len()..], &record);
+                tally.add(&key[from.len()..], &record);
+            }
+            Ok((sum, tally))
+        });
+        read.await.map_err(io::Error::other)?
     }
 
-    async fn install(&mut self) -> Result<pb::SnapshotReply, Failure> {
+    async fn check_and_install(mut self, end: pb::SnapshotEnd) -> Result<pb::SnapshotReply, Failure> {
+        let (found, tally) = self.read_back().await.map_err(internal)?;
+        read_back::check(&self.group.0.metrics, found, StreamSum(end))
+            .map_err(|error| Failure::internal(format!("{error}; the replica keeps its old state")))?;
+        self.install(tally).await
+    }
+
+    async fn install(&mut self, tally: Tally) -> Result<pb::SnapshotReply, Failure> {
         let header = std::mem::take(&mut self.header);
         let membership = header.last_membership.as_ref().map(stored_membership_from_pb).transpose();
         let membership = membership.map_err(|e| Failure::invalid(e.to_string()))?.unwrap_or_default();
@@ -87,7 +118,7 @@ impl SnapshotReceiver {
                 last_log_id: header.last_log_id.as_ref().map(log_id_from_pb),
                 last_membership: membership,
             },
-            snapshot: SnapshotHandle::Received { epoch: self.epoch, place: self.place },
+            snapshot: SnapshotHandle::Received(Received { epoch: self.epoch, place: self.place, tally }),
         };
         self.is_offered = true;
         let reply = self.group.raft().install_full_snapshot(vote, snapshot).await;
@@ -95,30 +126,28 @@ impl SnapshotReceiver {
         self.is_offered = false;
         if self.group.0.replica.epoch() == self.epoch {
             self.group.0.metrics.snapshots_installed.inc();
-            tracing::info!(group = %self.group.id(), epoch = self.epoch, records = self.records, "installed a snapshot");
+            tracing::info!(group = %self.group.id(), epoch = self.epoch, %tally, "installed a snapshot");
         }
         Ok(pb::SnapshotReply { vote: Some(vote_to_pb(&reply.vote)) })
     }
 }
 
-/// Removes one record from the front: u32 key length, u32 value length, key, value.
-fn take_record<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let (head, tail) = rest.split_at_checked(8)?;
-    let key_len = u32::from_le_bytes(head[..4].try_into().ok()?) as usize;
-    let value_len = u32::from_le_bytes(head[4..].try_into().ok()?) as usize;
-    let (key, tail) = tail.split_at_checked(key_len)?;
-    let (value, tail) = tail.split_at_checked(value_len)?;
-    *rest = tail;
-    Some((key, value))
+fn internal(error: io::Error) -> Failure {
+    Failure::internal(error.to_string())
 }
 
 impl SnapshotSink for SnapshotReceiver {
     fn records(&mut self, chunk: Bytes) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let ops = self.parse(&chunk)?;
-            self.place.write(&self.engine, ops).await.map_err(|e| Failure::internal(e.to_string()))?;
+            let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
+            let (family, id, epoch) = (self.place.family(), self.group.id(), self.epoch);
+            let put = |(key, record): (Bytes, Bytes)| {
+                WriteOp::put(family, keyspace::state_key(id, epoch, &key), record)
+            };
+            self.write(records.into_iter().map(put).collect()).await?;
             if planted::has(Fault::SnapshotSwitchedEarly) {
-                self.install().await?;
+                let (_, tally) = self.read_back().await.map_err(internal)?;
+                self.install(tally).await?;
             }
             Ok(())
         })
@@ -131,7 +160,7 @@ impl SnapshotSink for SnapshotReceiver {
         // Runs as a task of its own. If the caller went away during the installation, the records must not be
         // deleted.
         let group = self.group.id();
-        let install = tokio::spawn(self.finish_install(end));
+        let install = tokio::spawn(self.check_and_install(end));
         Box::pin(async move { install.await.unwrap_or_else(|_| Err(Failure::stopping(group))) })
     }
 }
@@ -142,9 +171,8 @@ impl Drop for SnapshotReceiver {
         if !is_offered && self.group.0.replica.epoch() != self.epoch {
             // Without a runtime, the node stops, and the next start deletes them.
             let Ok(runtime) = Handle::try_current() else { return };
-            let range = keyspace::state_range(self.group.id(), self.epoch);
             let (place, engine) = (self.place, self.engine.clone());
-            let ops = vec![WriteOp::delete_range(place.family(), range)];
+            let ops = vec![place.delete_op(self.group.id(), self.epoch)];
             runtime.spawn(async move { place.write(&engine, ops).await });
         }
     }

@@ -6,8 +6,7 @@
 
 mod checkpoint;
 mod install;
-
-pub use checkpoint::PendingCheckpoint;
+pub mod read_back;
 
 use crate::clock;
 use crate::engine::{Engine, Mark};
@@ -26,9 +25,11 @@ use crate::keyspace;
 use crate::machine::{Machine, Outcome};
 use crate::planted::{self, Fault};
 use crate::storage_v1 as pb;
+use crate::tally::Tally;
 use crate::tree::{ApplyContext, Due, EventKind, Spares};
 use crate::watch::{Hub, WatchOptions};
 use bytes::Bytes;
+use checkpoint::Frozen;
 use dtkv_contract::v1::failure::Reason;
 use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
@@ -56,13 +57,31 @@ pub struct State {
     epoch: u64,
     place: Place,
     checkpointed: Checkpointed,
+    frozen: Option<Frozen>,
 }
 
-/// The index and membership of the base on disk.
-#[derive(Clone)]
-struct Checkpointed {
+/// The last entry that a state contains, and the membership at this entry.
+#[derive(Clone, Default)]
+struct Position {
     log_id: Option<LogId>,
     membership: StoredMembership,
+}
+
+impl Position {
+    fn index(&self) -> u64 {
+        self.log_id.map_or(0, |id| id.index())
+    }
+
+    fn into_meta(self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.log_id, last_membership: self.membership }
+    }
+}
+
+/// What the base on disk contains.
+#[derive(Clone)]
+struct Checkpointed {
+    position: Position,
+    tally: Tally,
 }
 
 /// How much of the base is durable.
@@ -99,6 +118,16 @@ pub struct Replica {
 }
 
 impl State {
+    /// The state that a base contains.
+    fn new(machine: Machine, place: Place, epoch: u64, checkpointed: Checkpointed) -> State {
+        let Position { log_id: applied, membership } = checkpointed.position.clone();
+        State { machine, is_dropped: false, applied, membership, epoch, place, checkpointed, frozen: None }
+    }
+
+    fn position(&self) -> Position {
+        Position { log_id: self.applied, membership: self.membership.clone() }
+    }
+
     /// Index of the last applied entry.
     pub fn applied_index(&self) -> u64 {
         self.applied.map_or(0, |id| id.index())
@@ -109,7 +138,7 @@ impl Replica {
     /// Loads the base from disk. The replica uses no epochs before `first_epoch`.
     ///
     /// # Errors
-    /// When the engine fails or a record is damaged.
+    /// When the engine fails, a record is damaged, or the records are not those that were written.
     pub fn open(
         engine: Engine,
         id: GroupId,
@@ -118,14 +147,15 @@ impl Replica {
         metrics: ReplicaMetrics,
     ) -> io::Result<Replica> {
         let base = Base::find(&engine, id, first_epoch)?;
-        let (applied, membership) = base.progress.as_ref().map(progress_of).transpose()?.unwrap_or_default();
-        let (place, epoch) = (base.place, base.epoch);
+        let position = base.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
+        let (place, epoch, applied) = (base.place, base.epoch, position.log_id);
         let mut machine = place.load(&engine, id, epoch, Spares::default())?;
+        let tally = machine.tally();
+        read_back::check(&metrics, tally, base.promised().unwrap_or(tally))?;
         machine.tree.limit_events(watch.history_bytes_max);
         base.delete_leftovers(&engine, id)?;
-        let checkpointed = Checkpointed { log_id: applied, membership: membership.clone() };
         let clock = GroupClock::new(machine.tree.counters().clock_ms, clock::now());
-        let state = State { machine, is_dropped: false, applied, membership, epoch, place, checkpointed };
+        let state = State::new(machine, place, epoch, Checkpointed { position, tally });
         Ok(Replica {
             id,
             engine,
@@ -307,8 +337,7 @@ impl Replica {
 
     /// Log id and membership of the last checkpoint.
     pub fn checkpoint_meta(&self) -> SnapshotMeta {
-        let state = self.state.read();
-        snapshot_meta(state.checkpointed.log_id, &state.checkpointed.membership)
+        self.state.read().checkpointed.position.clone().into_meta()
     }
 
     /// To be called before openraft loads the replica. It only looks at the log id of the snapshot then.
@@ -325,20 +354,17 @@ impl Replica {
     ///
     /// # Errors
     /// When the engine fails.
-    pub async fn current_snapshot(&self) -> io::Result<Option<(SnapshotMeta, SnapshotHandle)>> {
+    pub async fn current_snapshot(self: &Arc<Self>) -> io::Result<Option<(SnapshotMeta, SnapshotHandle)>> {
         let _disk = match planted::has(Fault::SnapshotBetweenPieces) {
             true => None,
             false => Some(self.disk.lock().await),
         };
-        let (place, epoch) = {
-            let state = self.state.read();
-            (state.place, state.epoch)
-        };
-        let progress = place.progress(&self.engine, self.id)?.filter(|progress| progress.epoch == epoch);
-        let Some((Some(log_id), membership)) = progress.as_ref().map(progress_of).transpose()? else {
+        let (place, epoch) = self.base();
+        let Checkpointed { position, tally } = self.state.read().checkpointed.clone();
+        if position.log_id.is_none() {
             return Ok(None);
-        };
-        let meta = snapshot_meta(Some(log_id), &membership);
+        }
+        let meta = position.into_meta();
         if !self.is_loaded.load(Ordering::Acquire) {
             return Ok(Some((meta, SnapshotHandle::Checkpointed)));
         }
@@ -347,7 +373,7 @@ impl Replica {
         let scan = self.engine.snapshot_scan(place.family(), from, to)?;
         let records: Records =
             Box::new(scan.map(move |item| item.map(|(key, value)| (Box::from(&key[prefix..]), value))));
-        Ok(Some((meta, SnapshotHandle::Outgoing(records))))
+        Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, tally)))))
     }
 
     /// Reserves an epoch for a snapshot that is about to be received.
@@ -358,6 +384,12 @@ impl Replica {
     /// The epoch of the records that this replica uses.
     pub fn epoch(&self) -> u64 {
         self.state.read().epoch
+    }
+
+    /// Where its records are.
+    fn base(&self) -> (Place, u64) {
+        let state = self.state.read();
+        (state.place, state.epoch)
     }
 }
 
@@ -377,19 +409,19 @@ fn term_of(id: Option<LogId>) -> u64 {
     id.map_or(0, |id| id.committed_leader_id().term)
 }
 
-fn snapshot_meta(log_id: Option<LogId>, membership: &StoredMembership) -> SnapshotMeta {
-    SnapshotMeta { last_log_id: log_id, last_membership: membership.clone() }
-}
-
-fn progress_record(epoch: u64, log_id: Option<LogId>, membership: &StoredMembership) -> pb::Applied {
+fn progress_record(epoch: u64, Checkpointed { position, tally }: &Checkpointed) -> pb::Applied {
     pb::Applied {
         epoch,
-        log_id: log_id.as_ref().map(log_id_to_pb),
-        membership: Some(stored_membership_to_pb(membership)),
+        log_id: position.log_id.as_ref().map(log_id_to_pb),
+        membership: Some(stored_membership_to_pb(&position.membership)),
+        tally: Some((*tally).into()),
     }
 }
 
-fn progress_of(record: &pb::Applied) -> io::Result<(Option<LogId>, StoredMembership)> {
+fn position_of(record: &pb::Applied) -> io::Result<Position> {
     let membership = record.membership.as_ref().map(stored_membership_from_pb).transpose()?;
-    Ok((record.log_id.as_ref().map(log_id_from_pb), membership.unwrap_or_default()))
+    Ok(Position {
+        log_id: record.log_id.as_ref().map(log_id_from_pb),
+        membership: membership.unwrap_or_default(),
+    })
 }

@@ -1,6 +1,7 @@
 //! A snapshot of a group, as openraft passes it around: a handle on records, not bytes.
 
 use crate::group::base::Place;
+use crate::tally::Tally;
 use std::fmt;
 
 /// Records of one group's state (key and record bytes), in key order.
@@ -12,13 +13,19 @@ pub enum SnapshotHandle {
     Checkpointed,
     /// To be sent to a follower: a consistent view of the last checkpoint.
     Outgoing(Records),
-    /// Received from a leader and stored under this epoch.
-    Received {
-        /// The epoch of the records.
-        epoch: u64,
-        /// Where they are.
-        place: Place,
-    },
+    /// Received from a leader.
+    Received(Received),
+}
+
+/// Records that were stored under an epoch of their own, and read back.
+#[derive(Clone, Copy, Debug)]
+pub struct Received {
+    /// The epoch of the records.
+    pub epoch: u64,
+    /// Where they are.
+    pub place: Place,
+    /// Their tally.
+    pub tally: Tally,
 }
 
 impl fmt::Debug for SnapshotHandle {
@@ -26,7 +33,7 @@ impl fmt::Debug for SnapshotHandle {
         match self {
             SnapshotHandle::Checkpointed => f.write_str("Checkpointed"),
             SnapshotHandle::Outgoing(_) => f.write_str("Outgoing"),
-            SnapshotHandle::Received { epoch, .. } => write!(f, "Received(epoch {epoch})"),
+            SnapshotHandle::Received(Received { epoch, .. }) => write!(f, "Received(epoch {epoch})"),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! openraft's state machine over a [`Replica`].
 
 use crate::group::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::group::replica::{PendingCheckpoint, Replica};
+use crate::group::replica::Replica;
 use crate::group::snapshot::SnapshotHandle;
 use crate::planted;
 use futures::future::Shared;
@@ -54,15 +54,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<CheckpointBuilder> {
-        let pending = self.replica.begin_checkpoint();
-        if pending.is_none() && !force {
-            return None;
-        }
-        Some(CheckpointBuilder { replica: self.replica.clone(), pending })
+        (self.replica.begin_checkpoint() || force).then(|| CheckpointBuilder(self.replica.clone()))
     }
 
     async fn get_snapshot_builder(&mut self) -> CheckpointBuilder {
-        CheckpointBuilder { replica: self.replica.clone(), pending: self.replica.begin_checkpoint() }
+        self.replica.begin_checkpoint();
+        CheckpointBuilder(self.replica.clone())
     }
 
     async fn install_snapshot(
@@ -71,7 +68,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotHandle,
     ) -> Result<(), io::Error> {
         match snapshot {
-            SnapshotHandle::Received { epoch, place } => self.replica.install(meta, epoch, place).await,
+            SnapshotHandle::Received(received) => self.replica.install(meta, received).await,
             other => {
                 Err(io::Error::other(format!("cannot install a snapshot that was not received: {other:?}")))
             }
@@ -87,19 +84,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 }
 
 /// Writes one checkpoint. openraft runs it concurrently with applies.
-pub struct CheckpointBuilder {
-    replica: Arc<Replica>,
-    pending: Option<PendingCheckpoint>,
-}
+pub struct CheckpointBuilder(Arc<Replica>);
 
 impl RaftSnapshotBuilder<TypeConfig> for CheckpointBuilder {
     type SnapshotData = SnapshotHandle;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotHandle>, io::Error> {
-        let meta = match self.pending.take() {
-            Some(pending) => self.replica.write_checkpoint(pending).await?,
-            None => self.replica.checkpoint_meta(),
-        };
-        Ok(openraft::storage::Snapshot { meta, snapshot: SnapshotHandle::Checkpointed })
+        self.0.write_checkpoint().await?;
+        Ok(openraft::storage::Snapshot {
+            meta: self.0.checkpoint_meta(),
+            snapshot: SnapshotHandle::Checkpointed,
+        })
     }
 }

@@ -68,6 +68,12 @@ impl Group {
         self.0.replica.settled_index() >= self.0.replica.applied_index()
     }
 
+    /// Begins a checkpoint although none is due.
+    #[cfg(test)]
+    pub async fn force_checkpoint(&self) {
+        let _ = self.raft().trigger().snapshot().await;
+    }
+
     fn begin_checkpoint_if_due(&self, now: Instant) {
         let unsaved = self.0.replica.unsaved_bytes();
         if unsaved == 0 {

@@ -84,9 +84,11 @@ mod tests {
             pb::Membership { configs: vec![pb::NodeSet { nodes: vec![1, 2, 3] }], learners: vec![4] };
         let membership = pb::StoredMembership { log_id: log_id(), membership: Some(membership) };
         check(
-            storage::Applied { epoch: 1, log_id: log_id(), membership: Some(membership) },
+            storage::Applied { epoch: 1, log_id: log_id(), membership: Some(membership), tally: None },
             "0108011205080310ac021a130a05080310ac02120a0a050a03010203120104",
         );
+        let tally = Some(pb::Tally { records: 2, checksum: 3 });
+        check(storage::Applied { tally, ..Default::default() }, "01220b0802110300000000000000");
         check(
             storage::Descriptor {
                 group_id: 9,

@@ -115,6 +115,12 @@ impl Disk {
         removed.for_each(|key| drop(self.0.remove(&key[..])));
     }
 
+    fn tally(&self) -> Tally {
+        let mut tally = Tally::default();
+        self.0.iter().for_each(|(key, record)| tally.add(key, record));
+        tally
+    }
+
     fn restore(&self, bounds: Bounds) -> Machine {
         let mut machine = Machine::new(bounds);
         self.0.iter().for_each(|(key, record)| machine.load(key, record).unwrap());
@@ -162,6 +168,31 @@ fn course() -> impl Strategy<Value = Course> {
     (entries(), entries(), prop::collection::btree_set(0usize..30, 0..4), 1usize..20)
 }
 
+proptest! {
+    /// A checkpoint that is under way continues with a later state when the changes are frozen again.
+    #[test]
+    fn the_tally_is_that_of_the_records_whenever_the_changes_are_frozen_and_drained(
+        steps in prop::collection::vec((frames(), any::<bool>(), 0usize..4), 1..40),
+    ) {
+        let (mut machine, mut disk, mut frozen) = (Machine::new(BOUNDS), Disk::default(), None);
+        for (index, (entry, freezes, piece)) in steps.iter().enumerate() {
+            apply(&mut machine, index as u64 + 1, &packed_entry(entry));
+            if *freezes {
+                machine.freeze_dirty();
+                frozen = Some(machine.digest());
+            }
+            let Some(digest) = frozen else { continue };
+            let mut changes = Changes::default();
+            let is_drained = machine.drain_frozen(*piece, &mut changes);
+            disk.write(changes);
+            if is_drained {
+                prop_assert_eq!((machine.tally(), disk.restore(BOUNDS).digest()), (disk.tally(), digest));
+                frozen = None;
+            }
+        }
+    }
+}
+
 /// Applies N entries, drains a checkpoint in pieces while M more are applied, restores from it and applies
 /// the M entries again. State and answers must equal those of N + M.
 fn restore_and_replay((before, after, checkpoints, piece): Course) -> Result<(), TestCaseError> {
@@ -189,6 +220,7 @@ fn restore_and_replay((before, after, checkpoints, piece): Course) -> Result<(),
     disk.write(changes);
     let mut restored = disk.restore(BOUNDS);
     prop_assert_eq!(restored.digest(), fixed);
+    prop_assert_eq!((machine.tally(), restored.tally()), (disk.tally(), disk.tally()));
     for (n, entry) in after.iter().enumerate() {
         let again = apply(&mut restored, (before.len() + n + 1) as u64, &packed_entry(entry));
         prop_assert_eq!(&again, &answers[n]);

@@ -4,7 +4,9 @@
 //! change, its old state is set aside first.
 
 use super::{ClientId, Sessions, record};
-use std::collections::BTreeSet;
+use crate::keyspace::session_key;
+use crate::tally::{Checksum, Tally};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Records to write, and clients whose records must be deleted.
 #[derive(Debug, Default)]
@@ -37,11 +39,24 @@ pub(super) struct Changes {
     frozen: BTreeSet<ClientId>,
     /// The old states of frozen sessions that have changed since.
     aside: Changed,
+    /// Of the records that were last handed out or loaded.
+    checksums: BTreeMap<ClientId, Checksum>,
+    tally: Tally,
 }
 
 impl Changes {
     pub(super) fn generation(&self) -> u64 {
         self.fixed + 1
+    }
+
+    /// Notes the record that a client has on disk from now on, or that it has none.
+    pub(super) fn note_stored(&mut self, id: ClientId, record: Option<&[u8]>) {
+        let new = record.map(|record| Checksum::of(&session_key(&id), record));
+        let old = match new {
+            Some(new) => self.checksums.insert(id, new),
+            None => self.checksums.remove(&id),
+        };
+        self.tally.replace(old, new);
     }
 }
 
@@ -58,13 +73,21 @@ impl Sessions {
 
     /// Hands out at most `limit` frozen sessions, and those set aside. True if none are left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Changed) -> bool {
-        into.changed.append(&mut self.changes.aside.changed);
-        into.removed.append(&mut self.changes.aside.removed);
+        let mut piece = std::mem::take(&mut self.changes.aside);
         for _ in 0..limit {
             let Some(id) = self.changes.frozen.pop_first() else { break };
-            into.push(id, self.clients.get(&id).map(record::encode));
+            piece.push(id, self.clients.get(&id).map(record::encode));
         }
+        piece.changed.iter().for_each(|(id, record)| self.changes.note_stored(*id, Some(record)));
+        piece.removed.iter().for_each(|id| self.changes.note_stored(*id, None));
+        into.changed.append(&mut piece.changed);
+        into.removed.append(&mut piece.removed);
         self.changes.frozen.is_empty()
+    }
+
+    /// The tally of the records on disk. Valid after loading, and whenever a frozen set has been drained to its end.
+    pub fn tally(&self) -> Tally {
+        self.changes.tally
     }
 
     /// Must be called before a session is added, changed or removed.

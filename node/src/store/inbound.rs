@@ -77,7 +77,7 @@ impl Inbound for StoreInbound {
             }
             store.check_space()?;
             group.touch();
-            Ok(group.receive_snapshot(store.0.engine.clone(), header))
+            group.receive_snapshot(store.0.engine.clone(), header).await
         }
         .boxed()
     }

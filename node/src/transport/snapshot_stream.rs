@@ -14,9 +14,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use dtkv_contract::v1::failure::Reason;
 use futures::Stream;
 use parking_lot::Mutex;
+use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
@@ -49,6 +50,26 @@ pub fn unpack_records(mut chunk: Bytes) -> io::Result<Vec<(Bytes, Bytes)>> {
         records.push((chunk.split_to(key), chunk.split_to(value)));
     }
     Ok(records)
+}
+
+/// The count and CRC of records, as the end of a snapshot that consists of them has them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StreamSum(pub pb::SnapshotEnd);
+
+impl StreamSum {
+    /// Adds the next record.
+    pub fn add(&mut self, key: &[u8], record: &[u8]) {
+        let lengths = [key, record].map(|bytes| (bytes.len() as u32).to_le_bytes());
+        self.0.records += 1;
+        self.0.crc32c =
+            [lengths.as_flattened(), key, record].into_iter().fold(self.0.crc32c, crc32c::crc32c_append);
+    }
+}
+
+impl fmt::Display for StreamSum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} records with CRC {:08x}", self.0.records, self.0.crc32c)
+    }
 }
 
 fn count_records(mut chunk: &[u8]) -> Option<u64> {
@@ -133,6 +154,8 @@ struct Chunk {
 #[derive(Default)]
 struct Progress {
     chunks: AtomicU64,
+    /// Whether the end has been sent.
+    is_sent: AtomicBool,
     broken: Mutex<Option<io::Error>>,
 }
 
@@ -151,6 +174,7 @@ impl Outgoing {
         futures::stream::unfold(self, async |mut this| {
             let part = this.next().await?;
             this.progress.chunks.fetch_add(1, Ordering::Relaxed);
+            this.progress.is_sent.store(matches!(part, Part::End(_)), Ordering::Relaxed);
             Some((pb::SnapshotChunk { part: Some(part) }, this))
         })
     }
@@ -245,12 +269,13 @@ pub(super) async fn send(
     reply.map(tonic::Response::into_inner).map_err(|status| failure(to, group, &status))
 }
 
-/// Completes when no chunk was sent for `idle_max`.
+/// Completes when no chunk was sent for `idle_max`. The installation after the last one takes as long as the group is
+/// large; the keep-alive of the connection notices if the receiver is gone.
 async fn stuck(progress: &Progress, idle_max: Duration) {
     let mut seen = u64::MAX;
     loop {
         let chunks = progress.chunks.load(Ordering::Relaxed);
-        if chunks == seen {
+        if chunks == seen && !progress.is_sent.load(Ordering::Relaxed) {
             return;
         }
         seen = chunks;
@@ -323,11 +348,7 @@ async fn fill(
                 return sink.finish(end).await.map_err(|f| status(&f));
             }
             Some(Part::End(end)) => {
-                let text = format!(
-                    "expected {} records with CRC {:08x}, received {} with {:08x}",
-                    end.records, end.crc32c, seen.records, seen.crc32c
-                );
-                return Err(damaged(&text));
+                return Err(damaged(&format!("expected {}, received {}", StreamSum(end), StreamSum(seen))));
             }
             Some(Part::Header(_)) => return Err(damaged("a second header")),
             None => return Err(damaged("it ended early")),

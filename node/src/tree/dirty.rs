@@ -11,7 +11,11 @@ use super::node::Node;
 use super::record::NodeRecord;
 use super::slab::Slot;
 use crate::planted::{self, Fault};
+use crate::tally::{Checksum, Tally};
 use std::sync::Arc;
+
+/// A piece ends early if its records are larger than this on average, because they are hashed while the tree is locked.
+const DRAINED_BYTES_PER_NODE: u64 = 16 << 10;
 
 /// The records to write, and the keys whose records to delete, in one batch with the applied index.
 /// Shares keys and values with the tree. Encode the records after releasing the tree's lock.
@@ -23,6 +27,8 @@ pub struct Dirty {
     pub removed: Vec<Arc<[u8]>>,
     /// Total size of all keys and records.
     pub bytes: u64,
+    /// Where each record is encoded for its checksum.
+    scratch: Vec<u8>,
 }
 
 impl Dirty {
@@ -37,16 +43,23 @@ impl Dirty {
         self.bytes += other.bytes;
     }
 
-    fn push_changed(&mut self, node: &mut Node) {
+    fn push_changed(&mut self, node: &mut Node, tally: &mut Tally) {
         node.stored = true;
         let record = node.record();
-        self.bytes += (node.key.len() + record.encoded_len()) as u64;
+        self.scratch.clear();
+        record.encode(&mut self.scratch);
+        let checksum = Checksum::of(&node.key, &self.scratch);
+        tally.replace(node.checksum.replace(checksum), Some(checksum));
+        self.bytes += (node.key.len() + self.scratch.len()) as u64;
         self.changed.push((Arc::clone(&node.key), record));
     }
 
-    fn push_removed(&mut self, key: Arc<[u8]>) {
-        self.bytes += key.len() as u64;
-        self.removed.push(key);
+    fn push_removed(&mut self, node: &mut Node, tally: &mut Tally) {
+        tally.replace(node.checksum.take(), None);
+        if node.stored {
+            self.bytes += node.key.len() as u64;
+            self.removed.push(Arc::clone(&node.key));
+        }
     }
 }
 
@@ -66,6 +79,9 @@ pub(super) struct Changes {
     frozen: Vec<Slot>,
     /// The frozen state of nodes that changed before they were drained.
     aside: Dirty,
+    /// Always the sum over the checksums of all nodes. A rollback need not restore either: a node that was put aside is
+    /// still to be drained, which replaces its checksum.
+    tally: Tally,
 }
 
 /// Size of the pending changes at a savepoint.
@@ -97,7 +113,8 @@ impl Changes {
 
 impl Default for Changes {
     fn default() -> Changes {
-        Changes { current: Mark(1), dirty: Vec::new(), frozen: Vec::new(), aside: Dirty::default() }
+        let (aside, tally) = Default::default();
+        Changes { current: Mark(1), dirty: Vec::new(), frozen: Vec::new(), aside, tally }
     }
 }
 
@@ -140,12 +157,26 @@ impl Tree {
         let kept = self.changes.frozen.len().saturating_sub(limit);
         let slots = self.changes.frozen.split_off(kept);
         into.changed.reserve(slots.len());
+        let full = into.bytes.saturating_add(DRAINED_BYTES_PER_NODE.saturating_mul(limit as u64));
         for slot in slots {
-            if self.is_frozen(slot) {
+            if into.bytes >= full {
+                self.changes.frozen.push(slot);
+            } else if self.is_frozen(slot) {
                 self.drain_node(slot, into);
             }
         }
         self.changes.frozen.is_empty()
+    }
+
+    /// The tally of the records on disk. Valid after loading, and whenever a frozen set has been drained to its end.
+    pub fn tally(&self) -> Tally {
+        self.changes.tally
+    }
+
+    pub(super) fn note_loaded(&mut self, slot: Slot, record: &[u8]) {
+        let node = &mut self.slab[slot];
+        let checksum = Checksum::of(&node.key, record);
+        self.changes.tally.replace(node.checksum.replace(checksum), Some(checksum));
     }
 
     /// Upper bound for the number of nodes still to be drained.
@@ -162,15 +193,12 @@ impl Tree {
         let node = &mut self.slab[slot];
         node.mark = Mark::CLEAN;
         if node.live {
-            return into.push_changed(node);
+            return into.push_changed(node, &mut self.changes.tally);
         }
+        into.push_removed(node, &mut self.changes.tally);
         let key = std::mem::take(&mut node.key);
-        let stored = node.stored;
         self.index.remove(&key, slot);
         self.slab.release(slot);
-        if stored {
-            into.push_removed(key);
-        }
     }
 
     /// Every change to the contents of a node's record goes through here.
@@ -196,10 +224,10 @@ impl Tree {
     fn put_aside(&mut self, slot: Slot) {
         let node = &mut self.slab[slot];
         if node.live {
-            self.changes.aside.push_changed(node);
-        } else if node.stored {
+            self.changes.aside.push_changed(node, &mut self.changes.tally);
+        } else {
             // The node stays marked as stored: if this set is thawed, the removal is still to be drained.
-            self.changes.aside.push_removed(Arc::clone(&node.key));
+            self.changes.aside.push_removed(node, &mut self.changes.tally);
         }
     }
 }

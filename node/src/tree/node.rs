@@ -5,6 +5,7 @@ use super::record::NodeRecord;
 use super::segment::Children;
 use super::slab::Slot;
 use super::ttl::Ttl;
+use crate::tally::Checksum;
 use bytes::Bytes;
 use dtkv_contract::packed::PackedNode;
 use dtkv_contract::v1;
@@ -79,6 +80,8 @@ pub(super) struct Node {
     pub(super) mark: Mark,
     /// A record of this key was drained or loaded, so its removal must be drained too.
     pub(super) stored: bool,
+    /// Of the record that was last drained or loaded; the tree's tally contains it.
+    pub(super) checksum: Option<Checksum>,
     /// False for a removed node, which is kept only until its removal is drained.
     pub(super) live: bool,
     /// True for a lock directory and for an entry in one.

@@ -9,6 +9,7 @@ use crate::group::promise::Promise;
 use crate::group::raft::{
     Applied, Commands, Entry, LogId, Membership, StoredMembership, stored_membership_from_pb,
 };
+use crate::group::snapshot::Received;
 use crate::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
     TransportOptions, unpack_records,
@@ -171,7 +172,7 @@ impl RaftStateMachine<TypeConfig> for State {
         meta: &SnapshotMeta,
         snapshot: SnapshotHandle,
     ) -> Result<(), io::Error> {
-        assert!(matches!(snapshot, SnapshotHandle::Received { epoch: 9, .. }));
+        assert!(matches!(snapshot, SnapshotHandle::Received(Received { epoch: 9, .. })));
         let mut parts = self.0.lock();
         parts.applied = meta.last_log_id;
         parts.membership = meta.last_membership.clone();
@@ -251,8 +252,14 @@ impl SnapshotSink for Sink {
                 last_membership: stored_membership_from_pb(&self.header.last_membership.unwrap()).unwrap(),
             };
             let vote = vote_from_pb(&self.header.vote.unwrap());
-            let snapshot =
-                Snapshot { meta, snapshot: SnapshotHandle::Received { epoch: 9, place: Place::Apart } };
+            let snapshot = Snapshot {
+                meta,
+                snapshot: SnapshotHandle::Received(Received {
+                    epoch: 9,
+                    place: Place::Apart,
+                    tally: Default::default(),
+                }),
+            };
             let reply = self.raft.install_full_snapshot(vote, snapshot).await.unwrap();
             Ok(pb::SnapshotReply { vote: Some(vote_to_pb(&reply.vote)) })
         }

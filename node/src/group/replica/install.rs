@@ -3,12 +3,14 @@
 //! The old machine is dropped before the new one is loaded, because the node may have no memory for both. The old base
 //! stays valid on disk until the new one is durable.
 
-use super::{Checkpointed, Replica, Settling, State, progress_record, term_of};
+use super::{Checkpointed, Position, Replica, Settling, State, progress_record, read_back, term_of};
 use crate::clock;
 use crate::engine::WriteOp;
 use crate::group::base::{self, Place};
 use crate::group::raft::SnapshotMeta;
-use crate::planted::{self, Spot};
+use crate::group::snapshot::Received;
+use crate::keyspace;
+use crate::planted::{self, Fault, Spot};
 use std::io;
 use std::sync::atomic::Ordering;
 
@@ -22,44 +24,46 @@ impl Replica {
     /// Installs the records of an epoch. The replica answers no reads meanwhile.
     ///
     /// # Errors
-    /// When the engine fails or a record is damaged. The replica must be opened again then.
-    pub async fn install(&self, meta: &SnapshotMeta, epoch: u64, received: Place) -> io::Result<()> {
+    /// When the engine fails or the records are not those that were received. The old base stays valid then, and the
+    /// replica must be opened again.
+    pub async fn install(&self, meta: &SnapshotMeta, received: Received) -> io::Result<()> {
         let _disk = self.disk.lock().await;
         let (engine, id, place) = (self.engine.clone(), self.id, Place::of_new(&self.engine));
+        let (epoch, metrics) = (received.epoch, self.metrics.clone());
         let old = {
             let mut state = self.state.write();
-            state.is_dropped = true;
+            (state.is_dropped, state.frozen) = (true, None);
             std::mem::take(&mut state.machine)
         };
+        let position = Position { log_id: meta.last_log_id, membership: meta.last_membership.clone() };
+        let checkpointed = Checkpointed { position, tally: received.tally };
+        let mut switch = vec![
+            place.delete_before_op(id, epoch),
+            place.progress_op(id, &progress_record(epoch, &checkpointed)),
+        ];
+        if planted::has(Fault::SecondSnapshotDeleted) {
+            switch.push(WriteOp::delete_range(place.family(), keyspace::epochs_after(id, epoch)));
+        }
         let load = tokio::task::spawn_blocking(move || {
             planted::pause(Spot::Installation);
-            if received != place {
+            if received.place != place {
                 base::copy_apart(&engine, id, epoch)?;
             }
-            place.load(&engine, id, epoch, place.spares(&engine, id, epoch, old)?)
+            let machine = place.load(&engine, id, epoch, place.spares(&engine, id, epoch, old)?)?;
+            read_back::check(&metrics, machine.tally(), received.tally)?;
+            Ok::<_, io::Error>((machine, place.write_base(&engine, switch)?))
         });
-        let mut machine = load.await.map_err(io::Error::other)??;
+        let (mut machine, mark) = load.await.map_err(io::Error::other)??;
         machine.tree.limit_events(self.history_bytes_max);
-        let progress = progress_record(epoch, meta.last_log_id, &meta.last_membership);
-        let mut ops: Vec<WriteOp> = place.delete_others(id, epoch).collect();
-        ops.push(place.progress_op(id, &progress));
         // openraft purges the log as soon as this returns.
-        self.engine.settle(place.write(&self.engine, ops).await?).await?;
-        if place != received || place != self.state.read().place {
-            base::leave_log(&self.engine, id).await?;
+        self.engine.settle(mark).await?;
+        if place != received.place || place != self.base().0 {
+            self.engine.write(base::leave_log_ops(id, epoch)).await?;
         }
-        let index = meta.last_log_id.map_or(0, |id| id.index());
+        let index = checkpointed.position.index();
         *self.settling.lock() = Settling { index, ..Settling::default() };
         let mut state = self.state.write();
-        *state = State {
-            machine,
-            is_dropped: false,
-            applied: meta.last_log_id,
-            membership: meta.last_membership.clone(),
-            epoch,
-            place,
-            checkpointed: Checkpointed { log_id: meta.last_log_id, membership: meta.last_membership.clone() },
-        };
+        *state = State::new(machine, place, epoch, checkpointed);
         let term = term_of(meta.last_log_id);
         self.clock.observe(term, state.machine.tree.counters().clock_ms, clock::now());
         self.note_deadline(None, state.machine.tree.next_deadline());

@@ -3,7 +3,7 @@
 use super::network::{Door, Network};
 use crate::clock;
 use crate::engine::crash::copy_unsynced_lost;
-use crate::engine::{Engine, EngineMetrics, EngineOptions};
+use crate::engine::{Engine, EngineMetrics, EngineOptions, WriteOp};
 use crate::failure::Failure;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::propose::WriteFrame;
@@ -41,6 +41,9 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 const BALLAST: usize = 3;
 const BALLAST_BYTES: usize = 150_000;
 
+/// A node that never starts, so nobody learns which data formats it knows.
+const ABSENT: u64 = 9;
+
 /// What to simulate.
 #[derive(Clone)]
 pub struct Setup {
@@ -52,6 +55,8 @@ pub struct Setup {
     pub disk_stall: Option<Duration>,
     /// How soon a checkpoint is durable.
     pub settle_interval: Duration,
+    /// Whether the nodes stay on the first data format until [`Cluster::switch_format`].
+    pub holds_format: bool,
 }
 
 impl Setup {
@@ -81,7 +86,14 @@ impl Setup {
             park_after: Some(Duration::from_millis(20)),
             watch: WatchOptions::default(),
         };
-        Setup { seed, nodes, group, disk_stall: None, settle_interval: Duration::from_millis(50) }
+        Setup {
+            seed,
+            nodes,
+            group,
+            disk_stall: None,
+            settle_interval: Duration::from_millis(50),
+            holds_format: false,
+        }
     }
 }
 
@@ -104,6 +116,8 @@ pub struct Cluster {
     /// Counts the starts of all nodes.
     lives: AtomicU64,
     directories: Mutex<BTreeMap<u64, PathBuf>>,
+    /// Whether a script has changed records.
+    is_damaged: AtomicBool,
 }
 
 /// A runtime whose threads know the plot.
@@ -131,7 +145,7 @@ impl Cluster {
     pub async fn start(setup: Setup, plot: Plot) -> Arc<Cluster> {
         let network = Network::new(setup.seed, tokio::runtime::Handle::current());
         let mut addresses = BTreeMap::new();
-        for id in 1..=setup.nodes {
+        for id in (1..=setup.nodes).chain([ABSENT]) {
             // Each node has an IP address of its own, so that no other process takes its port while it is
             // down.
             let (a, b) = (rand::random_range(1..255), rand::random_range(0..255));
@@ -145,12 +159,14 @@ impl Cluster {
             nodes: Mutex::default(),
             lives: AtomicU64::new(0),
             directories: Mutex::default(),
+            is_damaged: AtomicBool::new(false),
             setup,
         });
         for id in 1..=cluster.setup.nodes {
             cluster.directories.lock().insert(id, cluster.root.path().join(format!("n{id}")));
             cluster.restart(id).await.expect("a new node starts");
-            let nodes = cluster.ids().into_iter().map(|other| cluster.address(other)).collect();
+            let absent = cluster.setup.holds_format.then_some(ABSENT);
+            let nodes = cluster.ids().into_iter().chain(absent).map(|other| cluster.address(other)).collect();
             let join = v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes };
             cluster.store(id).expect("it runs").join_cluster(join).await.expect("a new node joins");
         }
@@ -216,6 +232,7 @@ impl Cluster {
     /// The node loses its power. Other nodes see nothing of what it does from now on, and everything that it
     /// did not sync is lost.
     pub async fn crash(&self, id: u64) {
+        self.check_records(id);
         let Some(node) = self.nodes.lock().remove(&id) else { return };
         node.alive.store(false, Ordering::SeqCst);
         self.network.set_dead(id, true);
@@ -457,6 +474,7 @@ impl Cluster {
             let digests: Vec<_> = groups.iter().flat_map(Group::digest).collect();
             // Afterwards, so that the index at which they meet is always compared.
             groups.iter().for_each(|group| self.network.audit.sample(group));
+            nodes.iter().for_each(|id| self.check_records(*id));
             digests.len() == nodes.len() && digests.windows(2).all(|pair| pair[0].0 == pair[1].0)
                 || !self.network.audit.violations().is_empty()
         })
@@ -476,6 +494,29 @@ impl Cluster {
     pub async fn settle(&self, id: u64) {
         let engine = self.store(id).expect("it runs").0.engine.clone();
         engine.settle(engine.write_state(Vec::new()).await.expect("a mark")).await.expect("a flush");
+    }
+
+    /// Lets a node move on to the newest data format.
+    pub async fn switch_format(&self, id: u64) {
+        let store = self.store(id).expect("it runs");
+        store.tombstone(v1::TombstoneRequest { epoch: 0, node_id: ABSENT }).await.expect("a tombstone");
+        eventually("the newest format", || async { store.0.engine.format() == keyspace::FORMAT_VERSION })
+            .await;
+    }
+
+    /// Changes state behind the back of the replica. RocksDB's checksums cannot see that.
+    pub async fn damage(&self, id: u64, ops: Vec<WriteOp>) {
+        self.is_damaged.store(true, Ordering::SeqCst);
+        let engine = self.store(id).expect("it runs").0.engine.clone();
+        engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("a flush");
+    }
+
+    /// Unless a script has changed them, records are what was written.
+    fn check_records(&self, id: u64) {
+        let mismatches = self.store(id).map_or(0, |store| store.0.metrics.record_mismatches.get());
+        if mismatches > 0 && !self.is_damaged.load(Ordering::SeqCst) {
+            self.network.audit.violation(format!("n{id} has read back other records than it wrote"));
+        }
     }
 
     /// The epochs under which a node has records of the group.
@@ -505,6 +546,7 @@ impl Cluster {
     pub async fn watch(self: Arc<Self>) {
         loop {
             for id in self.running() {
+                self.check_records(id);
                 if let Some(group) = self.group(id) {
                     self.network.audit.sample(&group);
                     self.check_age(id, &group).await;

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const POLL: Duration = Duration::from_millis(2);
@@ -86,6 +86,10 @@ pub struct Network {
     break_snapshot_after: Mutex<Option<u64>>,
     /// Whether snapshots wait before they begin, as they do once one was made to be interrupted.
     holds_snapshots: AtomicBool,
+    /// Snapshots wait after this many chunks.
+    stall_snapshots_after: Mutex<Option<u64>>,
+    /// Fails the calls of snapshots that are being installed.
+    given_up: Notify,
     /// The filter for messages to catch, and the messages that it has caught.
     catch: Mutex<Option<Filter>>,
     caught: Mutex<Vec<Caught>>,
@@ -105,6 +109,8 @@ impl Network {
             dead: Mutex::default(),
             break_snapshot_after: Mutex::default(),
             holds_snapshots: AtomicBool::new(false),
+            stall_snapshots_after: Mutex::default(),
+            given_up: Notify::new(),
             catch: Mutex::default(),
             caught: Mutex::default(),
             doors: Mutex::default(),
@@ -140,6 +146,7 @@ impl Network {
         self.flows.lock().clear();
         *self.weather.lock() = Weather::default();
         *self.break_snapshot_after.lock() = None;
+        *self.stall_snapshots_after.lock() = None;
         self.holds_snapshots.store(false, Ordering::SeqCst);
     }
 
@@ -155,6 +162,16 @@ impl Network {
 
     pub fn break_next_snapshot(&self, after_chunks: u64) {
         *self.break_snapshot_after.lock() = Some(after_chunks);
+    }
+
+    /// Makes snapshots wait in the middle, until the network is repaired.
+    pub fn stall_snapshots(&self, after_chunks: u64) {
+        *self.stall_snapshots_after.lock() = Some(after_chunks);
+    }
+
+    /// The senders of the snapshots that are being installed get an error. The installations continue.
+    pub fn give_up_installations(&self) {
+        self.given_up.notify_waiters();
     }
 
     /// Decides about every message first, by sender, receiver and content.
@@ -440,6 +457,9 @@ struct Sink {
 
 impl Sink {
     async fn go_on(&mut self) -> Result<(), Failure> {
+        while self.network.stall_snapshots_after.lock().is_some_and(|after| self.chunks >= after) {
+            sleep(POLL).await;
+        }
         let broken = self.network.weather.lock().snapshots_broken;
         let breaks = self.break_after.is_some_and(|after| self.chunks >= after);
         let passes = self.network.passes(self.from, self.me).await;
@@ -475,7 +495,10 @@ impl SnapshotSink for Sink {
         async move {
             self.go_on().await?;
             let inner = self.inner.take().ok_or_else(|| Failure::internal("the snapshot is finished"))?;
-            let reply = inner.finish(end).await?;
+            let reply = tokio::select! {
+                () = self.network.given_up.notified() => return Err(Failure::stopping("the way of the snapshot")),
+                reply = inner.finish(end) => reply?,
+            };
             self.network.count("snapshots installed");
             self.network.note(format!("installed at n{}", self.me));
             Ok(reply)

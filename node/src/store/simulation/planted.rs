@@ -3,6 +3,7 @@
 
 mod leases;
 mod promises;
+mod snapshots;
 mod watches;
 
 use super::cluster::{Cluster, GROUP, Setup, eventually, runtime};
@@ -416,7 +417,8 @@ fn a_snapshot_of_half_a_checkpoint_is_found() {
         let pause = pause_between_pieces(&play, &[1]).await;
         let adding = cluster.clone();
         let added = tokio::spawn(async move { change_members(&adding, &[1, 3]).await });
-        play.let_happen("n3 gets a snapshot", || added.is_finished()).await;
+        let is_found = || added.is_finished() || !cluster.network.audit.violations().is_empty();
+        play.let_happen("n3 gets a snapshot", is_found).await;
         pause.release();
         added.await.expect("a task").expect("n3 is a member");
         cluster.wait_equal(&[1, 3]).await;

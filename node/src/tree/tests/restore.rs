@@ -320,6 +320,26 @@ proptest! {
         assert_same(&restored(&records), &tree);
     }
 
+    /// Also with rollbacks, and with freezes in the middle of a drain.
+    #[test]
+    fn the_tally_is_that_of_the_records_whenever_a_set_is_drained(
+        steps in steps(), every in 1usize..8, piece in 0usize..4,
+    ) {
+        let (mut tree, mut records) = (Tree::new(), Records::new());
+        for (i, step) in steps.iter().enumerate() {
+            apply(&mut tree, i, step);
+            if i % every == 0 {
+                tree.freeze_dirty();
+            }
+            let mut dirty = Dirty::default();
+            let is_drained = tree.drain_frozen(if i + 1 == steps.len() { usize::MAX } else { piece }, &mut dirty);
+            write(dirty, &mut records);
+            if is_drained {
+                prop_assert_eq!(tree.tally(), restored(&records).tally());
+            }
+        }
+    }
+
     /// A second freeze loses nothing of a set that was not fully drained.
     #[test]
     fn a_set_frozen_twice_is_whole(steps in steps(), every in 1usize..8) {

@@ -4,8 +4,9 @@ use super::*;
 use crate::group::base::Place;
 use crate::group::raft::{SnapshotMeta, StoredMembership};
 use crate::group::replica::Replica;
-use crate::group::snapshot::SnapshotHandle;
+use crate::group::snapshot::{Received, SnapshotHandle};
 use crate::group::state_machine::{CheckpointBuilder, StateMachine};
+use crate::tally::Tally;
 use crate::watch::WatchOptions;
 use openraft::StorageError;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -26,12 +27,14 @@ impl Receiving {
             return Ok(snapshot);
         };
         let (epoch, place) = (self.replica.allocate_epoch(), Place::of_new(&self.engine));
+        let mut tally = Tally::default();
         for record in records {
             let (node, value) = record?;
+            tally.add(&node, &value);
             let key = keyspace::state_key(GROUP, epoch, &node);
             place.write(&self.engine, vec![WriteOp::put(place.family(), key, value)]).await?;
         }
-        Ok(SnapshotHandle::Received { epoch, place })
+        Ok(SnapshotHandle::Received(Received { epoch, place, tally }))
     }
 }
 

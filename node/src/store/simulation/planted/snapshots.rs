@@ -1,0 +1,153 @@
+//! Mistakes with the epochs of snapshots, and with the order in which the two databases reach the disk.
+
+use super::{PATIENCE, Play, finds, finds_with, reached};
+use crate::engine::WriteOp;
+use crate::group::base::Place;
+use crate::keyspace::{self, FORMAT_VERSION, Family};
+use crate::planted::{Fault, Spot};
+use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
+use crate::store::simulation::network::Flow;
+use dtkv_contract::packed::{Kind, Op};
+use std::time::Duration;
+
+/// Sorts before the ballast, so it is in the first chunk of a snapshot.
+const FIRST_KEY: &str = "a";
+
+/// n3 is cut off until it needs a snapshot that has [`FIRST_KEY`].
+async fn leave_behind(cluster: &Cluster) {
+    cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+    cluster.leader_among(&[1, 2]).await;
+    cluster.put_somewhere(FIRST_KEY, b"1").await;
+    cluster.outgrow_log(&[1, 2]).await;
+}
+
+/// n3 stores the first chunk of a snapshot under epoch 2, and waits for the others.
+async fn receive_first_chunk(cluster: &Cluster) {
+    cluster.network.stall_snapshots(1);
+    cluster.network.set_all(3, &cluster.ids(), Flow::Open);
+    eventually("n3 stores a chunk", || async { cluster.epochs(3).contains(&2) }).await;
+}
+
+fn first_format() -> Setup {
+    Setup { holds_format: true, ..Setup::script() }
+}
+
+/// The leader's call fails while n3 installs a snapshot, and it sends a newer one.
+#[test]
+fn an_installation_that_deletes_the_next_snapshot_is_found() {
+    finds(Fault::SecondSnapshotDeleted, async |play: Play| {
+        let cluster = &play.cluster;
+        leave_behind(cluster).await;
+        play.plant();
+        let pause = cluster.plot.pause_next(Spot::Installation);
+        cluster.network.repair();
+        let pause = reached(pause).await;
+        cluster.put_somewhere("key", b"in the second snapshot").await;
+        cluster.wait_checkpointed(&[1, 2]).await;
+        cluster.network.give_up_installations();
+        play.let_happen("the second snapshot arrives", || cluster.epochs(3).contains(&3)).await;
+        pause.release();
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// n3 receives a snapshot beside the log, and meanwhile moves its base to the other database.
+#[test]
+fn a_move_of_the_base_that_deletes_a_snapshot_is_found() {
+    let mut setup = first_format();
+    // Only many bytes cause a checkpoint.
+    setup.group.small_checkpoint_interval = Duration::MAX;
+    finds_with(&setup, Fault::MoveDeletesSnapshot, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        cluster.put_somewhere("key", b"in no checkpoint of n3").await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        leave_behind(cluster).await;
+        play.plant();
+        receive_first_chunk(cluster).await;
+        cluster.switch_format(3).await;
+        let group = cluster.group(3).expect("it runs");
+        group.force_checkpoint().await;
+        eventually("the base has moved", || async { group.is_checkpointed() }).await;
+        cluster.network.repair();
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// n3 has its base beside the log, and crashes with half a snapshot in the other database.
+#[test]
+fn an_epoch_that_is_used_twice_is_found() {
+    finds_with(&first_format(), Fault::EpochUsedTwice, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        cluster.switch_format(3).await;
+        leave_behind(cluster).await;
+        play.plant();
+        receive_first_chunk(cluster).await;
+        cluster.settle(3).await;
+        cluster.crash(3).await;
+        cluster.network.repair();
+        let remove = Op::new(Kind::Remove, FIRST_KEY.as_bytes(), b"");
+        cluster.write_entry(&[remove]).await;
+        cluster.wait_checkpointed(&[1, 2]).await;
+        play.restart(3).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// n1 applies an entry that only its followers have on disk.
+#[test]
+fn a_base_that_reaches_the_disk_before_the_log_is_found() {
+    finds(Fault::StateAheadOfLog, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        cluster.lead(1).await;
+        let (engine, group) =
+            (cluster.store(1).expect("it runs").0.engine.clone(), cluster.group(1).expect("it runs"));
+        eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
+        play.plant();
+        engine.hold_syncs(true);
+        let written = cluster.write(1, Op::new(Kind::Put, b"key", b"1"), PATIENCE).await;
+        play.let_happen("a checkpoint", || group.is_checkpointed()).await;
+        if written.is_ok() && group.is_checkpointed() {
+            play.violation("the base has an entry that the log on disk lacks");
+        }
+        engine.hold_syncs(false);
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+    });
+}
+
+/// A record disappears after n3 has stored it.
+#[test]
+fn a_snapshot_that_is_not_read_back_is_found() {
+    finds(Fault::RecordsTrusted, async |play: Play| {
+        let cluster = &play.cluster;
+        leave_behind(cluster).await;
+        play.plant();
+        receive_first_chunk(cluster).await;
+        let key = keyspace::state_key(GROUP, 2, FIRST_KEY.as_bytes());
+        cluster.damage(3, vec![WriteOp::delete(Family::State, key)]).await;
+        cluster.network.repair();
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// A record disappears from the base of n3.
+#[test]
+fn a_base_that_is_not_checked_at_the_start_is_found() {
+    finds(Fault::RecordsTrusted, async |play: Play| {
+        let cluster = &play.cluster;
+        let engine = cluster.store(3).expect("it runs").0.engine.clone();
+        eventually("the newest format", || async { Place::of_new(&engine) == Place::Apart }).await;
+        drop(engine);
+        cluster.put_somewhere("key", b"1").await;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        play.plant();
+        cluster.damage(3, vec![WriteOp::delete(Family::State, keyspace::state_key(GROUP, 1, b"key"))]).await;
+        cluster.crash(3).await;
+        match cluster.restart(3).await {
+            Ok(()) => cluster.wait_equal(&[1, 2, 3]).await,
+            Err(refusal) => assert!(refusal.contains("were written"), "{refusal}"),
+        }
+    });
+}
