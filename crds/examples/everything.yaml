@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: everything
 spec:
-  version: 0.9.0
+  version: 0.9.1
   image: registry.example/dtkv/node
   imagePullPolicy: IfNotPresent
   imagePullSecrets:
