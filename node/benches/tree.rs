@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op};
+use dtkv_node::keyspace::FORMAT_VERSION;
 use dtkv_node::machine::{Machine, Outcome};
 use dtkv_node::tree::{ApplyContext, Event, ListQuery, Tree};
 use std::collections::VecDeque;
@@ -50,7 +51,12 @@ impl Run {
     fn apply(&mut self, ops: &[u8]) {
         self.index += 1;
         self.results.clear();
-        let at = ApplyContext { index: self.index, time_ms: self.index, clock_ms: self.index };
+        let at = ApplyContext {
+            index: self.index,
+            time_ms: self.index,
+            clock_ms: self.index,
+            format: FORMAT_VERSION,
+        };
         assert_eq!(self.tree.apply(at, ops, &mut self.results), Ok(()));
         std::hint::black_box(self.tree.take_events());
     }
@@ -172,7 +178,7 @@ fn bench_scopes(keys: usize) {
             let mut apply = |ops: &Bytes| {
                 index += 1;
                 let mut outcome = Outcome::default();
-                let at = ApplyContext { index, time_ms: index, clock_ms: index };
+                let at = ApplyContext { index, time_ms: index, clock_ms: index, format: FORMAT_VERSION };
                 assert_eq!(machine.apply(at, ops, &mut outcome), Ok(()));
                 assert!(outcome.repeats.is_empty());
                 remember(&mut history, machine.tree.take_events());

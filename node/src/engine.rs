@@ -3,7 +3,7 @@
 //! notified, in order. State becomes durable later; see [`Engine::settled`].
 
 use crate::ids::GroupId;
-use crate::keyspace::{FORMAT_VERSION, Family};
+use crate::keyspace::Family;
 use crate::planted::{self, Fault};
 use bytes::Bytes;
 use std::io;
@@ -134,6 +134,8 @@ pub struct Engine(Arc<Inner>);
 struct Inner {
     options: EngineOptions,
     format: AtomicU32,
+    /// Held while the format changes.
+    upgrading: parking_lot::Mutex<()>,
     rocks: Arc<Rocks>,
     commit: Arc<Commit>,
     flusher: Arc<Flusher>,
@@ -199,6 +201,7 @@ impl Engine {
         Engine(Arc::new(Inner {
             options,
             format: AtomicU32::new(format),
+            upgrading: parking_lot::Mutex::default(),
             rocks,
             commit,
             flusher,
@@ -314,13 +317,17 @@ impl Engine {
         self.0.format.load(Ordering::Acquire)
     }
 
-    /// Writes in the newest format from now on. Earlier releases cannot open the directory any more.
+    /// Writes at least this format from now on. Releases that do not know it cannot open the directory any more.
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn upgrade_format(&self) -> io::Result<()> {
-        format::write(&self.0.options.path, FORMAT_VERSION)?;
-        self.0.format.store(FORMAT_VERSION, Ordering::Release);
+    pub fn upgrade_format(&self, format: u32) -> io::Result<()> {
+        let _alone = self.0.upgrading.lock();
+        if format > self.format() {
+            format::write(&self.0.options.path, format)?;
+            self.0.format.store(format, Ordering::Release);
+            tracing::info!(format, "writing a newer data format from now on");
+        }
         Ok(())
     }
 

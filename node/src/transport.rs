@@ -185,7 +185,9 @@ impl Transport {
 
     /// This node writes this data format from now on, and refuses peers that could not apply its log.
     pub fn set_own_format(&self, format: u32) {
-        self.0.own_format.store(format, Ordering::Relaxed);
+        self.0.own_format.fetch_max(format, Ordering::Relaxed);
+        // Open streams check their peers again.
+        self.0.book.touch();
     }
 
     /// The address book, which contains every known node.
@@ -408,9 +410,13 @@ impl Shared {
         }
     }
 
+    fn knows_format(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
+        hello::knows_format(self.own_format.load(Ordering::Relaxed), theirs)
+    }
+
     /// Checks a hello and stores what is new in it.
     fn meet(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
-        hello::knows_format(self.own_format.load(Ordering::Relaxed), theirs)?;
+        self.knows_format(theirs)?;
         let learned = hello::judge(&self.identity(), &self.book, theirs)?;
         let node = NodeId(theirs.node_id);
         self.heard(node);

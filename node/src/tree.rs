@@ -69,6 +69,8 @@ pub struct ApplyContext {
     pub time_ms: u64,
     /// Group clock, in ms, which measures TTLs.
     pub clock_ms: u64,
+    /// The data format by whose rules the entry is applied; 0 before format 4.
+    pub format: u32,
 }
 
 /// State of the tree besides its nodes. Restoring a tree must restore the counters too.

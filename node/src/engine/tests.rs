@@ -226,7 +226,7 @@ fn a_directory_whose_creation_was_interrupted_is_created_again() {
 fn a_newer_format_is_refused_before_anything_is_touched() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
-    format::write(dir.path(), FORMAT_VERSION + 1).unwrap();
+    format::write(dir.path(), crate::keyspace::FORMAT_VERSION + 1).unwrap();
     let error = Engine::open(options(dir.path()), metrics()).err().unwrap();
     assert!(matches!(error, EngineError::NewerFormat { .. }), "{error}");
 }

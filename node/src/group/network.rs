@@ -279,6 +279,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
 fn snapshot_header(network: &GroupNetwork, vote: &Vote, meta: &SnapshotMeta) -> pb::SnapshotHeader {
     pb::SnapshotHeader {
         hello: None,
+        format: 0,
         group_id: network.group.0,
         generation: network.generation,
         vote: Some(vote_to_pb(vote)),

@@ -38,6 +38,8 @@ pub struct Commands {
     pub count: u32,
     /// The packed operations; see `dtkv_contract::packed`.
     pub ops: Bytes,
+    /// The data format by whose rules the operations are applied; 0 before format 4.
+    pub format: u32,
 }
 
 impl fmt::Debug for Commands {
@@ -199,6 +201,7 @@ pub fn entry_to_pb(entry: &Entry) -> pb::Entry {
             clock_ms: commands.clock_ms,
             count: commands.count,
             ops: commands.ops.clone(),
+            format: commands.format,
         }),
         EntryPayload::Membership(membership) => pb::entry::Payload::Membership(membership_to_pb(membership)),
     };
@@ -235,6 +238,7 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, std::io::Error> {
             clock_ms: c.clock_ms,
             count: c.count,
             ops: c.ops,
+            format: c.format,
         }),
         pb::entry::Payload::Membership(m) => EntryPayload::Membership(membership_from_pb(&m)?),
     };

@@ -243,6 +243,11 @@ impl Replica {
         self.clock.at(clock::now())
     }
 
+    /// The format that the entries of this replica name when it leads.
+    pub fn entry_format(&self) -> u32 {
+        keyspace::named_format(self.engine.format())
+    }
+
     /// Notified when the next deadline has moved closer.
     pub fn earlier_deadline(&self) -> Arc<Notify> {
         self.earlier_deadline.clone()
@@ -294,6 +299,7 @@ impl Replica {
                     index: entry.log_id.index(),
                     time_ms: commands.time_ms,
                     clock_ms: commands.clock_ms,
+                    format: commands.format,
                 };
                 // Admission rejects malformed operations. If the log contains some all the same, every
                 // replica stops at the same operation, so the replicas stay equal.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const ME: [u8; 16] = [1; 16];
 
 fn at(index: u64) -> ApplyContext {
-    ApplyContext { index, time_ms: index, clock_ms: 1000 * index }
+    ApplyContext { index, time_ms: index, clock_ms: 1000 * index, format: keyspace::FORMAT_VERSION }
 }
 
 fn scope(sequence: u64, operations: u16) -> Scope {

@@ -1,7 +1,12 @@
-//! Moves this node on to the newest data format as soon as all nodes of its cluster know it. Until then, an upgrade of the
-//! cluster can be taken back.
+//! Moves this node on to the newest data format that all nodes of its cluster know. Until then, an upgrade of the cluster
+//! can be taken back.
+//!
+//! Each node decides for itself, so another one may be first. A node follows it before it stores anything of that format:
+//! otherwise an earlier release could open its directory, or get such entries from it, and apply them by its own rules.
 
+use crate::failure::Failure;
 use crate::keyspace::FORMAT_VERSION;
+use crate::peer_v1 as pb;
 use crate::store::{Inner, Store};
 use std::sync::Weak;
 
@@ -12,30 +17,51 @@ pub(super) async fn run(store: Weak<Inner>) {
         tokio::time::sleep(interval).await;
         let Some(inner) = store.upgrade() else { return };
         let store = Store(inner);
-        if store.0.engine.format() >= FORMAT_VERSION {
+        let own = store.0.engine.format();
+        if own >= FORMAT_VERSION {
             return;
         }
-        if store.all_know_newest_format().await {
-            store.0.transport.set_own_format(FORMAT_VERSION);
-            let engine = store.0.engine.clone();
-            match tokio::task::spawn_blocking(move || engine.upgrade_format()).await {
-                Ok(Ok(())) => {
-                    tracing::info!(format = FORMAT_VERSION, "writing the newest data format from now on")
-                }
-                failed => tracing::warn!(?failed, "cannot change the data format; trying again"),
-            }
+        let known = store.format_known_to_all().await;
+        if known > own
+            && let Ok(Err(failure)) = tokio::task::spawn_blocking(move || store.reach_format(known)).await
+        {
+            tracing::warn!("{failure}; trying again");
         }
     }
 }
 
+/// The newest format that the entries of a message name.
+pub(super) fn of_message(message: &pb::Message) -> u32 {
+    let Some(pb::message::Body::Append(append)) = &message.body else { return 0 };
+    let formats = append.entries.iter().map(|entry| match &entry.payload {
+        Some(pb::entry::Payload::Commands(commands)) => commands.format,
+        _ => 0,
+    });
+    formats.max().unwrap_or(0)
+}
+
 impl Store {
-    async fn all_know_newest_format(&self) -> bool {
+    /// Writes at least this format from now on. If that is a change, which happens once in an upgrade, it waits for the disk.
+    pub(super) fn reach_format(&self, format: u32) -> Result<(), Failure> {
+        if format <= self.0.engine.format() {
+            return Ok(());
+        }
+        if format > FORMAT_VERSION {
+            let message = format!("{} does not know data format {format}; upgrade it", self.node_id());
+            return Err(Failure::precondition(message));
+        }
+        self.0.transport.set_own_format(format);
+        let upgraded = self.0.engine.upgrade_format(format);
+        upgraded.map_err(|error| Failure::internal(format!("cannot change to data format {format}: {error}")))
+    }
+
+    async fn format_known_to_all(&self) -> u32 {
         // A node that is joining has its cluster id before it knows the other nodes.
         let _changing = self.0.changing.lock().await;
         let others = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
         let others = others.map(|entry| entry.node).filter(|node| *node != self.node_id());
         // Asks all of them, because the first question connects to a node.
-        let outdated = others.filter(|node| self.0.transport.data_format(*node) < FORMAT_VERSION).count();
-        outdated == 0 && !self.cluster_id().is_empty()
+        let known = others.map(|node| self.0.transport.data_format(node)).fold(FORMAT_VERSION, u32::min);
+        if self.cluster_id().is_empty() { 0 } else { known }
     }
 }

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::ids::{GroupId, NodeId};
 use crate::peer_v1 as pb;
 use crate::planted::{self, Fault};
-use crate::store::{Inner, Store};
+use crate::store::{Inner, Store, format};
 use crate::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -42,6 +42,9 @@ impl Inbound for StoreInbound {
             });
             return;
         }
+        if let Err(failure) = store.reach_format(format::of_message(&message)) {
+            return refuse(&message, &reply, failure.message);
+        }
         match store.group(GroupId(message.group_id)) {
             Ok(group)
                 if group.generation() == message.generation || planted::has(Fault::GenerationIgnored) =>
@@ -76,6 +79,7 @@ impl Inbound for StoreInbound {
                 )));
             }
             store.check_space()?;
+            store.reach_format(header.format)?;
             group.touch();
             group.receive_snapshot(store.0.engine.clone(), header).await
         }

@@ -93,11 +93,12 @@ pub(super) fn judge(
 
 /// Checks that the peer can apply the log of a node that writes this data format.
 pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
-    if own < OWNER_APART || hello.data_format >= OWNER_APART {
+    if own < OWNER_APART || hello.data_format >= own {
         return Ok(());
     }
+    let release = if own == OWNER_APART { "0.9.0" } else { RELEASE };
     let text = format!(
-        "n{} does not know data format {own} of this cluster; run 0.9.0 or later on it",
+        "n{} does not know data format {own} of this cluster; run {release} or later on it",
         hello.node_id
     );
     Err(Refusal::new("version", text))
@@ -197,6 +198,9 @@ mod tests {
         let old = pb::Hello { data_format: 2, ..new.clone() };
         assert_eq!((knows_format(2, &old), knows_format(3, &new)), (Ok(()), Ok(())));
         assert!(knows_format(3, &old).unwrap_err().message.contains("run 0.9.0 or later"));
+        let last = pb::Hello { data_format: 3, ..new.clone() };
+        assert_eq!((knows_format(3, &last), knows_format(4, &new)), (Ok(()), Ok(())));
+        assert!(knows_format(4, &last).unwrap_err().message.contains("data format 4"));
     }
 
     #[test]

@@ -72,6 +72,7 @@ struct Basis {
 /// A stream on which the peer has answered the hello.
 struct Opened {
     answers: Streaming<pb::Batch>,
+    theirs: pb::Hello,
     outbound: Arc<Outbound>,
     is_tls: bool,
     /// Reports a certificate that is newer than the connection.
@@ -189,7 +190,7 @@ impl Link {
         let since = clock::now();
         let why = loop {
             tokio::select! {
-                why = self.serve(&mut stream.answers, shared, &basis, &cut) => break why,
+                why = self.serve(&mut stream.answers, &stream.theirs, shared, &basis, &cut) => break why,
                 next = self.successor(shared, &basis, stream.is_tls, &mut stream.certificates) => {
                     self.switch(shared, std::mem::replace(&mut stream, next), &stream.outbound);
                 }
@@ -268,7 +269,7 @@ impl Link {
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }
-        Ok(Opened { answers: stream, outbound, is_tls, certificates })
+        Ok(Opened { answers: stream, theirs, outbound, is_tls, certificates })
     }
 
     fn connected(&self, shared: &Shared) -> CancellationToken {
@@ -285,11 +286,14 @@ impl Link {
     async fn serve(
         &self,
         stream: &mut Streaming<pb::Batch>,
+        theirs: &pb::Hello,
         shared: &Shared,
         basis: &Basis,
         cut: &CancellationToken,
     ) -> String {
         let mut changes = shared.book.changes();
+        // Something may have changed since the hello.
+        changes.mark_changed();
         loop {
             tokio::select! {
                 batch = stream.message() => match batch {
@@ -304,6 +308,8 @@ impl Link {
                 () = shared.stop.cancelled() => return "this node is stopping".into(),
                 _ = changes.changed() => if self.basis(shared) != *basis {
                     return "its address or this node's identity changed".into();
+                } else if let Err(refusal) = shared.knows_format(theirs) {
+                    return refusal.message;
                 },
             }
         }

@@ -181,6 +181,8 @@ async fn read(
     mut stream: Streaming<pb::Batch>,
 ) {
     let mut changes = shared.book.changes();
+    // Something may have changed since the hello.
+    changes.mark_changed();
     loop {
         tokio::select! {
             batch = stream.message() => match batch {
@@ -189,7 +191,7 @@ async fn read(
             },
             () = connection.cut.cancelled() => break,
             _ = changes.changed() => {
-                if judge(&shared.identity(), &shared.book, &theirs).is_err() {
+                if judge(&shared.identity(), &shared.book, &theirs).is_err() || shared.knows_format(&theirs).is_err() {
                     break;
                 }
             }

@@ -8,6 +8,7 @@ use crate::accept::Origin;
 use crate::clock;
 use crate::failure::Failure;
 use crate::ids::{GroupId, NodeId};
+use crate::keyspace;
 use crate::peer_v1 as pb;
 use crate::peer_v1::snapshot_chunk::Part;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -239,6 +240,11 @@ pub(super) async fn send(
     let address = shared.book.peer_address(to).ok_or_else(|| unreachable(to, "its address is not known"))?;
     let identity = shared.identity();
     header.hello = Some(hello(&identity, to, pb::Lane::Control));
+    header.format = keyspace::named_format(shared.own_format.load(Ordering::Relaxed));
+    // The receiver of a snapshot sends no hello, so only its other streams show that it knows the format.
+    if header.format > 0 && !shared.watch(to).append.is_connected() {
+        return Err(unreachable(to, "it is not connected"));
+    }
     let group = GroupId(header.group_id);
     let (mut client, _) =
         dial(&shared.options, to, &address).await.map_err(|why| unreachable(to, why.text))?;

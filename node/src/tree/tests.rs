@@ -113,7 +113,12 @@ impl Fixture {
 }
 
 pub(super) fn context(index: u64) -> ApplyContext {
-    ApplyContext { index, time_ms: 1_000_000 + index, clock_ms: 5_000 }
+    ApplyContext {
+        index,
+        time_ms: 1_000_000 + index,
+        clock_ms: 5_000,
+        format: crate::keyspace::FORMAT_VERSION,
+    }
 }
 
 pub(super) fn op<'a>(kind: Kind, key: &'a str, value: &'a str) -> Op<'a> {

@@ -86,7 +86,12 @@ impl Fixture {
         let mut packed = Vec::new();
         ops.iter().for_each(|op| op.pack(&mut packed));
         let mut tree = self.tree.0.write();
-        let at = ApplyContext { index: self.index, time_ms: self.index * 10, clock_ms: 0 };
+        let at = ApplyContext {
+            index: self.index,
+            time_ms: self.index * 10,
+            clock_ms: 0,
+            format: crate::keyspace::FORMAT_VERSION,
+        };
         tree.apply(at, &packed, &mut Vec::new()).unwrap();
         let events = tree.take_events();
         drop(tree);

@@ -166,7 +166,7 @@ proptest! {
 fn placeholders_of_every_kind_change_nothing() {
     use crate::tree::{ApplyContext, Tree};
     let (mut tree, session) = (Tree::new(), Some(([7; 16], 0)));
-    let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1 };
+    let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: crate::keyspace::FORMAT_VERSION };
     tree.apply_op(
         at,
         &Op { session, ttl_ms: Some(9), ..Op::new(Kind::Put, b"owned", b"1") },

@@ -71,9 +71,8 @@ async fn is_answered_when_it_asks() {
     assert!(matches!(answer.body, Some(Body::VoteReply(_))), "{answer:?}");
 }
 
-#[tokio::test]
-async fn is_understood_when_it_answers() {
-    let a = Node::start(1, |_, _| {}).await;
+/// Starts such a node as n2, and waits until `a` reaches it.
+async fn earlier_peer_of(a: &Node) -> JoinHandle<Result<(), tonic::transport::Error>> {
     let listener = bind("127.0.0.1:0").await;
     let peer_address = listener.local_addr().unwrap().to_string();
     let incoming = tonic::transport::server::TcpIncoming::from(listener);
@@ -81,8 +80,30 @@ async fn is_understood_when_it_answers() {
     let serving = tokio::spawn(server.serve_with_incoming(incoming));
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     a.reach(NodeId(2)).await;
+    serving
+}
+
+#[tokio::test]
+async fn is_understood_when_it_answers() {
+    let a = Node::start(1, |_, _| {}).await;
+    let serving = earlier_peer_of(&a).await;
     // It would answer this as well, if it got it.
     let failure = a.transport.forward(NodeId(2), vote(7), clock::now() + PATIENCE).await.unwrap_err();
     assert!(!failure.outcome_unknown && a.transport.predates_forwarding(NodeId(2)), "{failure}");
+    serving.abort();
+}
+
+#[tokio::test]
+async fn loses_its_streams_and_gets_no_snapshot_once_the_format_is_too_new_for_it() {
+    let a = Node::start(1, |_, _| {}).await;
+    let serving = earlier_peer_of(&a).await;
+    a.transport.set_own_format(crate::keyspace::RULES_IN_ENTRY);
+    let is_refused = |failure: Failure| failure.message.contains("does not know data format 4");
+    let end = clock::now() + PATIENCE;
+    while !a.transport.call(NodeId(2), pb::Lane::Append, vote(7)).await.is_err_and(is_refused) {
+        assert!(clock::now() < end, "the stream stays open");
+    }
+    let failure = a.transport.send_snapshot(NodeId(2), header(1), iterate(Vec::new())).await.unwrap_err();
+    assert!(failure.message.contains("not connected"), "{failure}");
     serving.abort();
 }

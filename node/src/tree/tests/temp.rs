@@ -245,7 +245,7 @@ fn a_wall_clock_that_jumps_has_no_influence() {
         let (mut packed, mut results) = (Vec::new(), Vec::new());
         op.pack(&mut packed);
         f.index += 1;
-        let at = ApplyContext { index: f.index, time_ms, clock_ms };
+        let at = ApplyContext { time_ms, clock_ms, ..context(f.index) };
         f.tree.apply(at, &packed, &mut results).unwrap();
         results[0] == Success as u8 && f.tree.due(clock_ms, None, 9).is_empty()
     };

@@ -87,7 +87,7 @@ impl StoreBuilder<TypeConfig, LogStore, Receiving, TempDir> for Builder {
         let dir = tempfile::tempdir().unwrap();
         let engine = engine(dir.path());
         if self.is_newest_format {
-            engine.upgrade_format().unwrap();
+            engine.upgrade_format(crate::keyspace::FORMAT_VERSION).unwrap();
         }
         let store = LogStore::open(engine.clone(), GROUP, budget(self.memory_bytes_max)).unwrap();
         let metrics = crate::group::metrics::ReplicaMetrics::register(&prometheus::Registry::new()).unwrap();
