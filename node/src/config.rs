@@ -187,6 +187,9 @@ settings! {
         heartbeat_interval_ms: u64 = 250,
         /// A replica that is not used for this long (ms) is parked and uses no CPU time. 0: never.
         park_after_ms: u64 = 10_000,
+        /// How often (ms) the replicas of a group compare their states, if it was written to since the last time. They
+        /// always do after a snapshot and after an upgrade. 0: only then.
+        compare_interval_ms: u64 = 300_000,
         /// Maximum rate at which this node sends snapshots, for all followers together.
         snapshot_bytes_per_second: ByteSize = ByteSize::mib(100),
         /// Maximum log that a group keeps for a slow follower. A follower that is further behind gets a

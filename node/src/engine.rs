@@ -13,6 +13,7 @@ use std::thread::JoinHandle;
 
 mod advice;
 mod commit;
+mod cursor;
 mod error;
 mod flush;
 mod foreign;
@@ -30,6 +31,7 @@ mod watermark;
 
 pub use crate::config::Durability;
 pub use advice::advice;
+pub use cursor::Cursor;
 pub use error::EngineError;
 pub use foreign::foreign_files;
 pub use metrics::EngineMetrics;
@@ -386,7 +388,17 @@ impl Engine {
         self.0.rocks.get(family, key)
     }
 
-    /// The records `from..to` in key order.
+    /// The data directory.
+    pub fn path(&self) -> &std::path::Path {
+        &self.0.options.path
+    }
+
+    /// The records of a range as they are now, to be read in any order.
+    pub fn cursor(&self, family: Family, range: &crate::keyspace::KeyRange) -> Cursor<'_> {
+        self.0.rocks.cursor(family, range)
+    }
+
+    /// The records `from..to` in key order, as they are at this call.
     pub fn scan(
         &self,
         family: Family,

@@ -10,7 +10,7 @@
 //! reads recent. `watch` connects the replica to watches. `lifecycle` starts and stops all of this, and
 //! `catch_up` keeps the log that a follower with a snapshot needs. `breakdown` notices when a replica stops by itself.
 //! `group_clock` measures TTLs, and `expiry` removes what has expired. `network` and `inbound` connect the
-//! replica to the transport.
+//! replica to the transport. `integrity` compares its state with those of the other replicas, and repairs it.
 
 pub mod base;
 pub mod breakdown;
@@ -24,6 +24,7 @@ pub mod group_clock;
 pub mod heard;
 mod heartbeat;
 pub mod inbound;
+pub mod integrity;
 pub mod lifecycle;
 pub mod log_store;
 pub mod membership;
@@ -59,6 +60,7 @@ use crate::group::expiry::Scheduler;
 use crate::group::heard::Heard;
 use crate::group::heartbeat::Heartbeat;
 use crate::group::inbound::GroupInbound;
+use crate::group::integrity::Integrity;
 use crate::group::log_store::{LogBudget, LogStore};
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::neighbours::Neighbours;
@@ -109,6 +111,8 @@ pub struct GroupOptions {
     pub log_tail_bytes: u64,
     /// A group without traffic for this long is parked; None: never.
     pub park_after: Option<Duration>,
+    /// How often the replicas of a group that is written to compare their states; None: only when there is a reason.
+    pub compare_interval: Option<Duration>,
     /// History and metrics of watches.
     pub watch: WatchOptions,
 }
@@ -127,6 +131,7 @@ impl Default for GroupOptions {
             neighbours: Arc::default(),
             log_tail_bytes: 32 << 20,
             park_after: Some(Duration::from_secs(10)),
+            compare_interval: Some(Duration::from_secs(300)),
             watch: WatchOptions::default(),
         }
     }
@@ -152,6 +157,7 @@ struct Inner {
     catch_up: Arc<CatchUp>,
     /// Held by the receiver of a snapshot.
     receiving: Arc<tokio::sync::Mutex<()>>,
+    integrity: Integrity,
     search: Search,
     heartbeat: Heartbeat,
     refresh: Refresh,
@@ -193,7 +199,13 @@ impl Group {
     /// Proposes packed writes without blocking. The reply is called exactly once.
     pub fn propose(&self, frame: WriteFrame) {
         self.touch();
-        match self.check_quorum() {
+        // A damaged follower names the leader, like any other.
+        let sound = self
+            .0
+            .replica
+            .check_sound()
+            .or_else(|failure| if self.is_leader() { Err(failure) } else { Ok(()) });
+        match sound.and_then(|()| self.check_quorum()) {
             Ok(()) => self.0.proposals.propose(frame),
             Err(failure) => (frame.reply)(Err(failure)),
         }
@@ -326,7 +338,8 @@ impl Group {
         Ok(response)
     }
 
-    /// The applied index, a digest of the state at this index, and the number of nodes.
+    /// The applied index, a digest of the state in memory at this index, and the number of nodes. For tests: the group
+    /// stands still meanwhile, unlike for [`Group::digest_of_disk`].
     ///
     /// # Errors
     /// While a snapshot is being installed.
@@ -338,14 +351,6 @@ impl Group {
     /// The index of the last entry that this replica has applied.
     pub fn applied_index(&self) -> u64 {
         self.0.replica.applied_index()
-    }
-
-    /// Like [`Group::digest`], but waits for a snapshot to be installed. For threads that may block.
-    ///
-    /// # Errors
-    /// When the installation has failed.
-    pub fn digest_blocking(&self) -> Result<(u64, Digest, u64), Failure> {
-        self.digest().or_else(|_| self.0.replica.between_installations(|| self.digest()))
     }
 
     /// Whether this replica leads.
@@ -372,7 +377,10 @@ impl Group {
     /// as the leader, with a quorum.
     pub fn is_ready(&self) -> bool {
         let silence_max = 2 * Duration::from_millis(self.0.options.election_timeout_max_ms);
-        self.breakdown().is_none() && self.is_recovered() && self.0.contact.is_recent(silence_max)
+        self.breakdown().is_none()
+            && !self.is_damaged()
+            && self.is_recovered()
+            && self.0.contact.is_recent(silence_max)
     }
 
     /// Whether the replica has no leader although the nodes of a majority are reachable. Such a replica must

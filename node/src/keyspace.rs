@@ -75,16 +75,19 @@ pub enum GroupKind {
     Descriptor = 4,
     /// `storage_v1::Committed`
     Committed = 5,
+    /// `storage_v1::Verdict`
+    Verdict = 6,
 }
 
 impl GroupKind {
     /// Every kind.
-    pub const ALL: [GroupKind; 5] = [
+    pub const ALL: [GroupKind; 6] = [
         GroupKind::Vote,
         GroupKind::LogMeta,
         GroupKind::Applied,
         GroupKind::Descriptor,
         GroupKind::Committed,
+        GroupKind::Verdict,
     ];
 }
 
@@ -234,6 +237,9 @@ pub enum StateKey<'a> {
     Session([u8; 16]),
 }
 
+/// The lowest byte with which the key of a tree node can begin.
+pub const NODE_KEY_BYTE_MIN: u8 = 0x21;
+
 const MACHINE: u8 = 1;
 const SESSION: u8 = 2;
 
@@ -252,7 +258,7 @@ pub fn state_key_of(bytes: &[u8]) -> Option<StateKey<'_>> {
     match bytes.split_first() {
         Some((&MACHINE, [])) => Some(StateKey::Machine),
         Some((&SESSION, client)) => client.try_into().ok().map(StateKey::Session),
-        Some((..0x21, _)) => None,
+        Some((..NODE_KEY_BYTE_MIN, _)) => None,
         _ => Some(StateKey::Node(bytes)),
     }
 }
@@ -311,6 +317,7 @@ mod tests {
             (MetaKey::Group(group, GroupKind::Applied), "670102030403"),
             (MetaKey::Group(group, GroupKind::Descriptor), "670102030404"),
             (MetaKey::Group(group, GroupKind::Committed), "670102030405"),
+            (MetaKey::Group(group, GroupKind::Verdict), "670102030406"),
             (MetaKey::Identity, "6e01"),
             (MetaKey::Address(node), "6e020000000000000a0b"),
             (MetaKey::ReplicaTombstone(group), "6e0301020304"),

@@ -5,24 +5,25 @@
 //! It has one record for itself, one for each session and one for each tree node. The changes of all of them
 //! are frozen in the same instant, so a checkpoint or a snapshot contains everything at exactly one index.
 
+mod digest;
 mod record;
 #[cfg(test)]
 mod tests;
 
+pub use digest::{SortedRecords, Walked, walk_records};
 pub use record::BadState;
 
 use crate::keyspace::{self, StateKey};
 use crate::planted::{self, Fault};
 use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
 use crate::tally::Tally;
-use crate::tree::{Ahead, ApplyContext, Digest, Dirty, Tree};
+use crate::tree::{Ahead, ApplyContext, Dirty, Meta, Tree};
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
 use record::MachineRecord;
 use std::sync::Arc;
-use xxhash_rust::xxh3::Xxh3;
 
 /// The result of applying an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -169,17 +170,14 @@ impl Machine {
         self.tree.bytes() + self.sessions.bytes()
     }
 
-    /// A digest of everything, equal on all replicas at the same index. It reads the whole state.
-    pub fn digest(&self) -> Digest {
-        let mut hasher = Xxh3::new();
-        hasher.update(&self.tree.digest().0);
-        hasher.update(&self.record().encode());
-        for (id, record) in self.sessions.records() {
-            hasher.update(&id);
-            hasher.update(&(record.len() as u32).to_le_bytes());
-            hasher.update(&record);
-        }
-        Digest(hasher.digest128().to_be_bytes())
+    /// Every record that a checkpoint of the present state has, with its key. It reads the whole state.
+    pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        // The root has no record until something below it changes.
+        let is_new = self.tree.nearest(b"").meta() == Meta::default();
+        let nodes = self.tree.records().skip(is_new.into()).map(|(key, record)| (key.to_vec(), record));
+        let sessions =
+            self.sessions.records().map(|(id, record)| (keyspace::session_key(&id).to_vec(), record));
+        nodes.chain(sessions).chain([(keyspace::MACHINE_KEY.to_vec(), self.record().encode())])
     }
 
     /// Freezes what [`Machine::drain_frozen`] hands out: everything that changed since the last call, in its

@@ -50,6 +50,14 @@ pub enum Fault {
     StateAheadOfLog,
     /// Records that are read back are not compared with those that were written.
     RecordsTrusted,
+    /// A replica whose state differs from that of a majority takes itself for sound.
+    DifferenceIgnored,
+    /// A damaged replica answers reads, takes leadership and sends snapshots.
+    DamagedReplicaServes,
+    /// A repaired replica does not apply the entries after the copy that it got.
+    RepairSkipsLog,
+    /// A state in doubt is replaced without being set aside.
+    NothingSetAside,
     /// A membership change ignores the expected configuration index.
     ConfigIndexIgnored,
     /// A leader answers reads without asking a quorum whether it still leads.

@@ -6,6 +6,7 @@ mod external;
 mod format;
 pub mod identity;
 pub mod inbound;
+mod integrity;
 pub mod records;
 pub mod roll_call;
 mod sweep;
@@ -13,6 +14,7 @@ pub mod ticker;
 
 use crate::engine::Engine;
 use crate::failure::Failure;
+use crate::group::integrity::set_aside::SetAside;
 use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::nodes::Nodes;
@@ -42,6 +44,8 @@ const STARTS_AT_ONCE: usize = 16;
 const HANDOVERS_AT_ONCE: usize = 8;
 /// Time that a handover takes on a busy node.
 const HANDOVER_TIME: Duration = Duration::from_millis(200);
+/// Each digest keeps a core busy.
+const DIGESTS_AT_ONCE: usize = 2;
 /// How often [`Store::broken_replica`] looks at the replicas.
 const BREAKDOWN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -93,6 +97,8 @@ struct Inner {
     evicting_until: Mutex<Option<Instant>>,
     is_stopping: AtomicBool,
     external: external::ExternalAddresses,
+    set_aside: Arc<SetAside>,
+    digests: tokio::sync::Semaphore,
     /// What runs as long as the store.
     tasks: Mutex<tokio::task::JoinSet<()>>,
 }
@@ -115,6 +121,8 @@ impl Store {
         metrics: ReplicaMetrics,
     ) -> BoxFuture<'static, Result<Store, StoreError>> {
         let store = Store(Arc::new(Inner {
+            set_aside: Arc::new(SetAside::new(engine.clone())),
+            digests: tokio::sync::Semaphore::new(DIGESTS_AT_ONCE),
             engine,
             transport,
             options,
@@ -156,6 +164,8 @@ impl Store {
         tasks.spawn(balance::run(Arc::downgrade(&self.0)));
         tasks.spawn(format::run(Arc::downgrade(&self.0)));
         tasks.spawn(sweep::run(Arc::downgrade(&self.0)));
+        tasks.spawn(integrity::run(Arc::downgrade(&self.0)));
+        tasks.spawn(integrity::read_back(Arc::downgrade(&self.0)));
         drop(tasks);
         Ok(self)
     }
@@ -215,17 +225,23 @@ impl Store {
             disk_low: disk.is_low,
             memory_limit_bytes: memory.limit_bytes,
             memory_low: memory.is_low,
+            states_set_aside: self.0.set_aside.count(),
             // The service adds the remaining fields, which describe the process.
             ..v1::IdentityResponse::default()
         }
     }
 
     /// Whether the disk responds and every replica is ready. Replicas that their groups have most likely
-    /// removed do not count.
+    /// removed do not count, and neither do damaged ones: their calls are forwarded, and the other groups need the node.
     pub fn is_ready(&self) -> bool {
         !self.is_disk_stalled()
             && self.0.failed.read().is_empty()
-            && self.0.groups.read().values().all(|group| group.is_ready() || group.is_orphaned())
+            && self
+                .0
+                .groups
+                .read()
+                .values()
+                .all(|group| group.is_ready() || group.is_orphaned() || group.is_damaged())
     }
 
     /// Waits until a replica that has run for at least `steady_after` stops by itself, and returns its group
@@ -318,6 +334,7 @@ impl Store {
             engine: self.0.engine.clone(),
             transport: self.0.transport.clone(),
             nodes: self.0.nodes.clone(),
+            set_aside: self.0.set_aside.clone(),
             metrics: self.0.metrics.clone(),
         })
         .await?;

@@ -35,7 +35,7 @@ mod undo;
 mod walk;
 
 pub use ahead::Ahead;
-pub use digest::Digest;
+pub use digest::{Digest, TreeHasher};
 pub use dirty::Dirty;
 pub use event::{Event, EventKind};
 pub use list::{ListPage, ListQuery};
@@ -247,11 +247,6 @@ impl Tree {
             return Err("it is no sound entry of a lock");
         }
         Ok(())
-    }
-
-    /// Digest of all nodes, equal on all replicas at the same index. Reads the whole tree.
-    pub fn digest(&self) -> Digest {
-        digest::digest(self)
     }
 
     /// Number of nodes that the digest covers. May read the whole tree.

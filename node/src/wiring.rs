@@ -281,6 +281,8 @@ fn store_options(config: &Config, plan: MemoryPlan, watch_metrics: WatchMetrics)
             log_budget: Arc::new(LogBudget::new(plan.log, raft.log_total_bytes_max.0 as u64)),
             log_tail_bytes: raft.log_tail_bytes.0 as u64,
             park_after: (!park_after.is_zero()).then_some(park_after),
+            compare_interval: Some(Duration::from_millis(raft.compare_interval_ms))
+                .filter(|time| !time.is_zero()),
             watch: watch_options(config, watch_metrics),
             ..GroupOptions::default()
         },

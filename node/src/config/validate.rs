@@ -145,6 +145,7 @@ impl Config {
             ByteSize::mib(1),
             ByteSize(gib.0 * 1_024),
         );
+        within(problems, "raft.compare_interval_ms", raft.compare_interval_ms, 0, 30 * 86_400_000);
         within(problems, "raft.log_tail_bytes", raft.log_tail_bytes, ByteSize(0), ByteSize(gib.0 * 64));
     }
 

@@ -4,7 +4,7 @@
 //! of the groups and no such log: until it is in table files, the log of the group can produce it again.
 
 use super::scan::Record;
-use super::{EngineError, EngineOptions, Write, WriteOp, tuning};
+use super::{Cursor, EngineError, EngineOptions, Write, WriteOp, tuning};
 use crate::keyspace::{Family, KeyRange};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
@@ -150,6 +150,10 @@ impl Rocks {
         records.take_while(move |_| !empty).map(|record| record.map_err(io_error))
     }
 
+    pub(super) fn cursor(&self, family: Family, (from, to): &KeyRange) -> Cursor<'_> {
+        Cursor(self.database(family).raw_iterator_cf_opt(self.family(family), range_options(from, to)))
+    }
+
     /// Calls `each` for the records as they are now, after calling `ready` when this view is fixed.
     pub(super) fn scan_snapshot(
         &self,
@@ -265,7 +269,7 @@ fn open_error(path: &Path, error: rocksdb::Error) -> EngineError {
     }
 }
 
-fn io_error(error: rocksdb::Error) -> io::Error {
+pub(super) fn io_error(error: rocksdb::Error) -> io::Error {
     let kind = match error.kind() {
         rocksdb::ErrorKind::Corruption => io::ErrorKind::InvalidData,
         rocksdb::ErrorKind::ShutdownInProgress => io::ErrorKind::BrokenPipe,

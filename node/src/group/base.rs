@@ -12,10 +12,22 @@ use crate::planted::{self, Fault};
 use crate::storage_v1::Applied;
 use crate::tally::Tally;
 use crate::tree::Spares;
+use bytes::Bytes;
 use std::io;
 
-/// Bytes that are copied at once when a base moves.
+/// Bytes that are copied at once.
 const COPIED_AT_ONCE: usize = 1 << 20;
+
+/// The disk works, but the records on it are not those that were written.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct WrongRecords(pub String);
+
+impl From<WrongRecords> for io::Error {
+    fn from(wrong: WrongRecords) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, wrong)
+    }
+}
 
 /// Where a base is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +118,20 @@ impl Place {
         }
     }
 
+    /// The records of an epoch as they are at this call, in key order, with the part of each key after the epoch.
+    pub fn records(
+        self,
+        engine: &Engine,
+        id: GroupId,
+        epoch: u64,
+    ) -> impl Iterator<Item = io::Result<(Bytes, Bytes)>> {
+        let (from, to) = keyspace::state_range(id, epoch);
+        let records = engine.scan(self.family(), &from, &to);
+        records.map(move |item| {
+            item.map(|(key, record)| (Bytes::from(key).split_off(from.len()), record.into()))
+        })
+    }
+
     /// Drops a machine, except for the memory that the records of an epoch can use.
     ///
     /// # Errors
@@ -133,10 +159,9 @@ impl Place {
         machine.tree.set_spares(spares);
         for item in engine.scan(self.family(), &from, &to) {
             let (key, record) = item?;
-            machine.load(&key[from.len()..], &record).map_err(|error| {
-                let cause = format!("{id}: damaged record in the checkpoint: {error}");
-                io::Error::new(io::ErrorKind::InvalidData, cause)
-            })?;
+            machine
+                .load(&key[from.len()..], &record)
+                .map_err(|error| WrongRecords(format!("damaged record in the checkpoint: {error}")))?;
         }
         // The empty list still has its capacity.
         machine.tree.set_spares(Spares::default());
@@ -209,23 +234,33 @@ pub fn leave_log_ops(id: GroupId, epoch: u64) -> Vec<WriteOp> {
     vec![Place::BesideLog.delete_before_op(id, first_kept), WriteOp::delete(family, progress)]
 }
 
+/// Writes records under an epoch, in place of what an interrupted attempt has left there. Returns their tally.
+///
+/// # Errors
+/// When the engine fails, or a record cannot be read.
+pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
+    engine: &Engine,
+    (id, place, epoch): (GroupId, Place, u64),
+    records: impl Iterator<Item = io::Result<(K, R)>>,
+) -> io::Result<Tally> {
+    let (mut ops, mut bytes, mut tally) = (vec![place.delete_op(id, epoch)], 0, Tally::default());
+    for item in records {
+        let (key, record) = item?;
+        tally.add(key.as_ref(), record.as_ref());
+        bytes += key.as_ref().len() + record.as_ref().len();
+        ops.push(WriteOp::put(place.family(), keyspace::state_key(id, epoch, key.as_ref()), record));
+        if bytes >= COPIED_AT_ONCE {
+            place.write_blocking(engine, std::mem::take(&mut ops))?;
+            bytes = 0;
+        }
+    }
+    place.write_blocking(engine, ops).map(|_| tally)
+}
+
 /// Copies the records of an epoch that are beside the log to their new place, where its progress must follow.
 ///
 /// # Errors
 /// When the engine fails.
 pub fn copy_apart(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
-    let range = keyspace::state_range(id, epoch);
-    // An earlier attempt may have been interrupted.
-    let mut ops = vec![Place::Apart.delete_op(id, epoch)];
-    let mut bytes = 0;
-    for item in engine.scan(Family::State1, &range.0, &range.1) {
-        let (key, record) = item?;
-        bytes += key.len() + record.len();
-        ops.push(WriteOp::put(Family::State, key, record));
-        if bytes >= COPIED_AT_ONCE {
-            engine.write_state_blocking(std::mem::take(&mut ops))?;
-            bytes = 0;
-        }
-    }
-    engine.write_state_blocking(ops).map(drop)
+    store(engine, (id, Place::Apart, epoch), Place::BesideLog.records(engine, id, epoch)).map(drop)
 }

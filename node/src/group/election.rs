@@ -202,7 +202,12 @@ impl Group {
     /// When this replica may try to lead.
     fn next_attempt(&self, attempt: u32) -> Instant {
         let voted = self.0.search.last_vote.lock().map(|(_, at)| at + TURN);
-        self.0.promise.until().max(voted.unwrap_or_else(clock::now)).max(clock::now()) + self.turn(attempt)
+        // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
+        let later =
+            Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
+        self.0.promise.until().max(voted.unwrap_or_else(clock::now)).max(clock::now())
+            + self.turn(attempt)
+            + later
     }
 
     fn last_vote(&self) -> Option<Vote> {

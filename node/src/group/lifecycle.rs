@@ -11,6 +11,8 @@ use crate::group::expiry::Scheduler;
 use crate::group::heard::Heard;
 use crate::group::heartbeat::Heartbeat;
 use crate::group::inbound::GroupInbound;
+use crate::group::integrity::Integrity;
+use crate::group::integrity::set_aside::SetAside;
 use crate::group::log_store::LogStore;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::network::GroupNetwork;
@@ -28,6 +30,7 @@ use crate::group::{Group, GroupOptions, Inner};
 use crate::ids::{GroupId, NodeId};
 use crate::keyspace::{self, Family};
 use crate::peer_v1 as pb;
+use crate::peer_v1::message::Body;
 use crate::planted::{self, Fault};
 use crate::transport::{ReplySender, Transport};
 use futures::FutureExt;
@@ -66,6 +69,8 @@ pub struct GroupParts {
     pub transport: Transport,
     /// What all groups of the node know about other nodes.
     pub nodes: Arc<Nodes>,
+    /// The states that the node has set aside.
+    pub set_aside: Arc<SetAside>,
     /// Metrics that all replicas of the node share.
     pub metrics: ReplicaMetrics,
 }
@@ -79,13 +84,16 @@ impl Group {
         let (engine, id, log_budget) = (parts.engine.clone(), parts.id, parts.options.log_budget.clone());
         let (first_epoch, watch, metrics) =
             (parts.first_epoch, parts.options.watch.clone(), parts.metrics.clone());
+        let set_aside = parts.set_aside.clone();
         let opened = tokio::task::spawn_blocking(move || {
             let replica = Replica::open(engine.clone(), id, first_epoch, &watch, metrics)?;
-            let log = LogStore::open(engine, id, log_budget)?;
+            let log = LogStore::open(engine.clone(), id, log_budget)?;
             log.fit_to_base(replica.applied_state().0)?;
-            Ok::<_, io::Error>((replica, log))
+            let is_new = log.last_index() == 0 && replica.applied_index() == 0;
+            let integrity = Integrity::open(engine, set_aside, &replica, is_new)?;
+            Ok::<_, io::Error>((replica, log, integrity))
         });
-        let (replica, log) = opened.await.map_err(io::Error::other)??;
+        let (replica, log, integrity) = opened.await.map_err(io::Error::other)??;
         let replica = Arc::new(replica);
         let recover_to = log.last_index();
         let election_timeout = Duration::from_millis(parts.options.election_timeout_min_ms);
@@ -161,6 +169,7 @@ impl Group {
             promise,
             catch_up,
             receiving: Arc::default(),
+            integrity,
             search: Search::default(),
             heartbeat: Heartbeat::default(),
             refresh: Refresh::default(),
@@ -203,25 +212,36 @@ impl Group {
 
     /// Handles a message of a peer for this replica.
     pub fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
-        if let Some(pb::message::Body::Park(park)) = &message.body {
+        if let Some(Body::Park(park)) = &message.body {
             // A leader of an earlier release stops its heartbeats if all members have everything.
             let parked = park.log_id.is_some_and(|id| self.0.replica.applied_index() >= id.index);
-            let answer = pb::message::Body::ParkReply(pb::ParkReply { parked });
+            let answer = Body::ParkReply(pb::ParkReply { parked });
             reply.send(pb::Message { call: message.call, ..self.message_of(answer) });
             return;
         }
-        if matches!(message.body, Some(pb::message::Body::CommittedQuery(_))) {
+        if matches!(message.body, Some(Body::CommittedQuery(_))) {
             return self.answer_committed(message.call, reply);
         }
+        if let Some(request @ (Body::TallyQuery(_) | Body::CompareRequest(_) | Body::CopyRequest(_))) =
+            &message.body
+        {
+            return self.answer_on_integrity(from, request.clone(), message.call, reply);
+        }
+        if matches!(&message.body, Some(Body::Transfer(offer)) if offer.to_node_id == self.node_id().0)
+            && let Err(failure) = self.0.replica.check_sound()
+        {
+            return reply
+                .send(pb::Message { call: message.call, ..self.message_of(Body::Refused(failure.message)) });
+        }
         // Whether a follower would vote can be said without waking it.
-        if self.is_leader() || !matches!(message.body, Some(pb::message::Body::PreVote(_))) {
+        if self.is_leader() || !matches!(message.body, Some(Body::PreVote(_))) {
             self.touch();
         }
         self.0.inbound.message(from, message, reply);
     }
 
     /// Wraps a body into a message of this group.
-    pub(super) fn message_of(&self, body: pb::message::Body) -> pb::Message {
+    pub(super) fn message_of(&self, body: Body) -> pb::Message {
         pb::Message { group_id: self.id().0, generation: self.generation(), call: 0, body: Some(body) }
     }
 
@@ -248,6 +268,7 @@ impl Group {
             tracing::warn!(group = %self.id(), %error, "the replica stopped with an error");
         }
         self.0.proposals.abandon();
+        self.0.replica.close().await;
     }
 
     async fn finish_proposals(&self, deadline: Instant) {

@@ -145,6 +145,15 @@ impl LogStore {
         self.0.engine.write(Vec::new()).await
     }
 
+    /// The first of the entries `from..to`, at least one.
+    ///
+    /// # Errors
+    /// When the engine fails, or the log does not have entry `from`.
+    pub fn read_from(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
+        let entries = self.0.read(from, to, BATCH_BYTES_MAX)?;
+        self.0.check_complete(&entries[..entries.len().min(1)], from..from + 1).map(|()| entries)
+    }
+
     /// Bytes of all entries in the log.
     pub fn log_bytes(&self) -> u64 {
         self.0.log.read().window.bytes()

@@ -155,7 +155,7 @@ impl Group {
     /// the new leader and its term.
     ///
     /// # Errors
-    /// NOT_LEADER, PRECONDITION (`to` is not a voter, or no voter is connected), or a timeout, after which an
+    /// NOT_LEADER, PRECONDITION (`to` is not a voter or is damaged, or no voter is connected), or a timeout, after which an
     /// election decides who leads.
     pub async fn transfer_leader(
         &self,
@@ -170,6 +170,12 @@ impl Group {
         match to {
             Some(node) if node == self.node_id() => Ok((node, self.term())),
             Some(node) if current.voters.contains(&node) => {
+                if self.is_damaged_on(node).await {
+                    return Err(Failure::precondition(format!(
+                        "the replica of {} on {node} is damaged",
+                        self.id()
+                    )));
+                }
                 match self.offer_leadership(node, deadline).await? {
                     (leader, _) if leader != node => Err(Failure::not_leader(self.id(), Some(leader))),
                     taken => Ok(taken),
@@ -184,17 +190,22 @@ impl Group {
     /// the log, get another turn after the others. A leader that hands over takes no writes and sends no
     /// heartbeats, so it must not wait long for a node that has just been started.
     async fn offer_leadership_around(&self, deadline: Instant) -> Result<(NodeId, u64), Failure> {
-        let none = format!("{} has no other voter that is connected", self.id());
+        let none = format!("{} has no other voter that is connected and not damaged", self.id());
         let mut last = Failure::precondition(none);
-        let mut tried = BTreeSet::new();
+        let (mut tried, mut damaged) = (BTreeSet::new(), BTreeSet::new());
         loop {
-            let candidates = self.successors();
+            let mut candidates = self.successors();
+            candidates.retain(|node| !damaged.contains(node));
             let fresh = candidates.iter().find(|node| !tried.contains(*node)).copied();
             let Some(target) = fresh.or_else(|| candidates.first().copied()) else { return Err(last) };
             if fresh.is_none() {
                 tried.clear();
             }
             tried.insert(target);
+            if self.is_damaged_on(target).await {
+                damaged.insert(target);
+                continue;
+            }
             let left = deadline.saturating_duration_since(clock::now());
             let slice = (left / candidates.len() as u32)
                 .min(Duration::from_millis(self.0.options.election_timeout_min_ms))
@@ -255,6 +266,11 @@ impl Group {
             .collect();
         others.sort_unstable();
         others.into_iter().map(|(.., node)| node).collect()
+    }
+
+    /// Whether another voter has enough of the log to take over.
+    pub(super) fn has_successor(&self) -> bool {
+        self.successors().into_iter().any(|node| self.entries_behind(node) <= PROMOTION_LAG_ENTRIES_MAX)
     }
 
     async fn change(

@@ -23,6 +23,10 @@ pub struct ReplicaMetrics {
     pub snapshots_installed: IntCounter,
     /// Times that records on disk were not those that had been written.
     pub record_mismatches: IntCounter,
+    /// Comparisons with the other replicas that have had a result.
+    pub comparisons: IntCounter,
+    /// Damaged states that were replaced.
+    pub repairs: IntCounter,
     /// Tree nodes removed because their TTL had expired.
     pub expired: IntCounter,
     /// Time from the expiry of a TTL to the removal of its node, in seconds.
@@ -75,6 +79,14 @@ impl ReplicaMetrics {
             record_mismatches: counter(
                 "dtkv_group_record_mismatches_total",
                 "Times that the records of a checkpoint or snapshot on disk were not those that had been written",
+            )?,
+            comparisons: counter(
+                "dtkv_group_comparisons_total",
+                "Times that a replica has compared its state with those of the other replicas",
+            )?,
+            repairs: counter(
+                "dtkv_group_repairs_total",
+                "Times that the state of a damaged replica was replaced",
             )?,
             expired: counter(
                 "dtkv_group_expired_nodes_total",

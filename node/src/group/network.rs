@@ -232,7 +232,8 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         };
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
         let _sending = self.network.catch_up.sending(self.target, index);
-        let header = snapshot_header(&self.network, &vote, &snapshot.meta);
+        let header = snapshot_header(self.network.group, self.network.generation, &snapshot.meta);
+        let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), ..header };
         let sending = self.network.transport.send_snapshot(self.target, header, records);
         let reply = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
@@ -276,15 +277,14 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
     }
 }
 
-fn snapshot_header(network: &GroupNetwork, vote: &Vote, meta: &SnapshotMeta) -> pb::SnapshotHeader {
+/// The header of a snapshot, without a vote.
+pub(super) fn snapshot_header(group: GroupId, generation: u64, meta: &SnapshotMeta) -> pb::SnapshotHeader {
     pb::SnapshotHeader {
-        hello: None,
-        format: 0,
-        group_id: network.group.0,
-        generation: network.generation,
-        vote: Some(vote_to_pb(vote)),
+        group_id: group.0,
+        generation,
         last_log_id: meta.last_log_id.as_ref().map(log_id_to_pb),
         last_membership: Some(raft::stored_membership_to_pb(&meta.last_membership)),
+        ..pb::SnapshotHeader::default()
     }
 }
 

@@ -28,7 +28,7 @@ pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Typ
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 
 /// The content of a proposal: packed operations that are applied in one step.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub struct Commands {
     /// Wall clock of the leader when it accepted the operations, ms since the Unix epoch.
     pub time_ms: u64,
@@ -40,6 +40,8 @@ pub struct Commands {
     pub ops: Bytes,
     /// The data format by whose rules the operations are applied; 0 before format 4.
     pub format: u32,
+    /// Whether the replicas compare their states at this entry, which has no operations and no clock then.
+    pub compares: bool,
 }
 
 impl fmt::Debug for Commands {
@@ -202,6 +204,7 @@ pub fn entry_to_pb(entry: &Entry) -> pb::Entry {
             count: commands.count,
             ops: commands.ops.clone(),
             format: commands.format,
+            compares: commands.compares,
         }),
         EntryPayload::Membership(membership) => pb::entry::Payload::Membership(membership_to_pb(membership)),
     };
@@ -239,6 +242,7 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, std::io::Error> {
             count: c.count,
             ops: c.ops,
             format: c.format,
+            compares: c.compares,
         }),
         pb::entry::Payload::Membership(m) => EntryPayload::Membership(membership_from_pb(&m)?),
     };

@@ -45,7 +45,7 @@ impl Group {
     /// Begins to receive a snapshot.
     ///
     /// # Errors
-    /// OVERLOADED while the replica receives or installs another one.
+    /// OVERLOADED while the replica receives or installs another one, PRECONDITION for a copy that it does not need.
     pub async fn receive_snapshot(
         &self,
         engine: Engine,
@@ -55,6 +55,12 @@ impl Group {
         if turn.is_none() && !planted::has(Fault::SecondSnapshotDeleted) {
             let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
             return Err(Failure::overloaded(message, BUSY_RETRY_AFTER_MS));
+        }
+        if header.is_copy && !self.is_damaged() {
+            return Err(Failure::precondition(format!(
+                "the replica of {} needs no copy any more",
+                self.id()
+            )));
         }
         let (epoch, place) = (self.0.replica.allocate_epoch(), Place::of_new(&engine));
         tracing::info!(group = %self.id(), epoch, "receiving a snapshot");
@@ -86,14 +92,13 @@ impl SnapshotReceiver {
     /// Makes the records durable, and then reads them from the disk.
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
         self.engine.settle(self.mark).await?;
-        let (engine, family) = (self.engine.clone(), self.place.family());
-        let (from, to) = keyspace::state_range(self.group.id(), self.epoch);
+        let (engine, place, id, epoch) = (self.engine.clone(), self.place, self.group.id(), self.epoch);
         let read = tokio::task::spawn_blocking(move || {
             let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
-            for item in engine.scan(family, &from, &to) {
+            for item in place.records(&engine, id, epoch) {
                 let (key, record) = item?;
-                sum.add(&key[from.len()..], &record);
-                tally.add(&key[from.len()..], &record);
+                sum.add(&key, &record);
+                tally.add(&key, &record);
             }
             Ok((sum, tally))
         });
@@ -104,6 +109,9 @@ impl SnapshotReceiver {
         let (found, tally) = self.read_back().await.map_err(internal)?;
         read_back::check(&self.group.0.metrics, found, StreamSum(end))
             .map_err(|error| Failure::internal(format!("{error}; the replica keeps its old state")))?;
+        if let Err(failure) = self.group.set_aside_if_doubted().await {
+            return Err(self.group.note_repair_failure(failure));
+        }
         self.install(tally).await
     }
 
@@ -111,15 +119,17 @@ impl SnapshotReceiver {
         let header = std::mem::take(&mut self.header);
         let membership = header.last_membership.as_ref().map(stored_membership_from_pb).transpose();
         let membership = membership.map_err(|e| Failure::invalid(e.to_string()))?.unwrap_or_default();
+        let meta = SnapshotMeta {
+            last_log_id: header.last_log_id.as_ref().map(log_id_from_pb),
+            last_membership: membership,
+        };
+        let received = Received { epoch: self.epoch, place: self.place, tally };
+        if header.is_copy {
+            return self.group.replace_state(&meta, received).await.map(|()| pb::SnapshotReply::default());
+        }
         let vote = header.vote.as_ref().map(vote_from_pb);
         let vote = vote.ok_or_else(|| Failure::invalid("the snapshot header has no vote"))?;
-        let snapshot = openraft::storage::Snapshot {
-            meta: SnapshotMeta {
-                last_log_id: header.last_log_id.as_ref().map(log_id_from_pb),
-                last_membership: membership,
-            },
-            snapshot: SnapshotHandle::Received(Received { epoch: self.epoch, place: self.place, tally }),
-        };
+        let snapshot = openraft::storage::Snapshot { meta, snapshot: SnapshotHandle::Received(received) };
         self.is_offered = true;
         let reply = self.group.raft().install_full_snapshot(vote, snapshot).await;
         let reply = reply.map_err(|_| Failure::stopping(self.group.id()))?;

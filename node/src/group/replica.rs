@@ -5,18 +5,22 @@
 //! openraft replays the log after it. A checkpoint reaches the disk later, and the log stays until then.
 
 mod checkpoint;
+mod damage;
 mod install;
 pub mod read_back;
+
+pub use checkpoint::Compared;
+pub use damage::{Damage, Remedy};
 
 use crate::clock;
 use crate::engine::{Engine, Mark};
 use crate::failure::Failure;
-use crate::group::base::{Base, Place};
+use crate::group::base::{Base, Place, WrongRecords};
 use crate::group::expiry_pace::ExpiryPace;
 use crate::group::group_clock::GroupClock;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::raft::{
-    Applied, Entry, LogId, SnapshotMeta, StoredMembership, log_id_from_pb, log_id_to_pb,
+    Applied, Commands, Entry, LogId, SnapshotMeta, StoredMembership, log_id_from_pb, log_id_to_pb,
     stored_membership_from_pb, stored_membership_to_pb,
 };
 use crate::group::snapshot::{Records, SnapshotHandle};
@@ -58,6 +62,9 @@ pub struct State {
     place: Place,
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
+    /// The last comparisons of this epoch.
+    compared: Vec<Compared>,
+    damage: Option<Damage>,
 }
 
 /// The last entry that a state contains, and the membership at this entry.
@@ -106,6 +113,13 @@ pub struct Replica {
     applied_index: AtomicU64,
     applied_term: AtomicU64,
     unsaved_bytes: AtomicU64,
+    /// Index of the last entry with operations, as far as it is known.
+    written_index: AtomicU64,
+    /// Index of the last entry at which the replicas compare their states.
+    compared_index: AtomicU64,
+    /// Follows `State::damage`.
+    is_damaged: AtomicBool,
+    is_closed: AtomicBool,
     hub: Arc<Hub>,
     history_bytes_max: u64,
     metrics: ReplicaMetrics,
@@ -121,7 +135,18 @@ impl State {
     /// The state that a base contains.
     fn new(machine: Machine, place: Place, epoch: u64, checkpointed: Checkpointed) -> State {
         let Position { log_id: applied, membership } = checkpointed.position.clone();
-        State { machine, is_dropped: false, applied, membership, epoch, place, checkpointed, frozen: None }
+        State {
+            machine,
+            is_dropped: false,
+            applied,
+            membership,
+            epoch,
+            place,
+            checkpointed,
+            frozen: None,
+            compared: Vec::new(),
+            damage: None,
+        }
     }
 
     fn position(&self) -> Position {
@@ -135,10 +160,11 @@ impl State {
 }
 
 impl Replica {
-    /// Loads the base from disk. The replica uses no epochs before `first_epoch`.
+    /// Loads the base from disk. The replica uses no epochs before `first_epoch`. It is damaged if the records are not
+    /// those that were written.
     ///
     /// # Errors
-    /// When the engine fails, a record is damaged, or the records are not those that were written.
+    /// When the engine fails or the progress record is damaged.
     pub fn open(
         engine: Engine,
         id: GroupId,
@@ -149,14 +175,20 @@ impl Replica {
         let base = Base::find(&engine, id, first_epoch)?;
         let position = base.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
         let (place, epoch, applied) = (base.place, base.epoch, position.log_id);
-        let mut machine = place.load(&engine, id, epoch, Spares::default())?;
-        let tally = machine.tally();
-        read_back::check(&metrics, tally, base.promised().unwrap_or(tally))?;
+        let loaded = place.load(&engine, id, epoch, Spares::default()).and_then(|machine| {
+            read_back::check(&metrics, machine.tally(), base.promised().unwrap_or(machine.tally()))?;
+            Ok(machine)
+        });
+        let (mut machine, wrong) = match loaded {
+            Ok(machine) => (machine, None),
+            Err(error) => (Machine::default(), Some(error.downcast::<WrongRecords>()?)),
+        };
+        let (tally, written_index) = (machine.tally(), machine.tree.nearest(b"").meta().update_index);
         machine.tree.limit_events(watch.history_bytes_max);
         base.delete_leftovers(&engine, id)?;
         let clock = GroupClock::new(machine.tree.counters().clock_ms, clock::now());
         let state = State::new(machine, place, epoch, Checkpointed { position, tally });
-        Ok(Replica {
+        let replica = Replica {
             id,
             engine,
             applied_index: AtomicU64::new(applied.map_or(0, |id| id.index())),
@@ -169,6 +201,10 @@ impl Replica {
             }),
             next_epoch: AtomicU64::new(epoch + 1),
             unsaved_bytes: AtomicU64::new(0),
+            written_index: AtomicU64::new(written_index),
+            compared_index: AtomicU64::new(0),
+            is_damaged: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
             history_bytes_max: watch.history_bytes_max,
             metrics,
@@ -176,7 +212,27 @@ impl Replica {
             clock,
             expiry_pace: ExpiryPace::default(),
             earlier_deadline: Arc::default(),
-        })
+        };
+        if let Some(wrong) = wrong {
+            replica.mark_damaged(epoch, Remedy::Peers(Vec::new()), &wrong.0);
+        }
+        Ok(replica)
+    }
+
+    /// Lets no more work on the base begin, and waits for what has begun.
+    pub async fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        drop(self.disk.lock().await);
+    }
+
+    /// Whether the replica has stopped.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// The indexes of the last entry with operations, and of the last comparison since the start.
+    pub fn written_and_compared(&self) -> (u64, u64) {
+        (self.written_index.load(Ordering::Relaxed), self.compared_index.load(Ordering::Relaxed))
     }
 
     /// The group.
@@ -192,9 +248,10 @@ impl Replica {
     /// The state, for readers.
     ///
     /// # Errors
-    /// GROUP_NOT_READY while a snapshot is being installed.
+    /// GROUP_NOT_READY while a snapshot is being installed, and while the replica is damaged.
     pub fn state(&self) -> Result<parking_lot::RwLockReadGuard<'_, State>, Failure> {
         let state = self.state.read();
+        self.check_sound()?;
         if !state.is_dropped {
             return Ok(state);
         }
@@ -255,12 +312,13 @@ impl Replica {
 
     /// The nodes for one log entry that have expired by `clock_ms`; only those that are due after this one.
     pub fn due(&self, clock_ms: u64, after: Option<&Due>) -> Vec<Due> {
-        self.state.read().machine.tree.due(clock_ms, after, self.expiry_pace.nodes())
+        let due = self.state().map(|state| state.machine.tree.due(clock_ms, after, self.expiry_pace.nodes()));
+        due.unwrap_or_default()
     }
 
     /// Time until the next node expires; None if no node has a TTL.
     pub fn until_deadline(&self) -> Option<Duration> {
-        let deadline_ms = self.state.read().machine.tree.next_deadline()?;
+        let deadline_ms = self.state().ok()?.machine.tree.next_deadline()?;
         Some(self.clock.until(deadline_ms.saturating_add(1), clock::now()))
     }
 
@@ -276,48 +334,49 @@ impl Replica {
         (state.applied, state.membership.clone())
     }
 
-    /// Applies one committed entry.
-    pub fn apply(self: &Arc<Self>, entry: &Entry) -> Applied {
+    /// Applies one committed entry. A damaged replica only notes it, and has no result.
+    pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
         let _timer = self.metrics.apply_seconds.start_timer();
-        let (mut outcome, mut time_ms) = (Outcome::default(), 0);
+        let (mut outcome, index) = (Outcome::default(), entry.log_id.index());
         let mut state = self.state.write();
-        assert!(
-            !state.is_dropped,
-            "openraft applies no entry during an installation, or after one that failed"
-        );
         let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
         let deadline = state.machine.tree.next_deadline();
-        match &entry.payload {
-            // A blank entry changes nothing, but the group cannot be parked until a checkpoint contains its
-            // log id.
-            EntryPayload::Blank => _ = self.unsaved_bytes.fetch_add(64, Ordering::Relaxed),
-            EntryPayload::Normal(commands) => {
-                outcome.results.reserve(commands.count as usize);
-                time_ms = commands.time_ms;
-                self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
-                let at = ApplyContext {
-                    index: entry.log_id.index(),
-                    time_ms: commands.time_ms,
-                    clock_ms: commands.clock_ms,
-                    format: commands.format,
-                };
-                // Admission rejects malformed operations. If the log contains some all the same, every
-                // replica stops at the same operation, so the replicas stay equal.
-                if let Err(error) = state.machine.apply(at, &commands.ops, &mut outcome) {
-                    tracing::error!(group = %self.id, index = at.index, %error, "log entry with malformed operations");
-                }
-                self.unsaved_bytes.fetch_add(commands.ops.len() as u64 + 64, Ordering::Relaxed);
-            }
+        let (commands, compares) = match &entry.payload {
+            EntryPayload::Blank => (None, false),
+            EntryPayload::Normal(commands) if commands.compares => (None, true),
+            EntryPayload::Normal(commands) => (Some(commands), false),
             EntryPayload::Membership(membership) => {
                 state.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                self.unsaved_bytes.fetch_add(64, Ordering::Relaxed);
+                (None, false)
+            }
+        };
+        let is_sound = state.damage.is_none();
+        assert!(
+            !(is_sound && state.is_dropped),
+            "openraft applies no entry during an installation, or after one that failed"
+        );
+        if let Some(commands) = commands {
+            self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
+            self.written_index.store(index, Ordering::Relaxed);
+            if is_sound {
+                outcome.results.reserve(commands.count as usize);
+                apply_commands(self.id, &mut state.machine, index, commands, &mut outcome);
             }
         }
-        self.note_deadline(deadline, state.machine.tree.next_deadline());
         state.applied = Some(entry.log_id);
-        let index = entry.log_id.index();
         self.applied_index.store(index, Ordering::Release);
         self.applied_term.store(term_of(state.applied), Ordering::Release);
+        if !is_sound {
+            return None;
+        }
+        self.note_unsaved(commands.map_or(0, |commands| commands.ops.len()));
+        self.note_deadline(deadline, state.machine.tree.next_deadline());
+        if compares {
+            self.compared_index.store(index, Ordering::Relaxed);
+            self.freeze(&mut state, true);
+            // An error has stopped the engine, and with it the node.
+            tokio::spawn(self.clone().write_checkpoint());
+        }
         let tree = &mut state.machine.tree;
         let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
         if tree.has_detached() && !had_detached {
@@ -329,16 +388,26 @@ impl Replica {
         if has_gap {
             self.hub.reset(index);
         } else {
-            self.hub.publish(index, time_ms, events);
+            self.hub.publish(index, commands.map_or(0, |commands| commands.time_ms), events);
         }
         self.expiry_pace.note(expired, began.elapsed());
-        Applied { index, results: Bytes::from(outcome.results), repeats: outcome.repeats }
+        Some(Applied { index, results: Bytes::from(outcome.results), repeats: outcome.repeats })
+    }
+
+    /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.
+    fn note_unsaved(&self, bytes: usize) {
+        self.unsaved_bytes.fetch_add(bytes as u64 + 64, Ordering::Relaxed);
     }
 
     fn note_deadline(&self, before: Option<u64>, now: Option<u64>) {
         if now.is_some_and(|now| before.is_none_or(|before| now < before)) {
             self.earlier_deadline.notify_one();
         }
+    }
+
+    /// The last entry that a checkpoint contains.
+    pub fn checkpointed(&self) -> Option<LogId> {
+        self.state.read().checkpointed.position.log_id
     }
 
     /// Log id and membership of the last checkpoint.
@@ -356,7 +425,7 @@ impl Replica {
         self.is_loaded.store(true, Ordering::Release);
     }
 
-    /// The last checkpoint as a snapshot to send; None before the first one.
+    /// The last checkpoint as a snapshot to send; None before the first one. That of a damaged replica has no records.
     ///
     /// # Errors
     /// When the engine fails.
@@ -366,12 +435,11 @@ impl Replica {
             false => Some(self.disk.lock().await),
         };
         let (place, epoch) = self.base();
-        let Checkpointed { position, tally } = self.state.read().checkpointed.clone();
-        if position.log_id.is_none() {
+        let meta = self.checkpoint_meta();
+        if meta.last_log_id.is_none() {
             return Ok(None);
         }
-        let meta = position.into_meta();
-        if !self.is_loaded.load(Ordering::Acquire) {
+        if !self.is_loaded.load(Ordering::Acquire) || self.check_sound().is_err() {
             return Ok(Some((meta, SnapshotHandle::Checkpointed)));
         }
         let (from, to) = keyspace::state_range(self.id, epoch);
@@ -379,7 +447,7 @@ impl Replica {
         let scan = self.engine.snapshot_scan(place.family(), from, to)?;
         let records: Records =
             Box::new(scan.map(move |item| item.map(|(key, value)| (Box::from(&key[prefix..]), value))));
-        Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, tally)))))
+        Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, self.viewed())))))
     }
 
     /// Reserves an epoch for a snapshot that is about to be received.
@@ -396,6 +464,24 @@ impl Replica {
     fn base(&self) -> (Place, u64) {
         let state = self.state.read();
         (state.place, state.epoch)
+    }
+}
+
+fn apply_commands(
+    id: GroupId,
+    machine: &mut Machine,
+    index: u64,
+    commands: &Commands,
+    outcome: &mut Outcome,
+) {
+    let Commands { time_ms, clock_ms, format, compares, .. } = *commands;
+    // Admission rejects malformed operations. If the log contains some all the same, every replica stops at the same
+    // operation, so the replicas stay equal.
+    if !compares
+        && let Err(error) =
+            machine.apply(ApplyContext { index, time_ms, clock_ms, format }, &commands.ops, outcome)
+    {
+        tracing::error!(group = %id, index, %error, "log entry with malformed operations");
     }
 }
 

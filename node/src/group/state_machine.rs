@@ -46,15 +46,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let applied = self.replica.apply(&entry);
-            if let Some(responder) = responder {
+            // A damaged replica has no results. Dropping the responder reports an unknown outcome.
+            if let Some((responder, applied)) = responder.zip(applied) {
                 responder.send(applied);
             }
         }
         Ok(())
-    }
-
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<CheckpointBuilder> {
-        (self.replica.begin_checkpoint() || force).then(|| CheckpointBuilder(self.replica.clone()))
     }
 
     async fn get_snapshot_builder(&mut self) -> CheckpointBuilder {
@@ -90,7 +87,7 @@ impl RaftSnapshotBuilder<TypeConfig> for CheckpointBuilder {
     type SnapshotData = SnapshotHandle;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotHandle>, io::Error> {
-        self.0.write_checkpoint().await?;
+        self.0.clone().write_checkpoint().await?;
         Ok(openraft::storage::Snapshot {
             meta: self.0.checkpoint_meta(),
             snapshot: SnapshotHandle::Checkpointed,

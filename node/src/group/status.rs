@@ -53,6 +53,7 @@ impl Group {
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let broken = self.breakdown().map(|breakdown| breakdown.cause.clone());
         let state = if broken.is_some() { ServerState::Shutdown } else { metrics.state };
+        let (integrity, integrity_detail, compared_index) = self.integrity();
         v1::GroupStatus {
             group_id: self.id().0,
             node_id: self.node_id().0,
@@ -79,6 +80,9 @@ impl Group {
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
             ready: self.is_ready(),
             failure: broken.or(stopped).unwrap_or_default(),
+            integrity: integrity.into(),
+            integrity_detail,
+            compared_index,
         }
     }
 

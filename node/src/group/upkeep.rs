@@ -68,15 +68,11 @@ impl Group {
         self.0.replica.settled_index() >= self.0.replica.applied_index()
     }
 
-    /// Begins a checkpoint although none is due.
-    #[cfg(test)]
-    pub async fn force_checkpoint(&self) {
-        let _ = self.raft().trigger().snapshot().await;
-    }
-
     fn begin_checkpoint_if_due(&self, now: Instant) {
         let unsaved = self.0.replica.unsaved_bytes();
-        if unsaved == 0 {
+        // openraft purges only behind the checkpoints that it knows, and comparisons and digests write others.
+        let known = || self.0.raft.metrics().borrow_watched().snapshot;
+        if unsaved == 0 && known() >= self.0.replica.checkpointed() {
             return;
         }
         let options = &self.0.options;
@@ -85,7 +81,8 @@ impl Group {
             false => options.checkpoint_interval,
         };
         let mut last = self.0.upkeep.last_checkpoint.lock();
-        let is_due = unsaved >= options.checkpoint_log_bytes || now.duration_since(*last) >= interval;
+        let is_due =
+            unsaved == 0 || unsaved >= options.checkpoint_log_bytes || now.duration_since(*last) >= interval;
         if !is_due {
             return;
         }

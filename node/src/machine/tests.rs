@@ -128,6 +128,35 @@ impl Disk {
     }
 }
 
+impl SortedRecords for Disk {
+    fn seek(&mut self, key: &[u8]) -> std::io::Result<Option<(&[u8], &[u8])>> {
+        Ok(self.0.range(key.to_vec()..).next().map(|(key, record)| (&key[..], &record[..])))
+    }
+}
+
+proptest! {
+    /// With segments that sort before the dot, and after it.
+    #[test]
+    fn the_records_of_a_checkpoint_have_the_digest_of_the_machine(
+        keys in prop::collection::vec(("a[-!/a]{0,2}(\\.[-a/]{1,2}){0,3}", any::<bool>(), 0u8..3), 0..40),
+    ) {
+        let (mut machine, mut disk) = (Machine::default(), Disk::default());
+        prop_assert_eq!(walk_records(&mut disk).unwrap().digest, machine.digest());
+        for (index, (key, is_dir, client)) in (1..).zip(&keys) {
+            let op = if *is_dir { Op::new(Kind::Mkdir, key.as_bytes(), b"") } else { Op::new(Kind::Put, key.as_bytes(), b"v") };
+            let scope = Scope { client_id: [*client; 16], ..scope(index, 1) };
+            apply(&mut machine, index, &frame(Some(scope), &[Op { create_parents: true, ..op }]));
+        }
+        let mut changes = Changes::default();
+        machine.freeze_dirty();
+        machine.drain_frozen(usize::MAX, &mut changes);
+        disk.write(changes);
+        let expected = Walked { digest: machine.digest(), nodes: machine.tree.node_count(), tally: machine.tally() };
+        prop_assert_eq!(walk_records(&mut disk).unwrap(), expected);
+        prop_assert_eq!(machine.records().map(|(key, record)| (key, record.into())).collect::<BTreeMap<_, _>>(), disk.0);
+    }
+}
+
 /// Small enough for all limits to be reached.
 const BOUNDS: Bounds = Bounds { clients: 3, answers: 4, client_bytes: 400, bytes: 2000, idle_ms: 20_000 };
 

@@ -592,21 +592,6 @@ impl Store {
         });
         v1::ListNodesResponse { nodes: std::iter::once(me).chain(others).collect() }
     }
-
-    /// A digest over the tree of a replica.
-    ///
-    /// # Errors
-    /// GROUP_NOT_FOUND.
-    pub async fn tree_digest(
-        &self,
-        request: v1::TreeDigestRequest,
-    ) -> Result<v1::TreeDigestResponse, Failure> {
-        let group = self.group(GroupId(request.group_id))?;
-        // This takes long for a large tree, so it must not block a worker of the runtime.
-        let digest = tokio::task::spawn_blocking(move || group.digest_blocking()).await;
-        let (applied_index, digest, nodes) = digest.map_err(|e| Failure::internal(e.to_string()))??;
-        Ok(v1::TreeDigestResponse { applied_index, digest: digest.to_string(), nodes })
-    }
 }
 
 /// An entry of the address book in the form that clients get.

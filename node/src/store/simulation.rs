@@ -83,6 +83,7 @@ async fn run(seed: u64, plot: Plot) -> Report {
     let mut counts = cluster.network.counts();
     counts.insert("terms", cluster.network.audit.terms() as u64);
     counts.insert("woken", cluster.woken());
+    counts.insert("comparisons", cluster.comparisons());
     cluster.stop().await;
     Report { violations, done: nemesis.done, counts, answered }
 }
@@ -116,7 +117,8 @@ fn nothing_that_a_seed_does_breaks_a_promise() {
         }
     }
     println!("{} seeds: {answered} answers, {counts:?}", all.len());
-    for what in ["lost", "doubled", "snapshots begun", "snapshots installed", "terms", "woken"] {
+    for what in ["lost", "doubled", "snapshots begun", "snapshots installed", "terms", "woken", "comparisons"]
+    {
         assert!(counts.get(what).is_some_and(|count| *count > 0), "nothing was proved about: {what}");
     }
     assert!(answered > 100 * all.len(), "only {answered} answers");

@@ -1,6 +1,5 @@
 //! A digest of all nodes, for comparing replicas.
 
-use super::node::Node;
 use super::walk::Walk;
 use super::{ROOT, Tree};
 use std::fmt;
@@ -17,25 +16,39 @@ impl fmt::Display for Digest {
     }
 }
 
-struct Hasher {
-    state: Xxh3,
-    record: Vec<u8>,
-}
+/// Takes the records of all nodes: first the root, then each directory before its children, which are sorted by segment.
+#[derive(Default)]
+pub struct TreeHasher(Xxh3);
 
-impl Hasher {
-    fn node(&mut self, node: &Node) {
-        self.record.clear();
-        node.record().encode(&mut self.record);
-        self.state.update(&(node.key.len() as u32).to_le_bytes());
-        self.state.update(&node.key);
-        self.state.update(&(self.record.len() as u32).to_le_bytes());
-        self.state.update(&self.record);
+impl TreeHasher {
+    /// Adds the next node.
+    pub fn add(&mut self, key: &[u8], record: &[u8]) {
+        for bytes in [key, record] {
+            self.0.update(&(bytes.len() as u32).to_le_bytes());
+            self.0.update(bytes);
+        }
+    }
+
+    /// The digest of the nodes.
+    pub fn finish(&self) -> Digest {
+        Digest(self.0.digest128().to_be_bytes())
     }
 }
 
-pub(super) fn digest(tree: &Tree) -> Digest {
-    let mut hasher = Hasher { state: Xxh3::new(), record: Vec::new() };
-    hasher.node(&tree.slab[ROOT]);
-    Walk::new(tree, ROOT, true).for_each(|node| hasher.node(node));
-    Digest(hasher.state.digest128().to_be_bytes())
+impl Tree {
+    /// Digest of all nodes, equal on all replicas at the same index. Reads the whole tree.
+    pub fn digest(&self) -> Digest {
+        let mut hasher = TreeHasher::default();
+        self.records().for_each(|(key, record)| hasher.add(key, &record));
+        hasher.finish()
+    }
+
+    /// Every node with its record, in the order of the digest.
+    pub fn records(&self) -> impl Iterator<Item = (&[u8], Vec<u8>)> {
+        std::iter::once(&self.slab[ROOT]).chain(Walk::new(self, ROOT, true)).map(|node| {
+            let mut record = Vec::new();
+            node.record().encode(&mut record);
+            (&node.key[..], record)
+        })
+    }
 }

@@ -82,6 +82,11 @@ impl NodeRecord {
         NodeRecord::decode_into(bytes, None)
     }
 
+    /// Whether a record is that of a directory.
+    pub fn is_dir(bytes: &[u8]) -> bool {
+        bytes.get(1).is_some_and(|flags| flags & DIR != 0)
+    }
+
     /// The length of the value in a record.
     pub(super) fn value_len(bytes: &[u8]) -> Option<usize> {
         let ttl = if bytes.get(1)? & TTL_FLAG == 0 { 0 } else { TTL_BYTES };

@@ -123,7 +123,12 @@ impl Hub {
         self.history.lock().bytes()
     }
 
-    /// Ends all watches permanently, because the replica is gone.
+    /// Accepts watches again after [`Hub::close`].
+    pub fn reopen(&self) {
+        self.registry.lock().closed = None;
+    }
+
+    /// Ends all watches and refuses new ones, because the replica is gone or damaged.
     pub fn close(&self, failure: Failure) {
         let mut registry = self.registry.lock();
         for subscriber in registry.by_key.drain().flat_map(Subscribers::into_values) {

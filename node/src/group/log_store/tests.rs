@@ -29,6 +29,7 @@ fn entry(term: u64, index: u64, ops: usize) -> Entry {
         count: 3,
         ops: Bytes::from(vec![index as u8; ops]),
         format: 4,
+        compares: false,
     };
     Entry::new(log_id(term, index), EntryPayload::Normal(commands))
 }
@@ -91,7 +92,8 @@ fn a_log_record_has_golden_bytes() {
 #[tokio::test]
 async fn an_entry_in_memory_does_not_hold_the_buffer_it_came_in() {
     let frame = Bytes::from(vec![1; 1 << 20]);
-    let commands = Commands { time_ms: 1, clock_ms: 1, count: 1, ops: frame.slice(100..200), format: 0 };
+    let commands =
+        Commands { time_ms: 1, clock_ms: 1, count: 1, ops: frame.slice(100..200), ..Commands::default() };
     let (_, (kept, _)) = append_op(GROUP, Entry::new(log_id(1, 0), EntryPayload::Normal(commands)));
     assert!(frame.is_unique());
     let EntryPayload::Normal(commands) = kept.payload else { panic!() };

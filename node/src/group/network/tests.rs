@@ -377,8 +377,7 @@ fn op(i: usize) -> Bytes {
 
 /// Proposes everything without waiting in between, and then waits for all answers.
 async fn propose(leader: &TestRaft, range: std::ops::Range<usize>) {
-    let writes = range
-        .map(|i| leader.client_write(Commands { time_ms: 0, clock_ms: 0, count: 1, ops: op(i), format: 0 }));
+    let writes = range.map(|i| leader.client_write(Commands { count: 1, ops: op(i), ..Commands::default() }));
     for result in futures::future::join_all(writes).await {
         result.unwrap();
     }

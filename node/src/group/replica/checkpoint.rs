@@ -1,53 +1,116 @@
 //! Writes the changes of a replica to its base on disk.
 
-use super::{Checkpointed, Position, Replica, progress_record};
+use super::{Checkpointed, Position, Replica, State, progress_record};
 use crate::clock;
 use crate::engine::{Mark, WriteOp};
 use crate::group::base::{self, Place};
+use crate::group::raft::Membership;
 use crate::keyspace;
 use crate::machine::Changes;
 use crate::planted::{self, Fault, Spot};
+use crate::tally::Tally;
 use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Number of changed nodes that are taken in one go while the lock is held.
 const DRAINED_AT_ONCE: usize = 64;
 /// A checkpoint rests for so many times as long as it works, because clients need the processor as well.
 const REST: u32 = 2;
+/// Number of comparisons whose tallies a replica keeps for those that reach them later.
+const COMPARED_MAX: usize = 4;
+/// How often a checkpoint that somebody waits for looks whether the detached nodes have been freed.
+const DETACHED_PAUSE: Duration = Duration::from_millis(10);
 
 /// A consistent set of changes: frozen in the machine, and still to be written.
 pub(super) struct Frozen {
     /// Bytes of the commands that led to them.
     bytes: u64,
     position: Position,
+    /// Whether the replicas compare their tallies at this position.
+    is_compared: bool,
+}
+
+/// The tally of the state at the index of a comparison.
+#[derive(Clone)]
+pub struct Compared {
+    /// The index.
+    pub index: u64,
+    /// The members at this index.
+    pub members: Membership,
+    /// The epoch of the state.
+    pub epoch: u64,
+    /// Its tally.
+    pub tally: Tally,
 }
 
 impl Replica {
-    /// Freezes the changes since the last checkpoint. A checkpoint that is being written takes them in. Returns false if
-    /// nothing was applied since, or if it has to wait for detached nodes to be freed.
-    pub fn begin_checkpoint(&self) -> bool {
+    /// Freezes the changes since the last checkpoint, if there are any. A checkpoint that is being written takes them in.
+    pub fn begin_checkpoint(&self) {
         let mut state = self.state.write();
-        if state.applied == state.checkpointed.position.log_id || state.machine.tree.has_detached() {
-            return false;
+        // The checkpoint of a comparison must stay at its index.
+        if !state.frozen.as_ref().is_some_and(|frozen| frozen.is_compared) {
+            self.freeze(&mut state, false);
         }
-        let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed);
-        state.machine.freeze_dirty();
-        state.frozen = Some(Frozen { bytes, position: state.position() });
-        true
+    }
+
+    /// Does nothing while detached nodes wait to be freed: that would take too long here.
+    pub(super) fn freeze(&self, state: &mut State, is_compared: bool) {
+        let is_usable = !state.is_dropped && state.damage.is_none() && !state.machine.tree.has_detached();
+        if is_usable && state.applied != state.checkpointed.position.log_id {
+            let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed);
+            state.machine.freeze_dirty();
+            state.frozen = Some(Frozen { bytes, position: state.position(), is_compared });
+        }
+    }
+
+    /// The tallies of the last comparisons, oldest first, and the index up to which no other one will follow.
+    pub fn compared(&self) -> (Vec<Compared>, u64) {
+        let state = self.state.read();
+        let pending = state.frozen.as_ref().filter(|frozen| frozen.is_compared);
+        (state.compared.clone(), pending.map_or(state.applied_index(), |frozen| frozen.position.index() - 1))
+    }
+
+    /// Brings the base up to the entry that is applied now, unless the replica is damaged or stops.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn checkpoint_now(self: &Arc<Self>) -> io::Result<()> {
+        let (replica, index) = (self.clone(), self.applied_index());
+        // A task of its own, which keeps `disk` locked even if the caller goes away.
+        let task = tokio::spawn(async move {
+            loop {
+                // Locked first: taking changes in again and again could keep a checkpoint from ever ending.
+                let disk = replica.disk.lock().await;
+                if replica.state().is_err() || replica.is_closed() || replica.viewed().index >= index {
+                    return Ok(());
+                }
+                replica.begin_checkpoint();
+                if !replica.write_locked().await? {
+                    drop(disk);
+                    tokio::time::sleep(DETACHED_PAUSE).await;
+                }
+            }
+        });
+        task.await.map_err(io::Error::other)?
     }
 
     /// Writes the frozen changes, if there are any.
     ///
     /// # Errors
     /// When the engine fails.
-    pub async fn write_checkpoint(self: &Arc<Self>) -> io::Result<()> {
+    pub async fn write_checkpoint(self: Arc<Self>) -> io::Result<()> {
         let _disk = self.disk.lock().await;
-        // An earlier checkpoint may have taken them in, or a snapshot may have replaced the machine.
-        if self.state.read().frozen.is_none() {
-            return Ok(());
+        self.write_locked().await.map(drop)
+    }
+
+    /// Returns whether there was something to write.
+    async fn write_locked(self: &Arc<Self>) -> io::Result<bool> {
+        // An earlier checkpoint may have taken the changes in, or a snapshot may have replaced the machine.
+        if self.state.read().frozen.is_none() || self.is_closed() {
+            return Ok(false);
         }
         self.move_base().await?;
         let replica = self.clone();
@@ -57,7 +120,7 @@ impl Replica {
         self.metrics.checkpoints.inc();
         self.settling.lock().waiting.push_back((mark, checkpointed.position.index()));
         self.state.write().checkpointed = checkpointed;
-        Ok(())
+        Ok(true)
     }
 
     fn write_frozen(&self) -> io::Result<(Mark, Checkpointed)> {
@@ -101,8 +164,15 @@ impl Replica {
             let mut state = self.state.write();
             last = Some((began, state.frozen.as_ref()?.bytes));
             if state.machine.drain_frozen(DRAINED_AT_ONCE, &mut changes) {
-                let position = state.frozen.take()?.position;
-                drained.set(Checkpointed { position, tally: state.machine.tally() }).ok()?;
+                let (Frozen { position, is_compared, .. }, tally) =
+                    (state.frozen.take()?, state.machine.tally());
+                if is_compared {
+                    let (index, members) = (position.index(), position.membership.membership().clone());
+                    state.compared.push(Compared { index, members, epoch, tally });
+                    let forgotten = state.compared.len().saturating_sub(COMPARED_MAX);
+                    state.compared.drain(..forgotten);
+                }
+                drained.set(Checkpointed { position, tally }).ok()?;
             }
             drop(state);
             // The changes were collected under the lock; they are encoded without it.

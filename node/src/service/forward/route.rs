@@ -62,7 +62,7 @@ impl<'a> Route<'a> {
             return Ok(Target::Here);
         }
         let known = self.service.0.store.group(self.group).ok().and_then(|replica| match self.needs {
-            Needs::AnyReplica => (!replica.is_orphaned()).then(|| replica.node_id()),
+            Needs::AnyReplica => (!replica.is_orphaned() && !replica.is_damaged()).then(|| replica.node_id()),
             Needs::Write | Needs::FreshRead => replica.leader(),
         });
         match known {

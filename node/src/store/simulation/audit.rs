@@ -39,6 +39,8 @@ struct Seen {
     acknowledged: HashMap<u64, Vec<(Instant, u64)>>,
     /// Replicas that were destroyed after a configuration left them out, by generation and node.
     destroyed: HashSet<(u64, u64)>,
+    /// Nodes whose state a script has made differ.
+    excused: HashSet<u64>,
 }
 
 impl Audit {
@@ -165,7 +167,9 @@ impl Audit {
         if status.role() == Role::Leader {
             self.once("two leaders in a term", &mut seen.leaders, (generation, status.term), node);
         }
-        if let Ok((index, digest, _)) = digest {
+        if let Ok((index, digest, _)) = digest
+            && !seen.excused.contains(&node)
+        {
             self.once(
                 "replicas differ at an index",
                 &mut seen.trees,
@@ -173,6 +177,11 @@ impl Audit {
                 digest.to_string(),
             );
         }
+    }
+
+    /// The state of this node may differ from now on.
+    pub fn excuse(&self, node: u64) {
+        self.seen.lock().excused.insert(node);
     }
 
     /// A replica was removed from the group and destroyed, or may be created again.

@@ -67,6 +67,7 @@ impl Setup {
         setup.group.election_timeout_max_ms = 1_500;
         setup.group.heartbeat_interval_ms = 100;
         setup.group.park_after = None;
+        setup.group.compare_interval = None;
         setup
     }
 
@@ -84,6 +85,7 @@ impl Setup {
             neighbours: Arc::default(),
             log_tail_bytes: 4 << 10,
             park_after: Some(Duration::from_millis(20)),
+            compare_interval: Some(Duration::from_millis(300)),
             watch: WatchOptions::default(),
         };
         Setup {
@@ -205,6 +207,11 @@ impl Cluster {
     /// How often replicas that rested were woken, since the last start of their nodes.
     pub fn woken(&self) -> u64 {
         self.nodes.lock().values().map(|node| node.store.0.metrics.woken.get()).sum()
+    }
+
+    /// How often replicas have compared their states, since the last start of their nodes.
+    pub fn comparisons(&self) -> u64 {
+        self.nodes.lock().values().map(|node| node.store.0.metrics.comparisons.get()).sum()
     }
 
     pub fn running(&self) -> Vec<u64> {
@@ -511,11 +518,13 @@ impl Cluster {
         engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("a flush");
     }
 
-    /// Unless a script has changed them, records are what was written.
+    /// Unless a script has changed them, records are what was written, and no comparison finds a difference.
     fn check_records(&self, id: u64) {
         let mismatches = self.store(id).map_or(0, |store| store.0.metrics.record_mismatches.get());
-        if mismatches > 0 && !self.is_damaged.load(Ordering::SeqCst) {
-            self.network.audit.violation(format!("n{id} has read back other records than it wrote"));
+        let (integrity, detail, _) = self.group(id).map(|group| group.integrity()).unwrap_or_default();
+        let is_doubted = matches!(integrity, v1::Integrity::Damaged | v1::Integrity::Disputed);
+        if (mismatches > 0 || is_doubted) && !self.is_damaged.load(Ordering::SeqCst) {
+            self.network.audit.violation(format!("n{id} has other records than it should: {detail}"));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Proves that the simulation finds mistakes. Every fault of [`crate::planted`] has a script that provokes
 //! it: with the fault there must be a violation, and none without it.
 
+mod integrity;
 mod leases;
 mod promises;
 mod snapshots;

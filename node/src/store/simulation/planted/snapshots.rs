@@ -67,7 +67,7 @@ fn a_move_of_the_base_that_deletes_a_snapshot_is_found() {
         receive_first_chunk(cluster).await;
         cluster.switch_format(3).await;
         let group = cluster.group(3).expect("it runs");
-        group.force_checkpoint().await;
+        group.digest_of_disk().await.expect("it begins with a checkpoint");
         eventually("the base has moved", || async { group.is_checkpointed() }).await;
         cluster.network.repair();
         cluster.wait_equal(&[1, 2, 3]).await;
@@ -145,9 +145,7 @@ fn a_base_that_is_not_checked_at_the_start_is_found() {
         play.plant();
         cluster.damage(3, vec![WriteOp::delete(Family::State, keyspace::state_key(GROUP, 1, b"key"))]).await;
         cluster.crash(3).await;
-        match cluster.restart(3).await {
-            Ok(()) => cluster.wait_equal(&[1, 2, 3]).await,
-            Err(refusal) => assert!(refusal.contains("were written"), "{refusal}"),
-        }
+        play.restart(3).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
     });
 }

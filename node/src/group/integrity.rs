@@ -1,0 +1,286 @@
+//! Keeps a replica from being silently wrong.
+//!
+//! A comparison is an entry of the log. At its index every replica writes a checkpoint, which yields the tally of its
+//! state, asks the others for theirs (`compare`), and judges only itself (`verdict`). One that differs from a majority is
+//! damaged: it writes its records to a file (`set_aside`) and copies the state of another one (`repair`).
+//!
+//! Nothing here depends on a single event. The store asks every replica regularly whether it has work, and each step is
+//! derived from the state and from the last verdict on disk.
+
+mod compare;
+mod repair;
+pub mod set_aside;
+mod verdict;
+
+use crate::clock;
+use crate::engine::{Engine, Write, WriteOp};
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::group::replica::{Remedy, Replica};
+use crate::ids::{GroupId, NodeId};
+use crate::keyspace::{self, Family, GroupKind, MetaKey};
+use crate::machine::Walked;
+use crate::peer_v1 as pb;
+use crate::peer_v1::message::Body;
+use crate::storage_v1::Verdict;
+use crate::storage_v1::verdict::Finding;
+use crate::tally::Tally;
+use crate::transport::ReplySender;
+use dtkv_contract::v1;
+use parking_lot::Mutex;
+use set_aside::SetAside;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+/// Work that has no success is repeated after half an election timeout, and then after twice as long each time, up to so many
+/// doublings.
+const DOUBLINGS_MAX: u32 = 4;
+/// How long another replica may take to answer.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a replica knows about its state, and what is left to do.
+pub struct Integrity {
+    engine: Engine,
+    set_aside: Arc<SetAside>,
+    known: Mutex<Known>,
+}
+
+struct Known {
+    /// As it is on disk.
+    verdict: Verdict,
+    /// The index of the last comparison that the replica has applied, and when this was noticed.
+    latest: (u64, Instant),
+    /// The comparisons up to this index need no more work.
+    closed_index: u64,
+    /// The last comparison in which a majority was seen, and its tally.
+    majority: Option<(u64, Tally)>,
+    /// The last comparison has ended without a finding, because replicas have missed it.
+    is_inconclusive: bool,
+    is_read_back_due: bool,
+    /// When this replica last proposed a comparison.
+    proposed_at: Option<Instant>,
+    /// Why the last repair has not worked.
+    repair_failure: Option<String>,
+    /// The work that was begun last, how often in a row, and when it may be repeated.
+    attempts: Option<(Work, u32, Instant)>,
+    is_working: bool,
+}
+
+/// What a replica has to do next, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Work {
+    /// It is damaged and leads.
+    HandOver,
+    /// It is damaged.
+    Repair,
+    /// It has applied the comparison at this index.
+    Judge(u64),
+    /// It needs a comparison after the one at this index.
+    Request(u64),
+}
+
+impl Integrity {
+    /// Reads the last verdict, and marks the replica if that says so. To be called before it applies anything.
+    ///
+    /// # Errors
+    /// When the engine fails or the record is damaged.
+    pub fn open(
+        engine: Engine,
+        set_aside: Arc<SetAside>,
+        replica: &Replica,
+        is_new: bool,
+    ) -> io::Result<Integrity> {
+        let (id, epoch) = (replica.id(), replica.epoch());
+        let stored = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Verdict).encode())?;
+        let mut verdict: Verdict =
+            stored.map(|bytes| keyspace::decode_record(&bytes)).transpose()?.unwrap_or_default();
+        if is_new && (verdict.epoch, &*verdict.release) != (epoch, RELEASE) {
+            // An empty state needs no comparison.
+            verdict = Verdict { epoch, release: RELEASE.to_owned(), ..Verdict::default() };
+            engine.submit(Write { ops: vec![verdict_op(id, &verdict)], done: None });
+        }
+        if verdict.finding() == Finding::Damaged {
+            let remedy = match verdict.chosen_node_id {
+                0 => Remedy::Peers(Vec::new()),
+                node => Remedy::Chosen(NodeId(node)),
+            };
+            replica.mark_damaged(verdict.epoch, remedy, &verdict.detail);
+        }
+        let known = Known {
+            latest: (verdict.agreed_index, clock::now()),
+            closed_index: verdict.agreed_index,
+            majority: None,
+            // The tallies of an open dispute are gone.
+            is_inconclusive: verdict.finding() == Finding::Disputed,
+            is_read_back_due: false,
+            proposed_at: None,
+            repair_failure: None,
+            attempts: None,
+            is_working: false,
+            verdict,
+        };
+        Ok(Integrity { engine, set_aside, known: Mutex::new(known) })
+    }
+}
+
+fn verdict_op(id: GroupId, verdict: &Verdict) -> WriteOp {
+    WriteOp::put(
+        Family::Meta,
+        MetaKey::Group(id, GroupKind::Verdict).encode(),
+        keyspace::encode_record(verdict),
+    )
+}
+
+impl Group {
+    /// Whether the state of this replica cannot be trusted.
+    pub fn is_damaged(&self) -> bool {
+        self.0.replica.is_damaged()
+    }
+
+    /// What the replica should do now, if anything. Wakes nothing.
+    pub fn integrity_work(&self, now: Instant) -> Option<Work> {
+        let work = match self.is_damaged() {
+            true if self.is_leader() && self.has_successor() => Work::HandOver,
+            true => Work::Repair,
+            false => self.comparison_work(now)?,
+        };
+        let known = self.0.integrity.known.lock();
+        let must_wait = known.attempts.is_some_and(|(last, _, again)| last == work && now < again);
+        (!known.is_working && !must_wait && self.breakdown().is_none()).then_some(work)
+    }
+
+    /// Does the work on a task of its own.
+    pub fn begin_integrity_work(&self, work: Work) {
+        self.0.integrity.known.lock().is_working = true;
+        let group = self.clone();
+        tokio::spawn(async move {
+            match work {
+                Work::HandOver => group.hand_over_then_repair().await,
+                Work::Repair => group.repair().await,
+                Work::Judge(index) => group.judge(index).await,
+                Work::Request(_) => group.request_comparison().await,
+            }
+            let mut known = group.0.integrity.known.lock();
+            let repeats =
+                known.attempts.filter(|(last, ..)| *last == work).map_or(0, |(_, count, _)| count + 1);
+            let pause =
+                Duration::from_millis(group.0.options.election_timeout_min_ms << repeats.min(DOUBLINGS_MAX));
+            (known.attempts, known.is_working) = (Some((work, repeats, clock::now() + pause / 2)), false);
+        });
+    }
+
+    /// Answers a request of another replica about the state.
+    pub(super) fn answer_on_integrity(&self, from: NodeId, request: Body, call: u64, reply: ReplySender) {
+        let group = self.clone();
+        tokio::spawn(async move {
+            let answer = match request {
+                Body::TallyQuery(index) => Ok(Body::TallyReport(group.tally_report(index))),
+                // A replica that was removed may not know it.
+                _ if !group.member_nodes().contains(&from) => {
+                    Err(Failure::precondition(format!("{from} is not a member of {}", group.id())))
+                }
+                Body::CopyRequest(request) => {
+                    group.send_copy(from, request).await.map(|()| Body::Accepted(true))
+                }
+                _ => group.propose_comparison().await.map(|()| Body::Accepted(true)),
+            };
+            let body = answer.unwrap_or_else(|failure| Body::Refused(failure.message));
+            reply.send(pb::Message { call, ..group.message_of(body) });
+        });
+    }
+
+    async fn ask(&self, node: NodeId, request: Body, timeout: Duration) -> Result<Option<Body>, Failure> {
+        let call = self.0.transport.call_within(timeout, node, pb::Lane::Control, self.message_of(request));
+        call.await.map(|answer| answer.body)
+    }
+
+    /// Stores a verdict, unless it is the one that is known.
+    async fn save_verdict(&self, verdict: Verdict) -> Result<(), Failure> {
+        let verdict = Verdict { release: RELEASE.to_owned(), ..verdict };
+        let (done, written) = tokio::sync::oneshot::channel();
+        {
+            let mut known = self.0.integrity.known.lock();
+            // That a replica is damaged ends only with its epoch.
+            let stays = known.verdict.epoch == verdict.epoch
+                && known.verdict.finding() == Finding::Damaged
+                && verdict.finding() != Finding::Damaged;
+            if known.verdict == verdict
+                || stays
+                || known.verdict.epoch > verdict.epoch
+                || self.0.replica.is_closed()
+            {
+                return Ok(());
+            }
+            // Queued under the lock, so that the disk gets the verdicts in the same order.
+            let done = Box::new(move |result| drop(done.send(result)));
+            self.0
+                .integrity
+                .engine
+                .submit(Write { ops: vec![verdict_op(self.id(), &verdict)], done: Some(done) });
+            known.verdict = verdict;
+        }
+        written.await.map_err(|_| Failure::stopping(self.id()))?.map_err(internal)
+    }
+
+    /// The last verdict, if it is about the present state.
+    fn verdict(&self) -> Option<Verdict> {
+        let epoch = self.0.replica.epoch();
+        Some(self.0.integrity.known.lock().verdict.clone()).filter(|verdict| verdict.epoch == epoch)
+    }
+
+    /// What is known about the state, the details, and the index at which it last agreed with a majority.
+    pub fn integrity(&self) -> (v1::Integrity, String, u64) {
+        let (damage, verdict) = (self.0.replica.damage(), self.verdict());
+        let known = self.0.integrity.known.lock();
+        let (integrity, detail) = match (damage, verdict) {
+            (Some(damage), _) => match &known.repair_failure {
+                Some(failure) => {
+                    (v1::Integrity::Damaged, format!("{}; no repair so far: {failure}", damage.detail))
+                }
+                None => (v1::Integrity::Damaged, damage.detail),
+            },
+            (None, Some(verdict)) if verdict.finding() == Finding::Disputed => {
+                (v1::Integrity::Disputed, verdict.detail)
+            }
+            (None, Some(verdict)) if verdict.release == RELEASE => (v1::Integrity::Sound, String::new()),
+            (None, _) => (v1::Integrity::Unspecified, String::new()),
+        };
+        (integrity, detail, known.verdict.agreed_index)
+    }
+
+    /// Whether the replica has been compared since its records were last read back. Resets that.
+    pub fn take_read_back_due(&self) -> bool {
+        std::mem::take(&mut self.0.integrity.known.lock().is_read_back_due) && !self.is_damaged()
+    }
+
+    /// Reads the records from the disk, with rests. The replica is damaged if they are not those that it wrote.
+    pub async fn read_back(&self) {
+        let replica = self.0.replica.clone();
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || replica.read_back()).await {
+            tracing::warn!(group = %self.id(), %error, "reading the records back has failed");
+        }
+    }
+
+    /// Writes a checkpoint, and returns its index and the digest of its records. The group goes on meanwhile.
+    ///
+    /// # Errors
+    /// GROUP_NOT_READY when the replica is damaged, INTERNAL when the disk fails or turns out to be wrong.
+    pub async fn digest_of_disk(&self) -> Result<(u64, Walked), Failure> {
+        let replica = self.0.replica.clone();
+        replica.checkpoint_now().await.map_err(internal)?;
+        replica.check_sound()?;
+        blocking(move || replica.digest_of_base()).await
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten().map_err(internal)
+}
+
+fn internal(error: io::Error) -> Failure {
+    Failure::internal(error.to_string())
+}

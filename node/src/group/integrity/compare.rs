@@ -1,0 +1,169 @@
+//! Decides when the replicas of a group compare their states, and acts on the result.
+
+use super::verdict::{self, Outcome, Reports};
+use super::{ASK_TIMEOUT, RELEASE, Work};
+use crate::clock;
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::group::raft::Commands;
+use crate::group::replica::{Compared, Remedy};
+use crate::ids::NodeId;
+use crate::peer_v1::TallyReport;
+use crate::peer_v1::message::Body;
+use crate::planted::{self, Fault};
+use crate::storage_v1::Verdict;
+use crate::storage_v1::verdict::Finding;
+use dtkv_contract::v1::Consistency;
+use futures::future::join_all;
+use std::time::{Duration, Instant};
+
+/// How long a leader waits for another replica to say whether it is damaged, before it offers its leadership anyway.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
+
+impl Group {
+    pub(super) fn comparison_work(&self, now: Instant) -> Option<Work> {
+        let (replica, interval) = (&self.0.replica, self.0.options.compare_interval);
+        let ((written, compared), epoch) = (replica.written_and_compared(), replica.epoch());
+        let mut known = self.0.integrity.known.lock();
+        if compared > known.latest.0 {
+            known.latest = (compared, now);
+        }
+        let (latest, since) = known.latest;
+        let is_regular =
+            written > latest && interval.is_some_and(|interval| now.duration_since(since) >= interval);
+        let is_judged =
+            (known.verdict.epoch, &*known.verdict.release) == (epoch, RELEASE) && !known.is_inconclusive;
+        let is_open = latest > known.closed_index;
+        drop(known);
+        // Earlier releases would apply the entry differently, and could not answer.
+        let can_request = || replica.entry_format() > 0 && self.has_leader();
+        if (is_regular || !is_open && !is_judged) && can_request() {
+            return Some(Work::Request(latest));
+        }
+        // Not before its checkpoint has yielded the tally.
+        (is_open && replica.compared().1 >= latest).then_some(Work::Judge(latest))
+    }
+
+    pub(super) async fn request_comparison(&self) {
+        let requested = match self.leader() {
+            Some(leader) if leader != self.node_id() => {
+                self.ask(leader, Body::CompareRequest(true), ASK_TIMEOUT).await.map(drop)
+            }
+            _ => self.propose_comparison().await,
+        };
+        if let Err(failure) = requested {
+            tracing::debug!(group = %self.id(), %failure, "no comparison yet");
+        }
+    }
+
+    /// Puts a comparison into the log, unless there just was one: all replicas tend to ask at the same time.
+    pub(super) async fn propose_comparison(&self) -> Result<(), Failure> {
+        let (format, now) = (self.0.replica.entry_format(), clock::now());
+        if format == 0 || !self.is_leader() {
+            return Err(Failure::not_leader(self.id(), self.leader()));
+        }
+        {
+            let gap = Duration::from_millis(self.0.options.election_timeout_min_ms);
+            let proposed_at = &mut self.0.integrity.known.lock().proposed_at;
+            if proposed_at.is_some_and(|at| now < at + gap) {
+                return Ok(());
+            }
+            *proposed_at = Some(now);
+        }
+        let _use = self.keep_awake();
+        // A leader that has rested takes no entry before a quorum has confirmed it.
+        self.0.reads.permit(Consistency::Linearizable, now + ASK_TIMEOUT).await?;
+        let proposed = self.raft().write(Commands { format, compares: true, ..Commands::default() }).await;
+        proposed.map_err(|_| Failure::stopping(self.id()))
+    }
+
+    pub(super) fn tally_report(&self, index: u64) -> TallyReport {
+        let (compared, passed) = self.0.replica.compared();
+        let tally =
+            compared.iter().find(|compared| compared.index == index).map(|compared| compared.tally.into());
+        let majority = self.0.integrity.known.lock().majority.filter(|(at, _)| *at == index);
+        TallyReport {
+            tally,
+            majority: majority.map(|(_, tally)| tally.into()),
+            is_missed: tally.is_none() && passed >= index,
+            is_damaged: self.is_damaged(),
+        }
+    }
+
+    async fn ask_tally(&self, node: NodeId, index: u64, timeout: Duration) -> Option<TallyReport> {
+        if node == self.node_id() {
+            return Some(self.tally_report(index));
+        }
+        match self.ask(node, Body::TallyQuery(index), timeout).await {
+            Ok(Some(Body::TallyReport(report))) => Some(report),
+            _ => None,
+        }
+    }
+
+    /// Whether the replica on that node says that it is damaged.
+    pub(in crate::group) async fn is_damaged_on(&self, node: NodeId) -> bool {
+        self.ask_tally(node, 0, PROBE_TIMEOUT).await.is_some_and(|report| report.is_damaged)
+    }
+
+    /// Asks the voters for their tallies at the index of a comparison, and judges this replica by them.
+    pub(super) async fn judge(&self, index: u64) {
+        let Some(own) = self.0.replica.compared().0.into_iter().find(|compared| compared.index == index)
+        else {
+            return self.close_comparison(index, false);
+        };
+        let ask = async |node| Some((node, self.ask_tally(node, index, ASK_TIMEOUT).await?));
+        let asked = own.members.voter_ids().chain([self.node_id()]);
+        let reports: Reports = join_all(asked.map(ask)).await.into_iter().flatten().collect();
+        let outcome = verdict::outcome(&own.members, &reports);
+        if let Some(verdict) = self.conclude(&own, &outcome, &reports)
+            && let Err(failure) = self.save_verdict(verdict).await
+        {
+            return tracing::warn!(group = %self.id(), %failure, "cannot store the result of a comparison");
+        }
+        let has_all =
+            || own.members.voter_ids().all(|node| reports.get(&node).is_some_and(|r| r.tally.is_some()));
+        match outcome {
+            Outcome::Majority(_) => self.close_comparison(index, true),
+            _ if verdict::is_open(&own.members, &reports) => {}
+            _ => self.close_comparison(index, has_all()),
+        }
+    }
+
+    fn conclude(&self, own: &Compared, outcome: &Outcome, reports: &Reports) -> Option<Verdict> {
+        let (id, index, epoch) = (self.id(), own.index, own.epoch);
+        let mut known = self.0.integrity.known.lock();
+        let (mut agreed_index, was_disputed) =
+            (known.verdict.agreed_index, known.verdict.finding() == Finding::Disputed);
+        if let Outcome::Majority(tally) = outcome {
+            known.majority = Some((index, *tally));
+        }
+        drop(known);
+        let tallies = verdict::describe(index, reports);
+        let (finding, detail) = match *outcome {
+            Outcome::Majority(tally) if tally == own.tally || planted::has(Fault::DifferenceIgnored) => {
+                agreed_index = index;
+                (Finding::Agreed, String::new())
+            }
+            Outcome::Majority(tally) => {
+                let detail = format!("its state differs from that of a majority: {tallies}");
+                let agreeing = reports.iter().filter(|(_, report)| report.tally == Some(tally.into()));
+                let remedy = Remedy::Peers(agreeing.map(|(node, _)| *node).collect());
+                self.0.replica.mark_damaged(epoch, remedy, &detail).then_some((Finding::Damaged, detail))?
+            }
+            Outcome::Dispute => {
+                if !was_disputed {
+                    tracing::error!(group = %id, tallies, "the replicas differ, and no majority agrees so far");
+                }
+                (Finding::Disputed, format!("no majority has the same state: {tallies}"))
+            }
+            Outcome::TooFew => return None,
+        };
+        Some(Verdict { epoch, finding: finding.into(), detail, agreed_index, ..Verdict::default() })
+    }
+
+    fn close_comparison(&self, index: u64, is_conclusive: bool) {
+        let mut known = self.0.integrity.known.lock();
+        (known.closed_index, known.is_inconclusive, known.is_read_back_due) = (index, !is_conclusive, true);
+        self.0.metrics.comparisons.inc_by(is_conclusive.into());
+    }
+}

@@ -1,0 +1,200 @@
+//! Gets a sound state for a damaged replica. Its log and its vote stay as they are.
+
+use super::{ASK_TIMEOUT, blocking, internal};
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::group::network::snapshot_header;
+use crate::group::raft::SnapshotMeta;
+use crate::group::replica::{Remedy, Replica};
+use crate::group::snapshot::{Received, SnapshotHandle};
+use crate::ids::NodeId;
+use crate::peer_v1 as pb;
+use crate::peer_v1::message::Body;
+use crate::planted::{self, Fault};
+use crate::storage_v1::Verdict;
+use crate::storage_v1::verdict::Finding;
+use dtkv_contract::v1::Integrity;
+use std::io;
+use std::time::Duration;
+
+/// How long a damaged leader waits for its successor.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Group {
+    pub(super) async fn hand_over_then_repair(&self) {
+        self.hand_over(HANDOVER_TIMEOUT).await;
+        self.repair().await;
+    }
+
+    /// Begins a repair, unless a new state is already on its way.
+    pub(super) async fn repair(&self) {
+        let Some(damage) = self.0.replica.damage().filter(|_| self.0.receiving.try_lock().is_ok()) else {
+            return;
+        };
+        let begun = async {
+            // First, so that no copy is sent in vain.
+            self.set_aside_if_doubted().await?;
+            match damage.remedy {
+                Remedy::Memory => self.repair_from(Replica::store_machine).await,
+                Remedy::Chosen(node) => self.request_copy([node], true).await,
+                Remedy::Peers(first) => {
+                    let others = self.member_nodes().into_iter().filter(|node| !first.contains(node));
+                    self.request_copy(first.iter().copied().chain(others), false).await
+                }
+            }
+        };
+        if let Err(failure) = begun.await {
+            self.note_repair_failure(failure);
+        }
+    }
+
+    /// Shows in the status why the replica is still damaged.
+    pub(in crate::group) fn note_repair_failure(&self, failure: Failure) -> Failure {
+        let earlier = self.0.integrity.known.lock().repair_failure.replace(failure.message.clone());
+        if earlier.is_none() {
+            tracing::warn!(group = %self.id(), %failure, "cannot replace the state of the replica yet");
+        }
+        failure
+    }
+
+    /// Writes the base to a file if it is damaged or disputed, because it is about to be replaced.
+    pub(in crate::group) async fn set_aside_if_doubted(&self) -> Result<(), Failure> {
+        let (integrity, _, _) = self.integrity();
+        if !matches!(integrity, Integrity::Damaged | Integrity::Disputed)
+            || planted::has(Fault::NothingSetAside)
+        {
+            return Ok(());
+        }
+        let (replica, set_aside) = (self.0.replica.clone(), self.0.integrity.set_aside.clone());
+        let reason = replica.damage().map(|damage| damage.detail).or_else(|| Some(self.verdict()?.detail));
+        replica.checkpoint_now().await.map_err(internal)?;
+        blocking(move || {
+            let (viewed, records) = replica.view();
+            set_aside.write(replica.id(), viewed, &reason.unwrap_or_default(), records)
+        })
+        .await
+    }
+
+    async fn request_copy(
+        &self,
+        sources: impl IntoIterator<Item = NodeId>,
+        is_chosen: bool,
+    ) -> Result<(), Failure> {
+        let mut refusals = Vec::new();
+        for node in sources.into_iter().filter(|node| *node != self.node_id()) {
+            let (index_min, index_max) = self.0.replica.repairable_indexes().into_inner();
+            let request = Body::CopyRequest(pb::CopyRequest { index_min, index_max, is_chosen });
+            match self.ask(node, request, ASK_TIMEOUT).await {
+                Ok(_) => return Ok(()),
+                Err(failure) => refusals.push(failure.message),
+            }
+        }
+        let why =
+            if refusals.is_empty() { "the group has no other one".to_owned() } else { refusals.join("; ") };
+        Err(Failure::precondition(format!("no replica sends its state ({why})")))
+    }
+
+    /// Begins to send the last checkpoint to a damaged replica.
+    pub(super) async fn send_copy(&self, to: NodeId, request: pb::CopyRequest) -> Result<(), Failure> {
+        let (id, replica) = (self.id(), &self.0.replica);
+        match self.integrity().0 {
+            Integrity::Damaged => return Err(Failure::precondition("its own state is damaged")),
+            Integrity::Disputed if !request.is_chosen => {
+                return Err(Failure::precondition("its own state is disputed"));
+            }
+            _ if self.0.transport.is_sending_snapshot(to, id) => return Ok(()),
+            _ => {}
+        }
+        if replica.checkpointed().is_none_or(|id| id.index() < request.index_min) {
+            replica.checkpoint_now().await.map_err(internal)?;
+        }
+        let snapshot = replica.current_snapshot().await.map_err(internal)?;
+        let fits = |meta: &SnapshotMeta| {
+            meta.last_log_id.is_some_and(|id| (request.index_min..=request.index_max).contains(&id.index()))
+        };
+        let Some((meta, SnapshotHandle::Outgoing(records))) = snapshot.filter(|(meta, _)| fits(meta)) else {
+            let pb::CopyRequest { index_min, index_max, .. } = request;
+            return Err(Failure::precondition(format!(
+                "it has no checkpoint between {index_min} and {index_max}"
+            )));
+        };
+        let header = pb::SnapshotHeader { is_copy: true, ..snapshot_header(id, self.generation(), &meta) };
+        let sending = self.0.transport.send_snapshot(to, header, records);
+        tokio::spawn(async move {
+            if let Err(failure) = sending.await {
+                tracing::warn!(group = %id, %failure, "cannot send the state to a damaged replica");
+            }
+        });
+        Ok(())
+    }
+
+    /// Replaces the damaged state by records that this node has stored under a new epoch.
+    pub(in crate::group) async fn replace_state(
+        &self,
+        meta: &SnapshotMeta,
+        received: Received,
+    ) -> Result<(), Failure> {
+        let repaired = self.0.replica.repair(meta, received, self.0.log.clone()).await;
+        repaired.map_err(|error| {
+            self.note_repair_failure(Failure::precondition(format!("{}: {error}", self.id())))
+        })?;
+        self.0.integrity.known.lock().repair_failure = None;
+        self.0.metrics.repairs.inc();
+        tracing::warn!(group = %self.id(), tally = %received.tally, "the state of the replica has been replaced");
+        Ok(())
+    }
+
+    /// Replaces the damaged state by records that the replica has itself.
+    async fn repair_from(
+        &self,
+        store: fn(&Replica) -> io::Result<(SnapshotMeta, Received)>,
+    ) -> Result<(), Failure> {
+        let (_turn, _use) = (self.0.receiving.lock().await, self.keep_awake());
+        if !self.is_damaged() {
+            return Ok(());
+        }
+        let replica = self.0.replica.clone();
+        let (meta, received) = blocking(move || store(&replica)).await?;
+        let replaced = self.replace_state(&meta, received).await;
+        if self.0.replica.epoch() != received.epoch {
+            let delete = received.place.delete_op(self.id(), received.epoch);
+            received.place.write(&self.0.integrity.engine, vec![delete]).await.map_err(internal)?;
+        }
+        replaced
+    }
+
+    /// A person has decided that the state on this node is the one to keep. Must run to its end.
+    ///
+    /// # Errors
+    /// PRECONDITION when the node is not a member, or the replica's own records cannot be loaded.
+    pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
+        if source == self.node_id() {
+            return match self.0.replica.damage() {
+                Some(damage) if damage.remedy == Remedy::Memory => {
+                    self.repair_from(Replica::store_machine).await
+                }
+                _ => self.repair_from(Replica::store_base).await,
+            };
+        }
+        if !self.member_nodes().contains(&source) {
+            let message = format!("{source} is not a member of {}; dtkv group members lists them", self.id());
+            return Err(Failure::precondition(message));
+        }
+        // So that the file has everything.
+        self.0.replica.checkpoint_now().await.map_err(internal)?;
+        let (epoch, detail) =
+            (self.0.replica.epoch(), format!("an administrator has chosen the state of {source}"));
+        if !self.0.replica.mark_damaged(epoch, Remedy::Chosen(source), &detail) {
+            let message = format!(
+                "the replica of {} is installing a snapshot; nothing was changed, try again",
+                self.id()
+            );
+            return Err(Failure::precondition(message));
+        }
+        let (finding, agreed_index) = (Finding::Damaged.into(), self.integrity().2);
+        let verdict =
+            Verdict { epoch, finding, detail, agreed_index, chosen_node_id: source.0, ..Verdict::default() };
+        self.0.integrity.known.lock().attempts = None;
+        self.save_verdict(verdict).await
+    }
+}

@@ -1,0 +1,144 @@
+//! Lets the replicas of this node compare, read back and repair their states, at a pace that thousands of them can share.
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::group::integrity::set_aside::{self, SetAside};
+use crate::group::replica::read_back;
+use crate::ids::{GroupId, NodeId};
+use crate::store::{Inner, Store};
+use dtkv_contract::v1;
+use std::io;
+use std::sync::Weak;
+use std::time::Duration;
+
+/// Replicas that may begin work in one round. After an upgrade all groups are due, and each comparison wakes one.
+const BEGUN_PER_ROUND: usize = 16;
+/// Parked replicas are asked in one of so many rounds.
+const PARKED_ROUNDS: u32 = 4;
+/// The time between two passes of the reader is that of so many rounds.
+const READ_BACK_ROUNDS: u32 = 8;
+
+fn round_time(store: &Weak<Inner>) -> Option<Duration> {
+    store.upgrade().map(|inner| Duration::from_millis(inner.options.group.heartbeat_interval_ms))
+}
+
+/// Begins the work that is due, until the store is dropped.
+pub(super) async fn run(store: Weak<Inner>) {
+    let Some(interval) = round_time(&store) else { return };
+    for round in (0..PARKED_ROUNDS).cycle() {
+        tokio::time::sleep(interval).await;
+        let Some(inner) = store.upgrade() else { return };
+        let (now, groups) = (clock::now(), inner.groups.read());
+        let asked =
+            groups.values().filter(|group| !group.is_parked() || group.id().0 % PARKED_ROUNDS == round);
+        let mut due: Vec<_> = asked.filter_map(|group| Some((group.integrity_work(now)?, group))).collect();
+        due.sort_by_key(|(work, _)| *work);
+        due.into_iter().take(BEGUN_PER_ROUND).for_each(|(work, group)| group.begin_integrity_work(work));
+    }
+}
+
+/// Reads back the records of one replica after the other, with a hundredth of a core at most.
+pub(super) async fn read_back(store: Weak<Inner>) {
+    let Some(interval) = round_time(&store) else { return };
+    loop {
+        let Some(this) = store.upgrade().map(Store) else { return };
+        if let Err(failure) = this.with_set_aside(SetAside::refresh).await {
+            tracing::debug!(%failure, "cannot count the states that were set aside");
+        }
+        let due: Vec<GroupId> =
+            this.0.groups.read().values().filter(|group| group.take_read_back_due()).map(Group::id).collect();
+        drop(this);
+        for id in due {
+            let Some(Ok(group)) = store.upgrade().map(|inner| Store(inner).group(id)) else { continue };
+            let began = clock::now();
+            group.read_back().await;
+            drop(group);
+            // The reader rests as well, so this leaves it a tenth of a tenth.
+            tokio::time::sleep(began.elapsed() * read_back::REST).await;
+        }
+        tokio::time::sleep(interval * READ_BACK_ROUNDS).await;
+    }
+}
+
+impl Store {
+    /// A digest over the state of a replica.
+    ///
+    /// # Errors
+    /// GROUP_NOT_FOUND, or GROUP_NOT_READY when the replica is damaged.
+    pub async fn tree_digest(
+        &self,
+        request: v1::TreeDigestRequest,
+    ) -> Result<v1::TreeDigestResponse, Failure> {
+        let group = self.group(GroupId(request.group_id))?;
+        let _turn = self.0.digests.acquire().await;
+        let (applied_index, walked) = group.digest_of_disk().await?;
+        Ok(v1::TreeDigestResponse { applied_index, digest: walked.digest.to_string(), nodes: walked.nodes })
+    }
+
+    /// Keeps the state that a person has chosen.
+    ///
+    /// # Errors
+    /// GROUP_NOT_FOUND, or PRECONDITION when the source is not a member or its own records cannot be loaded.
+    pub async fn repair_replica(
+        &self,
+        request: v1::RepairReplicaRequest,
+    ) -> Result<v1::RepairReplicaResponse, Failure> {
+        self.group(GroupId(request.group_id))?.keep_state_of(NodeId(request.source_node_id)).await?;
+        Ok(v1::RepairReplicaResponse {})
+    }
+
+    /// The group of a state that was set aside; None if none can have this name.
+    pub fn set_aside_group(name: &str) -> Option<GroupId> {
+        set_aside::group_of(name)
+    }
+
+    /// The states that this node has set aside.
+    ///
+    /// # Errors
+    /// INTERNAL when the disk fails.
+    pub async fn list_set_aside(&self) -> Result<v1::ListSetAsideResponse, Failure> {
+        Ok(v1::ListSetAsideResponse { states: self.with_set_aside(SetAside::list).await? })
+    }
+
+    /// A part of a state that was set aside.
+    ///
+    /// # Errors
+    /// PRECONDITION when there is none of this name.
+    pub async fn read_set_aside(
+        &self,
+        request: v1::ReadSetAsideRequest,
+    ) -> Result<v1::ReadSetAsideResponse, Failure> {
+        let data = self.with_set_aside(move |files| files.read(&request.name, request.offset)).await?;
+        Ok(v1::ReadSetAsideResponse { data: data.into() })
+    }
+
+    /// Deletes a state that was set aside.
+    ///
+    /// # Errors
+    /// INTERNAL when the disk fails.
+    pub async fn remove_set_aside(
+        &self,
+        request: v1::RemoveSetAsideRequest,
+    ) -> Result<v1::RemoveSetAsideResponse, Failure> {
+        Ok(v1::RemoveSetAsideResponse {
+            removed: self.with_set_aside(move |files| files.remove(&request.name)).await?,
+        })
+    }
+
+    async fn with_set_aside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&SetAside) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let files = self.0.set_aside.clone();
+        let done =
+            tokio::task::spawn_blocking(move || work(&files)).await.map_err(io::Error::other).flatten();
+        done.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Failure::precondition(format!(
+                "{} has set no state of this name aside; list them first",
+                self.node_id()
+            )),
+            _ => Failure::internal(format!("cannot use the states that were set aside: {error}")),
+        })
+    }
+}

@@ -1,0 +1,311 @@
+//! Replicas whose records were changed in a way that RocksDB's checksums cannot see.
+
+use super::{Play, finds, play};
+use crate::engine::WriteOp;
+use crate::group::Group;
+use crate::group::base::Place;
+use crate::ids::NodeId;
+use crate::keyspace::{self, FORMAT_VERSION, Family, GroupKind, MetaKey};
+use crate::planted::Fault;
+use crate::storage_v1::Applied;
+use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
+use crate::store::simulation::nemesis::change_members;
+use crate::store::simulation::network::Flow;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{self, Consistency, Integrity};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const ALL: [u64; 3] = [1, 2, 3];
+
+fn holds<F: Future<Output = ()>>(setup: &Setup, script: impl FnOnce(Play) -> F) {
+    assert_eq!(play(setup, None, script), Vec::<String>::new());
+}
+
+fn group(cluster: &Cluster, id: u64) -> Group {
+    cluster.group(id).expect("it runs")
+}
+
+fn integrity(cluster: &Cluster, id: u64) -> Integrity {
+    group(cluster, id).status_now().integrity()
+}
+
+fn repairs(cluster: &Cluster, id: u64) -> u64 {
+    cluster.store(id).expect("it runs").0.metrics.repairs.get()
+}
+
+/// The keys `a` and `b` are in the bases of all replicas, which are in the newest format.
+async fn prepare(cluster: &Cluster) {
+    let is_newest =
+        |id: &u64| cluster.store(*id).is_some_and(|store| store.0.engine.format() == FORMAT_VERSION);
+    eventually("the newest format", || async { ALL.iter().all(is_newest) }).await;
+    for key in ["a", "b"] {
+        cluster.put_somewhere(key, key.as_bytes()).await;
+    }
+    cluster.wait_checkpointed(&ALL).await;
+}
+
+async fn delete_record(cluster: &Cluster, id: u64, key: &str) {
+    let key = keyspace::state_key(GROUP, cluster.epochs(id)[0], key.as_bytes());
+    cluster.damage(id, vec![WriteOp::delete(Family::State, key)]).await;
+}
+
+/// A node starts on a base that lacks a key, as an earlier release could have left it: without a tally or a verdict.
+async fn upgrade_without(play: &Play, id: u64, key: &str) {
+    let cluster = &play.cluster;
+    cluster.network.audit.excuse(id);
+    let engine = cluster.store(id).expect("it runs").0.engine.clone();
+    group(cluster, id).shutdown().await;
+    delete_record(cluster, id, key).await;
+    let progress = Place::Apart.progress(&engine, GROUP).expect("a read").expect("a base");
+    cluster.damage(id, vec![Place::Apart.progress_op(GROUP, &Applied { tally: None, ..progress })]).await;
+    let verdict = MetaKey::Group(GROUP, GroupKind::Verdict).encode();
+    engine.write(vec![WriteOp::delete(Family::Meta, verdict)]).await.expect("a write");
+    drop(engine);
+    cluster.crash(id).await;
+    play.restart(id).await;
+}
+
+/// Waits until these replicas are sound and have the same state, in memory and on disk.
+async fn wait_sound(cluster: &Cluster, nodes: &[u64]) {
+    eventually("all replicas are sound and equal", || async {
+        let mut digests = Vec::new();
+        for id in nodes.iter().copied().filter(|id| integrity(cluster, *id) == Integrity::Sound) {
+            let on_disk = group(cluster, id).digest_of_disk().await;
+            digests.extend(on_disk.map(|(index, walked)| (index, walked.digest, walked.nodes)));
+            digests.extend(group(cluster, id).digest());
+        }
+        digests.len() == 2 * nodes.len() && digests.iter().all(|digest| *digest == digests[0])
+    })
+    .await;
+}
+
+/// The keys among `a` and `b` in each state that a node has set aside.
+async fn set_aside(cluster: &Cluster, id: u64) -> Vec<Vec<&'static str>> {
+    let (store, mut states) = (cluster.store(id).expect("it runs"), Vec::new());
+    for state in store.list_set_aside().await.expect("a list").states {
+        let read = store.read_set_aside(v1::ReadSetAsideRequest { name: state.name, offset: 0 }).await;
+        let text = String::from_utf8_lossy(&read.expect("a file").data).into_owned();
+        states
+            .push(["a", "b"].into_iter().filter(|key| text.contains(&format!(r#""key":"{key}""#))).collect());
+    }
+    states
+}
+
+async fn keep_state_of(cluster: &Cluster, source: u64, nodes: &[u64]) {
+    for id in nodes {
+        let request = v1::RepairReplicaRequest { group_id: GROUP.0, source_node_id: source };
+        cluster.store(*id).expect("it runs").repair_replica(request).await.expect("it is accepted");
+    }
+}
+
+/// n3 lacks a key after an upgrade. Its repair is held up while the group goes on.
+async fn outvoted(play: Play) {
+    let cluster = &play.cluster;
+    prepare(cluster).await;
+    cluster.lead(1).await;
+    play.plant();
+    cluster.network.stall_snapshots(0);
+    upgrade_without(&play, 3, "a").await;
+    let is_judged = || matches!(integrity(cluster, 3), Integrity::Damaged | Integrity::Sound);
+    eventually("n3 has a verdict", || async { is_judged() }).await;
+    if let Ok(found) = cluster.get(3, "a", Consistency::Stale).await {
+        return play.violation(&format!("n3 answers a read with {found:?}"));
+    }
+    let offered =
+        group(cluster, cluster.leader().await).transfer_leader(Some(NodeId(3)), Duration::from_secs(2)).await;
+    assert!(offered.is_err(), "n3 has taken the leadership");
+    eventually("a copy is on its way", || async { cluster.network.counts().contains_key("snapshots begun") })
+        .await;
+    for number in 0..20 {
+        cluster.put_somewhere(&format!("later{number}"), b"after the copy").await;
+    }
+    let applied = group(cluster, cluster.leader().await).applied_index();
+    eventually("n3 has passed them", || async { group(cluster, 3).applied_index() >= applied }).await;
+    cluster.network.repair();
+    wait_sound(cluster, &ALL).await;
+    let found = (repairs(cluster, 3), set_aside(cluster, 3).await);
+    if found != (1, vec![vec!["b"]]) {
+        play.violation(&format!("the repairs of n3, and what it has set aside: {found:?}"));
+    }
+    cluster.crash(3).await;
+    play.restart(3).await;
+    assert_eq!((integrity(cluster, 3), set_aside(cluster, 3).await), (Integrity::Sound, found.1));
+    wait_sound(cluster, &ALL).await;
+}
+
+#[test]
+fn a_difference_that_is_ignored_is_found() {
+    finds(Fault::DifferenceIgnored, outvoted);
+}
+
+#[test]
+fn a_damaged_replica_that_serves_is_found() {
+    finds(Fault::DamagedReplicaServes, outvoted);
+}
+
+#[test]
+fn a_repair_that_skips_the_log_is_found() {
+    finds(Fault::RepairSkipsLog, outvoted);
+}
+
+#[test]
+fn a_state_that_is_not_set_aside_is_found() {
+    finds(Fault::NothingSetAside, outvoted);
+}
+
+#[test]
+fn a_verdict_outlasts_a_restart() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        cluster.network.stall_snapshots(0);
+        upgrade_without(&play, 3, "a").await;
+        eventually("a copy is on its way", || async {
+            cluster.network.counts().contains_key("snapshots begun")
+        })
+        .await;
+        cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+        cluster.crash(3).await;
+        play.restart(3).await;
+        let refused = cluster.get(3, "a", Consistency::Stale).await.expect_err("it is still damaged");
+        assert_eq!((refused.reason, integrity(cluster, 3)), (Reason::GroupNotReady, Integrity::Damaged));
+        cluster.network.repair();
+        wait_sound(cluster, &ALL).await;
+    });
+}
+
+#[test]
+fn a_damaged_replica_passes_on_the_entries_that_it_alone_has() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        cluster.lead(1).await;
+        cluster.network.set_all(2, &cluster.ids(), Flow::Cut);
+        cluster.put_somewhere("key", b"only on n1 and n3").await;
+        cluster.wait_checkpointed(&[1, 3]).await;
+        cluster.crash(1).await;
+        delete_record(cluster, 3, "a").await;
+        cluster.crash(3).await;
+        play.restart(3).await;
+        assert_eq!(integrity(cluster, 3), Integrity::Damaged);
+        cluster.network.repair();
+        wait_sound(cluster, &[2, 3]).await;
+        play.expect("key", "only on n1 and n3").await;
+        play.expect("a", "a").await;
+    });
+}
+
+#[test]
+fn a_damaged_leader_hands_over() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        cluster.lead(1).await;
+        cluster.network.stall_snapshots(0);
+        keep_state_of(cluster, 2, &[2]).await;
+        cluster.damage(1, Vec::new()).await;
+        keep_state_of(cluster, 2, &[1]).await;
+        assert!(cluster.put(1, "key", "1").await.is_err_and(|failure| !failure.outcome_unknown));
+        cluster.leader_among(&[2, 3]).await;
+        cluster.network.repair();
+        wait_sound(cluster, &ALL).await;
+    });
+}
+
+#[test]
+fn without_a_majority_nothing_is_replaced_until_a_person_chooses() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        // Nobody can compare before both have started.
+        [2, 3].iter().for_each(|id| cluster.network.set_all(*id, &cluster.ids(), Flow::Cut));
+        upgrade_without(&play, 2, "a").await;
+        upgrade_without(&play, 3, "b").await;
+        cluster.network.repair();
+        let has_all =
+            |id: &u64| ALL.iter().all(|n| group(cluster, *id).integrity().1.contains(&format!("n{n} has")));
+        eventually("all know of the dispute", || async { ALL.iter().all(has_all) }).await;
+        for id in ALL {
+            assert_eq!(
+                (integrity(cluster, id), set_aside(cluster, id).await.len()),
+                (Integrity::Disputed, 0)
+            );
+        }
+        keep_state_of(cluster, 1, &ALL).await;
+        wait_sound(cluster, &ALL).await;
+        assert_eq!([set_aside(cluster, 2).await, set_aside(cluster, 3).await], [[["b"]], [["a"]]]);
+        play.expect("a", "a").await;
+        play.expect("b", "b").await;
+    });
+}
+
+/// The same fault in every replica leaves no sound base, but their memory is right.
+#[test]
+fn records_that_disappear_under_running_replicas_are_written_again() {
+    let mut setup = Setup::script();
+    setup.group.compare_interval = Some(Duration::from_millis(100));
+    holds(&setup, async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        for id in ALL {
+            delete_record(cluster, id, "a").await;
+        }
+        cluster.put_somewhere("key", b"causes a comparison").await;
+        eventually("all have repaired themselves", || async {
+            ALL.iter().all(|id| repairs(cluster, *id) == 1)
+        })
+        .await;
+        wait_sound(cluster, &ALL).await;
+        play.expect("a", "a").await;
+    });
+}
+
+#[test]
+fn the_only_replica_serves_again_when_a_person_accepts_its_records() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        change_members(cluster, &[1]).await.expect("a group with one member");
+        cluster.wait_checkpointed(&[1]).await;
+        cluster.network.audit.excuse(1);
+        delete_record(cluster, 1, "a").await;
+        cluster.crash(1).await;
+        play.restart(1).await;
+        let says_why = || group(cluster, 1).integrity().1.contains("the group has no other one");
+        eventually("it says why it is not repaired", || async { says_why() }).await;
+        keep_state_of(cluster, 1, &[1]).await;
+        wait_sound(cluster, &[1]).await;
+        play.expect("b", "b").await;
+    });
+}
+
+#[test]
+fn replicas_compare_after_a_snapshot_and_after_writes_but_not_while_idle() {
+    let mut setup = Setup::script();
+    holds(&setup, async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+        cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
+        assert_eq!(cluster.comparisons(), 0);
+        cluster.network.repair();
+        eventually("n3 has compared", || async { group(cluster, 3).status_now().compared_index > 0 }).await;
+    });
+    setup.group.compare_interval = Some(Duration::from_millis(50));
+    setup.group.park_after = Some(Duration::from_millis(20));
+    holds(&setup, async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        let written = group(cluster, 1).status_now().applied_index;
+        cluster.put_somewhere("key", b"1").await;
+        let is_done =
+            |id: &u64| group(cluster, *id).is_parked() && group(cluster, *id).integrity().2 > written + 1;
+        eventually("all have compared, and rest", || async { ALL.iter().all(is_done) }).await;
+        let (term, last) = (group(cluster, 1).term(), group(cluster, 1).status_now().last_index);
+        // Forty intervals. One request may have been on its way.
+        sleep(Duration::from_secs(2)).await;
+        let status = group(cluster, 1).status_now();
+        assert!(status.last_index <= last + 1 + status.term - term, "{status:?}");
+    });
+}
