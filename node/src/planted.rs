@@ -56,6 +56,8 @@ pub enum Fault {
     DamagedReplicaServes,
     /// A repaired replica does not apply the entries after the copy that it got.
     RepairSkipsLog,
+    /// A leader whose state is disputed sends it as a snapshot.
+    DisputedStateSent,
     /// A state in doubt is replaced without being set aside.
     NothingSetAside,
     /// A membership change ignores the expected configuration index.

@@ -278,6 +278,10 @@ impl Store {
         if self.0.options.memory.is_low() {
             return Err(Failure::overloaded(self.memory_message(), SPACE_RETRY_AFTER_MS));
         }
+        self.check_disk_space()
+    }
+
+    fn check_disk_space(&self) -> Result<(), Failure> {
         if !self.0.engine.is_disk_low() {
             return Ok(());
         }

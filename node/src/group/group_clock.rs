@@ -39,15 +39,23 @@ impl GroupClock {
     /// The leader of `term` read `clock_ms` at `now` or earlier. Calls come in the order of terms, from one
     /// thread at a time.
     pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) {
-        // A started millisecond counts in full here and not at all in `at`, so that rounding never makes the
-        // clock run ahead.
-        let elapsed_ms = self.elapsed(now).as_nanos().div_ceil(1_000_000) as i64;
-        let base_ms = clock_ms as i64 - elapsed_ms;
+        let base_ms = self.base_for(clock_ms, now);
         if self.term.swap(term, Ordering::AcqRel) == term || planted::has(Fault::ClockNotSetBack) {
             self.base_ms.fetch_max(base_ms, Ordering::AcqRel);
         } else {
             self.base_ms.store(base_ms, Ordering::Release);
         }
+    }
+
+    /// The clock showed `clock_ms` or more at some earlier time, in whichever term.
+    pub fn raise(&self, clock_ms: u64, now: Instant) {
+        self.base_ms.fetch_max(self.base_for(clock_ms, now), Ordering::AcqRel);
+    }
+
+    fn base_for(&self, clock_ms: u64, now: Instant) -> i64 {
+        // A started millisecond counts in full here and not at all in `at`, so that rounding never makes the
+        // clock run ahead.
+        clock_ms as i64 - self.elapsed(now).as_nanos().div_ceil(1_000_000) as i64
     }
 
     /// Time until the clock shows `clock_ms`; zero if it does already.

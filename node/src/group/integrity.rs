@@ -63,6 +63,8 @@ struct Known {
     proposed_at: Option<Instant>,
     /// Why the last repair has not worked.
     repair_failure: Option<String>,
+    /// The replica that last agreed to send its state.
+    source: Option<NodeId>,
     /// The work that was begun last, how often in a row, and when it may be repeated.
     attempts: Option<(Work, u32, Instant)>,
     is_working: bool,
@@ -108,6 +110,7 @@ impl Integrity {
             };
             replica.mark_damaged(verdict.epoch, remedy, &verdict.detail);
         }
+        replica.note_verdict(verdict.epoch, verdict.finding() == Finding::Disputed);
         let known = Known {
             latest: (verdict.agreed_index, clock::now()),
             closed_index: verdict.agreed_index,
@@ -117,6 +120,7 @@ impl Integrity {
             is_read_back_due: false,
             proposed_at: None,
             repair_failure: None,
+            source: None,
             attempts: None,
             is_working: false,
             verdict,
@@ -137,6 +141,14 @@ impl Group {
     /// Whether the state of this replica cannot be trusted.
     pub fn is_damaged(&self) -> bool {
         self.0.replica.is_damaged()
+    }
+
+    /// Checks whether the replica has room for more entries. A damaged one purges nothing, and must not fill the disk of
+    /// all groups while it waits for a repair. It falls behind instead, and gets a snapshot in the end.
+    pub(super) fn check_log_room(&self) -> Result<(), Failure> {
+        let log = &self.0.log;
+        let is_full = || log.has_outgrown(self.0.options.log_bytes_max) && !log.has_disk_space();
+        self.0.replica.check_sound().or_else(|failure| if is_full() { Err(failure) } else { Ok(()) })
     }
 
     /// What the replica should do now, if anything. Wakes nothing.
@@ -184,7 +196,10 @@ impl Group {
                 Body::CopyRequest(request) => {
                     group.send_copy(from, request).await.map(|()| Body::Accepted(true))
                 }
-                _ => group.propose_comparison().await.map(|()| Body::Accepted(true)),
+                Body::CompareRequest(after) => {
+                    group.propose_comparison(after).await.map(|()| Body::Accepted(true))
+                }
+                _ => Err(Failure::invalid("a replica does not answer this kind of message")),
             };
             let body = answer.unwrap_or_else(|failure| Body::Refused(failure.message));
             reply.send(pb::Message { call, ..group.message_of(body) });
@@ -219,6 +234,7 @@ impl Group {
                 .integrity
                 .engine
                 .submit(Write { ops: vec![verdict_op(self.id(), &verdict)], done: Some(done) });
+            self.0.replica.note_verdict(verdict.epoch, verdict.finding() == Finding::Disputed);
             known.verdict = verdict;
         }
         written.await.map_err(|_| Failure::stopping(self.id()))?.map_err(internal)

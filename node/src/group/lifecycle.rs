@@ -227,9 +227,14 @@ impl Group {
         {
             return self.answer_on_integrity(from, request.clone(), message.call, reply);
         }
-        if matches!(&message.body, Some(Body::Transfer(offer)) if offer.to_node_id == self.node_id().0)
-            && let Err(failure) = self.0.replica.check_sound()
-        {
+        let allowed = match &message.body {
+            Some(Body::Transfer(offer)) if offer.to_node_id == self.node_id().0 => {
+                self.0.replica.check_sound()
+            }
+            Some(Body::Append(append)) if !append.entries.is_empty() => self.check_log_room(),
+            _ => Ok(()),
+        };
+        if let Err(failure) = allowed {
             return reply
                 .send(pb::Message { call: message.call, ..self.message_of(Body::Refused(failure.message)) });
         }

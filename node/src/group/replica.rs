@@ -119,6 +119,8 @@ pub struct Replica {
     compared_index: AtomicU64,
     /// Follows `State::damage`.
     is_damaged: AtomicBool,
+    /// The epoch whose state is disputed; 0 if none is.
+    disputed_epoch: AtomicU64,
     is_closed: AtomicBool,
     hub: Arc<Hub>,
     history_bytes_max: u64,
@@ -204,6 +206,7 @@ impl Replica {
             written_index: AtomicU64::new(written_index),
             compared_index: AtomicU64::new(0),
             is_damaged: AtomicBool::new(false),
+            disputed_epoch: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
             history_bytes_max: watch.history_bytes_max,

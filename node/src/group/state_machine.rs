@@ -76,7 +76,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotHandle>>, io::Error> {
         let current = self.replica.current_snapshot().await?;
-        Ok(current.map(|(meta, snapshot)| openraft::storage::Snapshot { meta, snapshot }))
+        // A disputed state would make its own majority, and replace a state that could have decided the dispute.
+        let sent =
+            |snapshot| if self.replica.is_disputed() { SnapshotHandle::Checkpointed } else { snapshot };
+        Ok(current.map(|(meta, snapshot)| openraft::storage::Snapshot { meta, snapshot: sent(snapshot) }))
     }
 }
 

@@ -78,7 +78,11 @@ impl Inbound for StoreInbound {
                     group.id()
                 )));
             }
-            store.check_space()?;
+            // The state of a damaged replica is useless, and is dropped before the new one is loaded.
+            match group.is_damaged() {
+                true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
+                false => store.check_space()?,
+            }
             store.reach_format(header.format)?;
             group.touch();
             group.receive_snapshot(store.0.engine.clone(), header).await

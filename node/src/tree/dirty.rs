@@ -63,7 +63,7 @@ impl Dirty {
     }
 }
 
-/// Clean, or in one of two sets: one collects changes while the other is frozen, then they swap.
+/// Clean, or the number of the set in which the node last changed. One set collects changes; all others are frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark(u8);
 
@@ -72,8 +72,10 @@ impl Mark {
 }
 
 pub(super) struct Changes {
-    /// Mark of the nodes in `dirty`. The mark of the other set belongs to `frozen`.
+    /// Mark of the nodes in `dirty`.
     current: Mark,
+    /// Number of sets that `frozen` consists of.
+    frozen_sets: u8,
     dirty: Vec<Slot>,
     /// May include nodes that have changed since the freeze and are now in `dirty`.
     frozen: Vec<Slot>,
@@ -114,7 +116,7 @@ impl Changes {
 impl Default for Changes {
     fn default() -> Changes {
         let (aside, tally) = Default::default();
-        Changes { current: Mark(1), dirty: Vec::new(), frozen: Vec::new(), aside, tally }
+        Changes { current: Mark(1), frozen_sets: 0, dirty: Vec::new(), frozen: Vec::new(), aside, tally }
     }
 }
 
@@ -134,15 +136,25 @@ impl Tree {
         if !planted::has(Fault::DetachedNodeSaved) {
             self.free_detached(usize::MAX);
         }
-        self.thaw();
+        // Nodes that were put aside have changed since, so they are in `dirty`.
+        self.changes.aside = Dirty::default();
+        // Before the marks come round to one that is still in use.
+        if self.changes.frozen_sets == u8::MAX - 1 {
+            self.thaw();
+        }
         let changes = &mut self.changes;
-        changes.frozen = std::mem::take(&mut changes.dirty);
-        changes.current = Mark(3 - changes.current.0);
+        if changes.frozen.is_empty() {
+            (changes.frozen, changes.frozen_sets) = (std::mem::take(&mut changes.dirty), 1);
+        } else {
+            // No node is visited, because there may be millions.
+            changes.frozen.append(&mut changes.dirty);
+            changes.frozen_sets += 1;
+        }
+        changes.current = Mark(changes.current.0 % u8::MAX + 1);
     }
 
-    /// Returns the remaining frozen nodes to `dirty`. Nodes that were put aside are already there.
+    /// Returns the remaining frozen nodes to `dirty`.
     fn thaw(&mut self) {
-        self.changes.aside = Dirty::default();
         for slot in std::mem::take(&mut self.changes.frozen) {
             if self.is_frozen(slot) {
                 self.slab[slot].mark = self.changes.current;
@@ -226,7 +238,7 @@ impl Tree {
         if node.live {
             self.changes.aside.push_changed(node, &mut self.changes.tally);
         } else {
-            // The node stays marked as stored: if this set is thawed, the removal is still to be drained.
+            // The node stays marked as stored: if this set is frozen again, the removal is still to be drained.
             self.changes.aside.push_removed(node, &mut self.changes.tally);
         }
     }

@@ -25,6 +25,8 @@ impl Group {
         let (replica, interval) = (&self.0.replica, self.0.options.compare_interval);
         let ((written, compared), epoch) = (replica.written_and_compared(), replica.epoch());
         let mut known = self.0.integrity.known.lock();
+        // Of a repair that is over.
+        (known.repair_failure, known.source) = (None, None);
         if compared > known.latest.0 {
             known.latest = (compared, now);
         }
@@ -45,19 +47,21 @@ impl Group {
     }
 
     pub(super) async fn request_comparison(&self) {
+        let applied = self.applied_index();
         let requested = match self.leader() {
             Some(leader) if leader != self.node_id() => {
-                self.ask(leader, Body::CompareRequest(true), ASK_TIMEOUT).await.map(drop)
+                self.ask(leader, Body::CompareRequest(applied), ASK_TIMEOUT).await.map(drop)
             }
-            _ => self.propose_comparison().await,
+            _ => self.propose_comparison(applied).await,
         };
         if let Err(failure) = requested {
             tracing::debug!(group = %self.id(), %failure, "no comparison yet");
         }
     }
 
-    /// Puts a comparison into the log, unless there just was one: all replicas tend to ask at the same time.
-    pub(super) async fn propose_comparison(&self) -> Result<(), Failure> {
+    /// Puts a comparison into the log, unless there is one after this index or was just proposed: a replica that lags asks
+    /// again and again, and all tend to ask at the same time.
+    pub(super) async fn propose_comparison(&self, after: u64) -> Result<(), Failure> {
         let (format, now) = (self.0.replica.entry_format(), clock::now());
         if format == 0 || !self.is_leader() {
             return Err(Failure::not_leader(self.id(), self.leader()));
@@ -65,7 +69,8 @@ impl Group {
         {
             let gap = Duration::from_millis(self.0.options.election_timeout_min_ms);
             let proposed_at = &mut self.0.integrity.known.lock().proposed_at;
-            if proposed_at.is_some_and(|at| now < at + gap) {
+            if self.0.replica.written_and_compared().1 > after || proposed_at.is_some_and(|at| now < at + gap)
+            {
                 return Ok(());
             }
             *proposed_at = Some(now);

@@ -49,7 +49,7 @@ impl Group {
     }
 
     /// Shows in the status why the replica is still damaged.
-    pub(in crate::group) fn note_repair_failure(&self, failure: Failure) -> Failure {
+    pub fn note_repair_failure(&self, failure: Failure) -> Failure {
         let earlier = self.0.integrity.known.lock().repair_failure.replace(failure.message.clone());
         if earlier.is_none() {
             tracing::warn!(group = %self.id(), %failure, "cannot replace the state of the replica yet");
@@ -80,12 +80,27 @@ impl Group {
         sources: impl IntoIterator<Item = NodeId>,
         is_chosen: bool,
     ) -> Result<(), Failure> {
+        let mut sources: Vec<NodeId> = sources.into_iter().filter(|node| *node != self.node_id()).collect();
+        {
+            // A source that agrees may still be unable to send, so they take turns.
+            let mut known = self.0.integrity.known.lock();
+            if let Some(last) = known.source.take() {
+                known
+                    .repair_failure
+                    .get_or_insert_with(|| format!("the copy from {last} has not arrived; see its log"));
+                let turn = sources.iter().position(|node| *node == last).map_or(0, |at| at + 1);
+                sources.rotate_left(turn);
+            }
+        }
         let mut refusals = Vec::new();
-        for node in sources.into_iter().filter(|node| *node != self.node_id()) {
+        for node in sources {
             let (index_min, index_max) = self.0.replica.repairable_indexes().into_inner();
             let request = Body::CopyRequest(pb::CopyRequest { index_min, index_max, is_chosen });
             match self.ask(node, request, ASK_TIMEOUT).await {
-                Ok(_) => return Ok(()),
+                Ok(_) => {
+                    self.0.integrity.known.lock().source = Some(node);
+                    return Ok(());
+                }
                 Err(failure) => refusals.push(failure.message),
             }
         }
@@ -138,7 +153,6 @@ impl Group {
         repaired.map_err(|error| {
             self.note_repair_failure(Failure::precondition(format!("{}: {error}", self.id())))
         })?;
-        self.0.integrity.known.lock().repair_failure = None;
         self.0.metrics.repairs.inc();
         tracing::warn!(group = %self.id(), tally = %received.tally, "the state of the replica has been replaced");
         Ok(())
@@ -163,6 +177,18 @@ impl Group {
         replaced
     }
 
+    /// Lets the replica send its state again. The next comparison shows whether another one still differs.
+    async fn end_dispute(&self) -> Result<(), Failure> {
+        let Some(verdict) = self.verdict().filter(|verdict| verdict.finding() == Finding::Disputed) else {
+            return Ok(());
+        };
+        {
+            let mut known = self.0.integrity.known.lock();
+            (known.closed_index, known.is_inconclusive) = (known.latest.0, true);
+        }
+        self.save_verdict(Verdict { finding: Finding::Agreed.into(), detail: String::new(), ..verdict }).await
+    }
+
     /// A person has decided that the state on this node is the one to keep. Must run to its end.
     ///
     /// # Errors
@@ -170,6 +196,7 @@ impl Group {
     pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
         if source == self.node_id() {
             return match self.0.replica.damage() {
+                None => self.end_dispute().await,
                 Some(damage) if damage.remedy == Remedy::Memory => {
                     self.repair_from(Replica::store_machine).await
                 }

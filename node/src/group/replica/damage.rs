@@ -70,6 +70,16 @@ impl Replica {
         self.is_damaged.load(Ordering::Acquire)
     }
 
+    /// Notes whether the state of this epoch is disputed.
+    pub fn note_verdict(&self, epoch: u64, is_disputed: bool) {
+        self.disputed_epoch.store(if is_disputed { epoch } else { 0 }, Ordering::Release);
+    }
+
+    /// Whether the state differs from that of another voter, and no majority is known.
+    pub fn is_disputed(&self) -> bool {
+        self.disputed_epoch.load(Ordering::Acquire) == self.epoch() && !planted::has(Fault::DisputedStateSent)
+    }
+
     /// What is wrong; None if the replica is not damaged.
     pub fn damage(&self) -> Option<Damage> {
         self.state.read().damage.clone()

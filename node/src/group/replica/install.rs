@@ -69,6 +69,8 @@ impl Replica {
                 let applied = state.applied_index();
                 if applied - at <= REPLAYED_LOCKED_MAX {
                     replica.replay(&mut machine, &log, at, applied)?;
+                    // The damaged state may have lost the clock.
+                    replica.clock.raise(machine.tree.counters().clock_ms, clock::now());
                     replica.resume(&mut state, machine);
                     return io::Result::Ok(());
                 }

@@ -123,6 +123,20 @@ fn a_key_removed_and_made_again_is_handed_out_as_changed_only() {
 }
 
 #[test]
+fn a_node_stays_frozen_however_often_the_changes_are_frozen_again() {
+    for freezes in [1, 253, 254, 255, 256, 600] {
+        let mut f = Fixture::new();
+        f.put("k", "1");
+        (0..freezes).for_each(|_| f.tree.freeze_dirty());
+        f.put("k", "2");
+        let mut dirty = Dirty::default();
+        assert!(f.tree.drain_frozen(usize::MAX, &mut dirty));
+        assert_eq!(dirty.changed[0].1.value.as_deref(), Some(&b"1"[..]), "{freezes}");
+        assert_eq!(changed(&f.tree.take_dirty()), ["k", ""], "{freezes}");
+    }
+}
+
+#[test]
 fn loaded_nodes_are_not_dirty_but_their_removal_is() {
     let mut f = Fixture::new();
     f.plant("k", false, false, None);

@@ -240,6 +240,54 @@ fn without_a_majority_nothing_is_replaced_until_a_person_chooses() {
     });
 }
 
+/// n1 and n2 differ, while n3 is away for so long that it needs a snapshot.
+#[test]
+fn a_disputed_state_that_spreads_is_found() {
+    finds(Fault::DisputedStateSent, async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        play.plant();
+        cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+        upgrade_without(&play, 2, "a").await;
+        eventually("a dispute", || async {
+            [1, 2].iter().all(|id| integrity(cluster, *id) == Integrity::Disputed)
+        })
+        .await;
+        cluster.outgrow_log(&[1, 2]).await;
+        cluster.network.repair();
+        let has_spread = || cluster.network.counts().contains_key("snapshots begun");
+        play.let_happen("n3 gets a snapshot", has_spread).await;
+        if has_spread() {
+            return play.violation("a disputed state is sent to n3");
+        }
+        keep_state_of(cluster, 1, &[1, 2]).await;
+        wait_sound(cluster, &ALL).await;
+        play.expect("a", "a").await;
+    });
+}
+
+#[test]
+fn a_repaired_replica_has_the_clock_of_its_group() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        let clock_ms = async |id| {
+            let group = group(cluster, id);
+            let read = group.read_tree(Consistency::Stale, crate::clock::now(), |_, clock_ms| clock_ms).await;
+            read.expect("it is sound").0
+        };
+        // Longer than the repair takes.
+        eventually("the group has aged", || async { clock_ms(1).await > 4_000 }).await;
+        cluster.put_somewhere("key", b"records the clock").await;
+        cluster.wait_checkpointed(&ALL).await;
+        delete_record(cluster, 3, "a").await;
+        cluster.crash(3).await;
+        play.restart(3).await;
+        wait_sound(cluster, &ALL).await;
+        assert!(clock_ms(3).await > 4_000);
+    });
+}
+
 /// The same fault in every replica leaves no sound base, but their memory is right.
 #[test]
 fn records_that_disappear_under_running_replicas_are_written_again() {
