@@ -180,6 +180,11 @@ impl Registration {
         }
     }
 
+    /// Whether the watch is registered on this stream.
+    pub fn is_on(&self, number: u64) -> bool {
+        matches!(self.place, Place::At { stream, .. } if stream == number)
+    }
+
     pub fn is_unused(&self) -> bool {
         match &self.audience {
             Audience::State { inboxes, .. } => inboxes.is_empty(),

@@ -5,12 +5,14 @@ use super::{Change, Resync};
 use crate::answer::{ListOptions, Node};
 use crate::error::Error;
 use crate::group::Group;
-use crate::v1::Code;
+use crate::v1::{Code, Consistency};
 use futures::TryStreamExt;
 
 /// Reads the node and everything below it. Changes during these reads follow as events, because the watch continues
 /// from the index of the first read.
 pub(super) async fn read(group: Group, spec: &Spec) -> Result<(u64, Change), Error> {
+    // With stale reads, the listing could come from a replica that has not reached the index of the first read.
+    let group = group.with_consistency(Consistency::Linearizable);
     let answer = group.read(&spec.key).await?;
     let mut nodes = Vec::new();
     let is_dir = answer.node.as_ref().is_some_and(|node| node.dir);

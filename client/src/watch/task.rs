@@ -359,9 +359,8 @@ impl Task {
         self.move_all(address);
     }
 
-    fn on_stream(&self, number: u64) -> Vec<u64> {
-        let is_there = |place: &Place| matches!(place, Place::At { stream, .. } if *stream == number);
-        self.registrations.iter().filter(|(_, found)| is_there(&found.place)).map(|(id, _)| *id).collect()
+    fn on_stream(&self, stream: u64) -> Vec<u64> {
+        self.registrations.iter().filter(|(_, found)| found.is_on(stream)).map(|(id, _)| *id).collect()
     }
 
     fn response(&mut self, address: &Address, stream: u64, response: WatchResponse) {
@@ -389,7 +388,7 @@ impl Task {
         }
         groups.into_iter().for_each(|group| self.settle(group));
         for progress in response.progress {
-            self.progress(address, &progress);
+            self.progress(address, stream, &progress);
         }
     }
 
@@ -452,14 +451,15 @@ impl Task {
         }
     }
 
-    fn progress(&mut self, address: &Address, progress: &WatchProgress) {
+    /// Progress counts only for the watches of its stream: another stream to the same node may have a backlog.
+    fn progress(&mut self, address: &Address, stream: u64, progress: &WatchProgress) {
         let Some(home) = self.homes.get(&progress.group_id) else { return };
-        let is_there = |registration: &Registration| matches!(&registration.place, Place::At { address: at, .. } if at == address);
         let ids: Vec<u64> = home.registrations.iter().copied().collect();
         let is_behind = progress.lag_ms > LAG_MAX_MS;
         let must_move = is_behind && self.has_other(progress.group_id, address);
         for id in ids {
-            let Some(registration) = self.registrations.get_mut(&id).filter(|r| is_there(r)) else {
+            let Some(registration) = self.registrations.get_mut(&id).filter(|found| found.is_on(stream))
+            else {
                 continue;
             };
             registration.passed(progress.index);

@@ -32,6 +32,8 @@ pub enum WatchScript {
     HistoryFrom(u64),
     /// Accepts this number of watches on a stream.
     AtMost(usize),
+    /// Accepts one watch on a stream. Holds back the events of this key, and reports the progress of the other streams.
+    Backlog(&'static str),
 }
 
 #[derive(Default)]
@@ -69,6 +71,7 @@ pub async fn serve_watches(
     }
     let watches_max = match node.watching.lock().script {
         WatchScript::AtMost(limit) => limit,
+        WatchScript::Backlog(_) => 1,
         _ => 10_000,
     };
     let opened = WatchOpened {
@@ -161,6 +164,13 @@ impl Stream {
             _ => usize::MAX,
         };
         let log = self.node.world.log.lock().clone();
+        let mut progress = 0;
+        if let WatchScript::Backlog(key) = script {
+            if self.watches.iter().any(|watch| watch.create.key == key) {
+                return;
+            }
+            progress = log.last().map_or(0, |(_, index, ..)| *index);
+        }
         let mut packed = Vec::new();
         for watch in &mut self.watches {
             let is_state = watch.create.mode() == WatchMode::WatchState;
@@ -183,6 +193,6 @@ impl Stream {
         response.bytes = packed.len() as u32;
         response.deliveries = packed.into();
         let lag_ms = if script == WatchScript::Lagging { 60_000 } else { 0 };
-        response.progress = vec![WatchProgress { group_id: 1, index: 0, lag_ms }];
+        response.progress = vec![WatchProgress { group_id: 1, index: progress, lag_ms }];
     }
 }

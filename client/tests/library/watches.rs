@@ -1,8 +1,9 @@
 //! Watches when nodes stall, lag, stop or lose streams.
 
-use crate::fake::{FakeNode, World};
+use crate::fake::{Act, FakeNode, World, failure};
 use crate::fake_watch::WatchScript;
-use dtkv_client::v1::Code;
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{Code, Consistency};
 use dtkv_client::{Change, Client, Error, EventWatch, StateWatch, StateWatchOptions};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -266,6 +267,39 @@ async fn watches_use_more_streams_if_one_is_full() {
         assert_eq!(value(watch).await.unwrap(), "v");
     }
     assert_eq!(nodes[0].watch_streams(), 8, "there was room");
+}
+
+#[tokio::test]
+async fn progress_of_one_stream_skips_no_events_of_another() {
+    let (_world, nodes) = World::start(1, 1);
+    nodes[0].script_watches(WatchScript::Backlog("slow"));
+    let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
+    let group = client.group(1);
+    let mut slow = group.watch_events("slow").start();
+    in_time(slow.begun()).await.unwrap();
+    let mut quick = group.watch_events("quick").start();
+    in_time(quick.begun()).await.unwrap();
+    group.put("slow", "1").await.unwrap();
+    group.put("quick", "1").await.unwrap();
+    assert_eq!(values(&mut quick, 1).await, ["1"], "its response reports progress beyond both writes");
+    nodes[0].script_watches(WatchScript::AtMost(1));
+    group.put("slow", "2").await.unwrap();
+    assert_eq!(values(&mut slow, 1).await, ["1"]);
+}
+
+#[tokio::test]
+async fn a_resync_never_uses_stale_reads() {
+    let (_world, nodes) = World::start(1, 1);
+    let builder = Client::builder().consistency(Consistency::Stale);
+    let group = builder.connect([nodes[0].address.as_str()]).await.unwrap().group(1);
+    let first = group.put("k", "1").await.unwrap().index;
+    nodes[0].script_watches(WatchScript::HistoryFrom(first + 1));
+    nodes[0].script(|frame| match frame.consistency() {
+        Consistency::Stale => Act::Fail(failure(Reason::Forbidden)),
+        _ => Act::Serve,
+    });
+    let mut watch = group.watch_events("k").from(first).start();
+    assert!(matches!(in_time(watch.next()).await.unwrap(), Change::Resynced(_)));
 }
 
 #[tokio::test]
