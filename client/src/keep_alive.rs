@@ -3,6 +3,7 @@
 use crate::error::Error;
 use crate::group::Group;
 use crate::retry;
+use crate::v1::failure::Reason;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -14,7 +15,7 @@ pub struct KeepAliveStatus {
     pub renewed_at: Option<Instant>,
     /// Number of nodes and locks that it renewed.
     pub nodes: u32,
-    /// Error of the last renewal; `None` if it succeeded.
+    /// Error of the last renewal, or a timeout if it is overdue; `None` if it succeeded.
     pub error: Option<Error>,
     /// Whether no renewal succeeded for the shortest TTL, so that nodes may have expired. Stays true after later
     /// renewals.
@@ -41,9 +42,7 @@ impl KeepAlive {
             Ok(status) => status.error.clone(),
             Err(_) => None,
         };
-        error.unwrap_or_else(|| {
-            Error::did_not_happen(crate::v1::failure::Reason::Timeout, "no renewal succeeded in time")
-        })
+        error.unwrap_or_else(|| Error::did_not_happen(Reason::Timeout, "no renewal succeeded in time"))
     }
 }
 
@@ -72,41 +71,68 @@ impl Group {
         let (sender, status) = watch::channel(KeepAliveStatus::default());
         let group = self.clone().with_timeout(self.timeout.min(shortest_ttl));
         let runtime = self.handle.shared().runtime.clone();
-        let task = runtime.spawn(renew(group, period, shortest_ttl, sender));
+        let renewals = Renewals { group, period, ttl: shortest_ttl, began: Instant::now(), status: sender };
+        let task = runtime.spawn(async move {
+            tokio::join!(renewals.report_loss(), renewals.renew());
+        });
         Ok(KeepAlive { status, task })
     }
 }
 
-async fn renew(group: Group, period: Duration, ttl: Duration, status: watch::Sender<KeepAliveStatus>) {
-    let mut last = Instant::now();
-    let mut failures = 0;
-    loop {
-        let sent = Instant::now();
-        let renewed = tokio::time::timeout_at((last + ttl).max(sent + period), group.keep_alive()).await;
-        let renewed = renewed.unwrap_or_else(|_| {
-            let message = format!("no renewal succeeded within {ttl:?}");
-            Err(Error::outcome_unknown(crate::v1::failure::Reason::Timeout, message))
-        });
-        let pause = if renewed.is_ok() {
-            failures = 0;
-            period.saturating_sub(sent.elapsed())
-        } else {
-            failures += 1;
-            retry::delay(failures).min(period)
-        };
-        let is_late = last + ttl <= Instant::now();
-        if renewed.is_ok() {
-            last = sent;
+struct Renewals {
+    group: Group,
+    period: Duration,
+    ttl: Duration,
+    began: Instant,
+    status: watch::Sender<KeepAliveStatus>,
+}
+
+impl Renewals {
+    /// The time from which nodes may expire.
+    fn safe_until(&self) -> Instant {
+        self.status.borrow().renewed_at.unwrap_or(self.began) + self.ttl
+    }
+
+    fn overdue(&self) -> Error {
+        Error::outcome_unknown(Reason::Timeout, format!("no renewal succeeded within {:?}", self.ttl))
+    }
+
+    /// Runs beside the renewals, so that neither an attempt nor a pause delays the report.
+    async fn report_loss(&self) {
+        while Instant::now() < self.safe_until() {
+            tokio::time::sleep_until(self.safe_until()).await;
         }
-        status.send_modify(|status| {
-            status.is_lost |= is_late;
-            match renewed {
-                Ok(owned) => {
-                    (status.renewed_at, status.nodes, status.error) = (Some(sent), owned.count, None);
-                }
-                Err(error) => status.error = Some(error),
-            }
+        self.status.send_modify(|status| {
+            status.is_lost = true;
+            status.error.get_or_insert_with(|| self.overdue());
         });
-        tokio::time::sleep(pause).await;
+    }
+
+    async fn renew(&self) {
+        let mut failures = 0;
+        loop {
+            let (sent, until) = (Instant::now(), self.safe_until());
+            let renewed =
+                tokio::time::timeout_at(until.max(sent + self.period), self.group.keep_alive()).await;
+            let renewed = renewed.unwrap_or_else(|_| Err(self.overdue()));
+            let pause = if renewed.is_ok() {
+                failures = 0;
+                self.period.saturating_sub(sent.elapsed())
+            } else {
+                failures += 1;
+                retry::delay(failures).min(self.period)
+            };
+            self.status.send_modify(|status| {
+                // After a pause of the process, a late answer can come before the timer of `report_loss`.
+                status.is_lost |= until <= Instant::now();
+                match renewed {
+                    Ok(owned) => {
+                        (status.renewed_at, status.nodes, status.error) = (Some(sent), owned.count, None);
+                    }
+                    Err(error) => status.error = Some(error),
+                }
+            });
+            tokio::time::sleep(pause).await;
+        }
     }
 }

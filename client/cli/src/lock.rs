@@ -118,12 +118,14 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
 
 /// Renews the lock while it is held. If that fails for too long, the lock expires.
 async fn renew(lock: Lock, hold: Duration) {
-    let mut pause = hold / 3;
+    // A hold begins before its answer arrives, sometimes long before.
+    let until_due = || lock.lease_left().saturating_sub(hold * 2 / 3);
+    let mut pause = until_due();
     loop {
         tokio::time::sleep(pause).await;
         let renewed = tokio::time::timeout(lock.lease_left(), lock.update_lease(hold)).await;
         pause = match renewed {
-            Ok(Ok(_)) => hold / 3,
+            Ok(Ok(_)) => until_due(),
             _ if lock.token().is_none() => return,
             _ => hold / 10,
         };

@@ -204,7 +204,8 @@ impl<F: FnMut(Leadership) + Send + 'static> Driver<F> {
 
     async fn renew(&self, token: &LockToken) {
         let mut failures = 0;
-        let mut next = Instant::now() + self.hold / 3;
+        // The hold may have begun long before this client learned of the grant.
+        let mut next = Instant::now() + self.lock.lease_left().saturating_sub(self.hold * 2 / 3);
         while self.lock.token().as_ref() == Some(token) {
             tokio::select! {
                 () = tokio::time::sleep_until(next) => {}

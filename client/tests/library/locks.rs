@@ -398,3 +398,22 @@ async fn election_reports_why_it_cannot_acquire_its_lock() {
     tokio::time::timeout(LONG, closed).await.unwrap();
     assert!(reported.lock().is_empty());
 }
+
+#[tokio::test]
+async fn election_renews_a_late_grant_in_time_and_reports_its_loss_when_the_hold_ends() {
+    let (_world, nodes) = World::start(1, 1);
+    let (hold, is_first) = (Duration::from_secs(4), AtomicBool::new(true));
+    nodes[0].script(move |_| match is_first.swap(false, Ordering::SeqCst) {
+        true => Act::Delay(hold * 7 / 10),
+        false => Act::Serve,
+    });
+    let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+    let election =
+        AutoRenewalLock::start(lock(&nodes).await, hold, move |event| drop(sender.send(event))).unwrap();
+    let Some(Leadership::Acquired(token)) = events.recv().await else { panic!("it is acquired first") };
+    until(|| election.lock().lease_left() > hold / 2).await;
+    assert_eq!(election.lock().token().as_ref(), Some(&token), "the first grant was renewed");
+    nodes[0].script(|_| Act::Swallow);
+    let lost = tokio::time::timeout(election.lock().lease_left() + hold / 4, events.recv()).await;
+    assert_eq!(lost.unwrap(), Some(Leadership::Lost(token)));
+}

@@ -93,6 +93,20 @@ async fn failing_renewals_are_reported_after_the_ttl() {
 }
 
 #[tokio::test]
+async fn a_loss_is_reported_at_the_ttl_while_a_renewal_is_under_way() {
+    let (_world, nodes, _client, group) = start().await;
+    let (period, ttl) = (Duration::from_millis(2900), Duration::from_secs(3));
+    let alive = group.keep_alive_every(period, ttl).unwrap();
+    while alive.status().renewed_at.is_none() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    nodes[0].script(|_| Act::Swallow);
+    assert_eq!(alive.lost().await.reason(), Reason::Timeout);
+    let after = alive.status().renewed_at.unwrap().elapsed();
+    assert!((ttl..ttl + period / 2).contains(&after), "{after:?}");
+}
+
+#[tokio::test]
 async fn put_requires_the_expected_index() {
     let (_world, _nodes, _client, group) = start().await;
     let expect = |index| PutOptions { expect_index: Some(index), ..PutOptions::default() };
