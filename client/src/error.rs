@@ -114,8 +114,15 @@ impl Error {
 
     /// The store no longer knows whether it applied a write.
     pub(crate) fn session_expired() -> Error {
-        let message = "the store has forgotten the session of this write: it was idle for too long, or was removed to \
-                       make room for others";
+        let message = "the store has forgotten the session of this write: it was idle for too long, was removed to \
+                       make room for others, or was taken over by another client with the same id";
+        Error::did_not_happen(Reason::Unspecified, message)
+    }
+
+    /// The store refused the number of a write that it had not seen before.
+    pub(crate) fn number_refused() -> Error {
+        let message = "the store refused the number of this write: another client with the same id has used higher \
+                       numbers, or the group was created again; run only one client with this id at a time";
         Error::did_not_happen(Reason::Unspecified, message)
     }
 

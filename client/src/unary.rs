@@ -2,9 +2,9 @@
 
 use crate::channel::{Address, call_error};
 use crate::connection::Connection;
+use crate::dispatch::numbering;
 use crate::error::Error;
 use crate::group::Group;
-use crate::retry;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use crate::v1::{self, Code, Consistency};
@@ -37,11 +37,17 @@ impl Attempt {
 pub(crate) trait WriteAnswer {
     /// The code of the write as a whole.
     fn whole(&self) -> Code;
+    /// The index at which the store applied or refused it.
+    fn index(&self) -> u64;
 }
 
 impl WriteAnswer for v1::BatchWriteResponse {
     fn whole(&self) -> Code {
         self.code()
+    }
+
+    fn index(&self) -> u64 {
+        self.index
     }
 }
 
@@ -67,10 +73,10 @@ impl<'a> Number<'a> {
         v1::Session { client_id, sequence, acknowledged_below, retry, generation: self.generation }
     }
 
-    /// The store refused the number; takes another one.
-    fn renew(&mut self) {
+    /// The store refused the number at this index; takes another one.
+    fn renew(&mut self, index: u64) {
         let lane = self.group.lanes.write();
-        let destination = self.numbers.take().and_then(|(sequence, _)| lane.refuse_number(sequence));
+        let destination = self.numbers.take().and_then(|(sequence, _)| lane.refuse_number(sequence, index));
         if let Some(destination) = destination {
             self.group.handle.shared().schedule(lane.clone(), destination);
         }
@@ -125,16 +131,16 @@ impl Group {
             let session = Some(number.session(unknown.is_some()));
             let tried = match self.attempt(false, deadline, session, &call).await {
                 Ok(Ok(answer)) if is_numbered && answer.whole() == Code::SessionExpired => {
-                    number.renew();
-                    Tried { address: None, error: Error::session_expired() }
+                    if unknown.is_some() {
+                        return Err(with_first(Error::session_expired(), unknown));
+                    }
+                    number.renew(answer.index());
+                    Tried { address: None, error: Error::number_refused() }
                 }
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(tried)) => tried,
                 Err(no_route) => return Err(with_first(no_route, unknown)),
             };
-            if tried.address.is_none() && unknown.is_some() {
-                return Err(with_first(tried.error, unknown));
-            }
             if is_numbered && !tried.error.is_definite() {
                 unknown.get_or_insert_with(|| tried.error.clone());
             }
@@ -188,7 +194,7 @@ impl Group {
             Some(address) => {
                 self.handle.shared().after_failure(self.id, address, &error, is_repeatable, attempt)
             }
-            None => Some(retry::delay(attempt)),
+            None => Some(numbering::pause(attempt - 1)),
         };
         match pause {
             Some(pause) if Instant::now() + pause < deadline => {

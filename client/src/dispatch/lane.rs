@@ -226,11 +226,11 @@ impl Lane {
         self.state.lock().generation
     }
 
-    /// The store refused a number that was sent for the first time.
-    pub fn refuse_number(&self, sequence: u64) -> Option<Destination> {
+    /// At this index, the store refused a number that was sent for the first time.
+    pub fn refuse_number(&self, sequence: u64, index: u64) -> Option<Destination> {
         let mut state = self.state.lock();
         if let Some(numbering) = &mut state.numbering {
-            numbering.refused(sequence);
+            numbering.refused(sequence, index);
         }
         self.schedule(&mut state)
     }

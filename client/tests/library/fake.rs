@@ -155,7 +155,7 @@ impl World {
             Verdict::Expired => {
                 let refuse = |op: Op<'_>| packed::pack_refusal(op.kind, Code::SessionExpired, results);
                 packed::ops(ops).flatten().for_each(refuse);
-                return self.index.load(Ordering::SeqCst);
+                return self.index.fetch_add(1, Ordering::SeqCst) + 1;
             }
         }
         let index = self.apply_all(group, Some(scope.client_id), ops, results);
@@ -496,6 +496,10 @@ impl Kv for Service {
         if self.0.lost_answers.load(Ordering::SeqCst) > 0 {
             self.0.lost_answers.fetch_sub(1, Ordering::SeqCst);
             return Err(Status::unavailable("scripted loss of the answer"));
+        }
+        if codes.first() == Some(&(Code::SessionExpired as u8)) {
+            let code = Code::SessionExpired.into();
+            return Ok(Response::new(BatchWriteResponse { index, code, ..Default::default() }));
         }
         let codes = codes.into_iter().map(i32::from).collect();
         Ok(Response::new(BatchWriteResponse { index, codes, ..Default::default() }))

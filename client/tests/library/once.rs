@@ -7,7 +7,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 async fn start(nodes: u64) -> (Arc<World>, Vec<FakeNode>, Client) {
     let (world, nodes) = World::start(nodes, 2);
@@ -167,6 +167,46 @@ async fn two_clients_with_the_same_id_can_write() {
         assert!(first.group(1).put(format!("f{round}"), "1").await.unwrap().created);
     }
     assert!(world.puts.lock().values().all(|puts| *puts == 1));
+}
+
+/// A client whose id has acknowledged everything below `sequence` in an earlier run.
+async fn restart(world: &World, node: &FakeNode, sequence: u64) -> Client {
+    let client_id = [7; 16];
+    let scope = Scope { client_id, sequence, acknowledged_below: sequence, operations: 1, is_retry: false };
+    world.sessions.lock().begin(1, &scope);
+    Client::builder().client_id(client_id).connect([node.address.as_str()]).await.unwrap()
+}
+
+#[tokio::test]
+async fn client_that_restarts_with_a_slower_clock_writes_once() {
+    for behind in [Duration::from_secs(60), Duration::from_secs(50 * 365 * 86_400)] {
+        let (world, nodes) = World::start(1, 1);
+        let earlier = (SystemTime::now() + behind).duration_since(UNIX_EPOCH).unwrap();
+        let sequence = (earlier.as_millis() as u64) << 20;
+        let group = restart(&world, &nodes[0], sequence).await.group(1);
+        let writes = (0..20).map(|n| group.put(format!("k{n}"), "1"));
+        futures::future::try_join_all(writes).await.unwrap();
+        once(&nodes[0], || Act::ServeAndBreak);
+        assert!(group.put("lost", "1").await.unwrap().created);
+        let (group, large) = (restart(&world, &nodes[0], sequence).await.group(1), vec![b'x'; 50_000]);
+        assert!(group.batch_put([("c", &large), ("d", &large)]).await.unwrap().is_all_done());
+        assert_eq!(world.puts.lock().values().copied().collect::<Vec<_>>(), [1; 23]);
+    }
+}
+
+#[tokio::test]
+async fn client_whose_numbers_are_all_refused_names_the_cause() {
+    let (world, nodes) = World::start(1, 1);
+    let group = restart(&world, &nodes[0], u64::MAX).await.group(1).with_timeout(Duration::from_secs(1));
+    // The deadline may also pass while an attempt is under way.
+    let error = loop {
+        let error = group.put("a", "1").await.unwrap_err();
+        if error.reason() != Reason::Timeout {
+            break error;
+        }
+    };
+    assert_eq!(error.kind(), ErrorKind::DidNotHappen);
+    assert!(error.message().contains("same id has used higher numbers"), "{error}");
 }
 
 #[tokio::test]
