@@ -94,6 +94,14 @@ pub enum Fault {
     EventOutOfOrder,
     /// A watch misses the first index after the one that its registration returned.
     RegistrationGap,
+    /// A watch keeps reading the history while the last entry has no events.
+    LiveOnlyAfterEvent,
+    /// An entry that waits for its dispatch must fit into the history of its group.
+    DroppedBeforeDispatch,
+    /// An entry that is too large for the history is dropped as a whole.
+    LargeEntryDropped,
+    /// A stream reports progress before it has reported all watches that have ended.
+    ProgressBeforeEnd,
     /// A state watch that was marked once is never marked again.
     LastStateLost,
     /// A follower ends watches for an index that it has not reached, although the group has.

@@ -1,15 +1,26 @@
 //! The recent events of one group, shared by all its watches.
+//!
+//! A group's share of the node's memory can be smaller than one entry. That must not end the watches of other keys. So
+//! entries wait for their dispatch in a separate reserve, and an entry that is larger than the share stays in the history
+//! without its large values.
 
 use crate::clock;
-use crate::tree::Event;
+use crate::planted::{self, Fault};
+use crate::tree::{Event, EventKind};
+use bytes::Bytes;
 use prometheus::IntGauge;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Maximum age of events in a group that has not been watched here for long. Watches that come from a lost node need
 /// some.
 const UNWATCHED_AGE_MAX: Duration = Duration::from_secs(30);
+/// Memory for entries that wait for their dispatch, for all groups of a node together.
+pub(super) const RESERVE_BYTES: u64 = 16 << 20;
+/// Values up to this size stay in the history even if their entry is too large for it.
+const SMALL_VALUE_BYTES: usize = 4 << 10;
 
 /// The events of one log entry.
 #[derive(Debug)]
@@ -34,6 +45,26 @@ impl Batch {
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
+
+    /// Whether the value of this event was too large for the history.
+    pub(super) fn lacks_value(&self, at: u32) -> bool {
+        let event = &self.events[at as usize];
+        event.kind == EventKind::Put && event.value.is_none()
+    }
+
+    /// The same events without large values, if they take at most `bytes_max` then.
+    fn without_large_values(&self, bytes_max: u64) -> Option<Batch> {
+        let is_small = |value: &&Bytes| value.len() <= SMALL_VALUE_BYTES;
+        let values = self.events.iter().filter_map(|event| event.value.as_ref());
+        let bytes =
+            self.bytes - values.filter(|value| !is_small(value)).map(|value| value.len() as u64).sum::<u64>();
+        // Small values are copied, because they share the buffer of the whole entry.
+        let copy = |event: &Event| Event {
+            value: event.value.as_ref().filter(is_small).map(|value| Bytes::copy_from_slice(value)),
+            ..event.clone()
+        };
+        (bytes <= bytes_max).then(|| Batch { events: self.events.iter().map(copy).collect(), bytes, ..*self })
+    }
 }
 
 /// The memory for the histories of all groups of a node.
@@ -41,18 +72,30 @@ impl Batch {
 pub struct NodeHistory {
     bytes: IntGauge,
     bytes_max: u64,
+    /// Bytes of [`RESERVE_BYTES`] in use.
+    reserved: AtomicU64,
 }
 
 impl NodeHistory {
     /// Allows `bytes_max`. The gauge counts the bytes in use.
     pub fn new(bytes_max: u64, bytes: IntGauge) -> NodeHistory {
-        NodeHistory { bytes, bytes_max }
+        NodeHistory { bytes, bytes_max, reserved: AtomicU64::new(0) }
     }
 
     /// Bytes that are not in use. No group keeps more than this, so a new group gets as much room as each
     /// existing one.
     fn free_bytes(&self) -> u64 {
         self.bytes_max.saturating_sub(u64::try_from(self.bytes.get()).unwrap_or(0))
+    }
+
+    /// Takes bytes from the reserve. False if it has too few.
+    fn reserve(&self, bytes: u64) -> bool {
+        let add = |reserved| Some(reserved + bytes).filter(|sum| *sum <= RESERVE_BYTES);
+        self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+    }
+
+    fn release(&self, bytes: u64) {
+        self.reserved.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
@@ -67,6 +110,9 @@ pub(super) struct Compacted {
 pub(super) struct History {
     batches: VecDeque<Arc<Batch>>,
     bytes: u64,
+    /// The entries after `batches`, which wait for their dispatch in the node's reserve.
+    waiting: VecDeque<Arc<Batch>>,
+    waiting_bytes: u64,
     floor: u64,
     applied: u64,
     bytes_max: u64,
@@ -81,6 +127,8 @@ impl History {
         History {
             batches: VecDeque::new(),
             bytes: 0,
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
             floor: applied,
             applied,
             bytes_max,
@@ -90,12 +138,43 @@ impl History {
         }
     }
 
-    pub(super) fn push(&mut self, batch: Batch) {
+    /// Adds an entry. If it awaits a dispatch, call [`History::settle`] afterwards.
+    pub(super) fn push(&mut self, batch: Batch, awaits_dispatch: bool) {
         self.applied = batch.index;
+        let may_wait = awaits_dispatch
+            && (self.waiting.is_empty() || self.waiting_bytes + batch.bytes <= self.bytes_max)
+            && !planted::has(Fault::DroppedBeforeDispatch);
+        if may_wait && self.node.reserve(batch.bytes) {
+            self.waiting_bytes += batch.bytes;
+            self.waiting.push_back(Arc::new(batch));
+        } else {
+            self.settle(u64::MAX);
+            self.keep(Arc::new(batch));
+        }
+    }
+
+    /// Moves the entries up to this index from the reserve to the group's share.
+    pub(super) fn settle(&mut self, through: u64) {
+        while let Some(batch) = self.waiting.pop_front_if(|batch| batch.index <= through) {
+            self.waiting_bytes -= batch.bytes;
+            self.node.release(batch.bytes);
+            self.keep(batch);
+        }
+    }
+
+    fn keep(&mut self, mut batch: Arc<Batch>) {
+        // What the group could keep if it had nothing else.
+        let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
+        if batch.bytes > share
+            && !planted::has(Fault::LargeEntryDropped)
+            && let Some(smaller) = batch.without_large_values(share)
+        {
+            batch = Arc::new(smaller);
+        }
         self.bytes += batch.bytes;
         self.node.bytes.add(batch.bytes as i64);
         let now = batch.at;
-        self.batches.push_back(Arc::new(batch));
+        self.batches.push_back(batch);
         self.trim(now);
     }
 
@@ -145,6 +224,7 @@ impl History {
 
     /// The tree was replaced by one at index `applied`.
     pub(super) fn reset(&mut self, applied: u64) {
+        self.settle(u64::MAX);
         while !self.batches.is_empty() {
             self.drop_first();
         }
@@ -156,13 +236,15 @@ impl History {
         if from <= self.floor {
             return Err(Compacted { oldest: self.oldest() });
         }
-        let start = self.batches.partition_point(|batch| batch.index < from);
-        Ok(self.batches.range(start..).take(limit).cloned().collect())
+        let parts = [&self.batches, &self.waiting].into_iter();
+        let later = parts.flat_map(|part| part.range(part.partition_point(|batch| batch.index < from)..));
+        Ok(later.take(limit).cloned().collect())
     }
 
     /// Index up to which a reader that has seen all events up to `seen` knows everything.
     pub(super) fn known_through(&self, seen: u64) -> u64 {
-        let is_all = self.batches.back().is_none_or(|last| last.index <= seen) && seen >= self.floor;
+        let last = self.waiting.back().or(self.batches.back());
+        let is_all = last.is_none_or(|last| last.index <= seen) && seen >= self.floor;
         if is_all { seen.max(self.applied) } else { seen }
     }
 }
@@ -170,6 +252,7 @@ impl History {
 impl Drop for History {
     fn drop(&mut self) {
         self.node.bytes.sub(self.bytes as i64);
+        self.node.release(self.waiting_bytes);
     }
 }
 
@@ -187,7 +270,7 @@ mod tests {
             let mut history = History::new(0, 1 << 20, options.history_age_max, options.node.clone());
             let batch = Batch::new(1, 0, Vec::new());
             let at = batch.at;
-            history.push(batch);
+            history.push(batch, false);
             if is_watched {
                 history.note_watched(at);
             }

@@ -29,11 +29,9 @@ pub struct Hub {
     history: Mutex<History>,
     registry: Mutex<Registry>,
     ahead: Mutex<Vec<Ahead>>,
-    /// Whether a task dispatches events. If not, there is nothing to wake.
+    /// Whether a task dispatches events. Changes only under the lock of the history.
     is_running: AtomicBool,
-    /// Index of the last entry whose dispatch has begun ...
-    dispatching: AtomicU64,
-    /// ... and of the last entry whose dispatch is complete.
+    /// Index of the last entry whose dispatch is complete.
     completed: AtomicU64,
     woken: Notify,
     metrics: WatchMetrics,
@@ -68,7 +66,6 @@ impl Hub {
             registry: Mutex::default(),
             ahead: Mutex::default(),
             is_running: AtomicBool::new(false),
-            dispatching: AtomicU64::new(applied),
             completed: AtomicU64::new(applied),
             woken: Notify::new(),
             metrics: options.metrics.clone(),
@@ -91,8 +88,11 @@ impl Hub {
             return self.history.lock().note_applied(index);
         }
         let batch = Batch::new(index, time_ms, events);
-        self.history.lock().push(batch);
-        if self.is_running.load(Ordering::SeqCst) {
+        let mut history = self.history.lock();
+        let is_running = self.is_running.load(Ordering::SeqCst);
+        history.push(batch, is_running);
+        drop(history);
+        if is_running {
             self.woken.notify_one();
         }
     }
@@ -154,15 +154,13 @@ impl Hub {
         if let Some(failure) = &registry.closed {
             return Err(failure.clone());
         }
-        let applied = {
+        let (applied, must_start) = {
             let mut history = self.history.lock();
             history.note_watched(clock::now());
-            history.applied()
+            (history.applied(), !self.is_running.swap(true, Ordering::SeqCst))
         };
-        let must_start = !self.is_running.swap(true, Ordering::SeqCst);
         if must_start {
             // There were no watches, so there was nothing to dispatch.
-            self.dispatching.store(applied, Ordering::SeqCst);
             self.completed.store(applied, Ordering::SeqCst);
         }
         work::add(1);
@@ -231,7 +229,9 @@ impl Hub {
     fn retire(&self) -> bool {
         let registry = self.registry.lock();
         if registry.by_key.is_empty() {
+            let mut history = self.history.lock();
             self.is_running.store(false, Ordering::SeqCst);
+            history.settle(u64::MAX);
         }
         registry.by_key.is_empty()
     }
@@ -243,27 +243,23 @@ impl Hub {
         let batches = match self.read(from, DISPATCHED_AT_ONCE) {
             Ok(batches) => batches,
             Err(Compacted { oldest }) => {
-                self.dispatching.store(oldest - 1, Ordering::SeqCst);
                 registry.lose(oldest);
                 self.completed.store(oldest - 1, Ordering::SeqCst);
                 return true;
             }
         };
         for batch in &batches {
-            // Stored before any outbox is locked; see `Outbox` about catching up.
-            self.dispatching.store(batch.index, Ordering::SeqCst);
             registry.fan_out(batch);
             self.completed.store(batch.index, Ordering::SeqCst);
+        }
+        if let Some(last) = batches.last() {
+            self.history.lock().settle(last.index);
         }
         batches.len() == DISPATCHED_AT_ONCE
     }
 
     pub(super) fn read(&self, from: u64, limit: usize) -> Result<Vec<Arc<Batch>>, Compacted> {
         self.history.lock().read(from, limit)
-    }
-
-    pub(super) fn dispatching(&self) -> u64 {
-        self.dispatching.load(Ordering::SeqCst)
     }
 
     /// Index up to which every event has reached the outboxes.

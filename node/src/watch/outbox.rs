@@ -5,9 +5,9 @@
 //! *catching up*: the hub skips it, and the stream reads the history. An event watch begins by catching up,
 //! and does so again when the queue is full.
 //!
-//! There is no gap between catching up and live. The hub announces which entry it has begun to dispatch
-//! before it locks any outbox. If everything up to this entry has been read from the history under that lock,
-//! all later events will be queued here.
+//! There is no gap between catching up and live. A watch becomes live when it has read the history to its end,
+//! under the lock of the outbox. The hub dispatches only what is in the history, and needs the same lock, so all
+//! later events will be queued here.
 
 mod build;
 mod catch_up;
@@ -92,6 +92,8 @@ struct State {
     orphans: Vec<(u32, Watch)>,
     /// See [`Outbox::keep_order`].
     keeps_order: bool,
+    /// See [`Outbox::skip`].
+    known: v1::WatchCursor,
     is_opened: bool,
     is_finished: bool,
     /// The client has closed the stream.
@@ -142,6 +144,11 @@ impl Outbox {
     /// event, begin at the same index, and all be added before the first poll.
     pub fn keep_order(&self) {
         self.state.lock().keeps_order = true;
+    }
+
+    /// Leaves out the first events of the cursor's entry, which the client already has. Call it before the first poll.
+    pub fn skip(&self, known: v1::WatchCursor) {
+        self.state.lock().known = known;
     }
 
     /// Adds a watch. True if the hub must be started.
@@ -476,6 +483,14 @@ impl State {
         Some(watch)
     }
 
+    /// Empties the lists of watches for an event of this entry if the client already has the event.
+    fn skip_known(&mut self, index: u64, ids: &mut [Vec<u32>; 2]) {
+        if self.known.skip > 0 && index == self.known.index && ids.iter().any(|ids| !ids.is_empty()) {
+            self.known.skip -= 1;
+            ids.iter_mut().for_each(Vec::clear);
+        }
+    }
+
     fn mark(&mut self, id: u32) -> bool {
         match self.watches.get_mut(&id).map(|watch| &mut watch.mode) {
             Some(Mode::State { is_marked, .. }) if !*is_marked => {
@@ -487,7 +502,7 @@ impl State {
         }
     }
 
-    /// Offers an event to a watch. True if there is something new to send.
+    /// Offers an event to a watch. True if the stream has something new to do.
     fn offer(&mut self, options: &OutboxOptions, batch: &Arc<Batch>, at: u32, id: u32) -> bool {
         let here = Position { index: batch.index, at };
         let Some(watch) = self.watches.get_mut(&id) else { return false };
@@ -500,7 +515,11 @@ impl State {
             {
                 false
             }
-            Mode::Events { is_live, next, .. } if !self.queue.has_room(batch, options.queue_bytes_max) => {
+            // Without the value, the scan of the history ends the watch, after the events that are queued.
+            Mode::Events { is_live, next, .. }
+                if !self.queue.has_room(batch, options.queue_bytes_max)
+                    || batch.lacks_value(at) && !watch.keys_only =>
+            {
                 *is_live = false;
                 *next = if planted::has(Fault::EventLost) { here.behind_event() } else { here };
                 watch.hub.metrics().fallbacks.inc();
@@ -508,7 +527,7 @@ impl State {
                 if self.keeps_order {
                     self.catch_up_all(here);
                 }
-                false
+                true
             }
             Mode::Events { .. } => {
                 self.queue.push(Queued { id, at, batch: batch.clone() });

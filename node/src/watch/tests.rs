@@ -4,10 +4,12 @@ mod ahead;
 mod bounds;
 mod cost;
 mod model;
+mod short_history;
 
 use super::*;
 use crate::failure::Failure;
 use crate::ids::GroupId;
+use crate::planted::{Fault, Plot};
 use crate::tree::ApplyContext;
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
@@ -16,7 +18,8 @@ use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use futures::task::noop_waker;
 use parking_lot::RwLock;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 
 /// A group to which a test applies entries itself.
 struct Fixture {
@@ -54,6 +57,8 @@ struct Stream {
     ended: Vec<v1::WatchEnded>,
     progress: Vec<v1::WatchProgress>,
     delivered: Vec<(u32, Delivered)>,
+    /// The watches that got a put without its value.
+    without_values: Vec<u32>,
 }
 
 fn put(key: &str) -> Op<'_> {
@@ -129,7 +134,7 @@ impl Stream {
             progress_interval: Duration::from_secs(5),
         });
         let (created, ended, progress, delivered) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Stream { outbox, dealt_with: 0, created, ended, progress, delivered }
+        Stream { outbox, dealt_with: 0, created, ended, progress, delivered, without_values: Vec::new() }
     }
 
     /// Takes one response; false if there is none.
@@ -143,6 +148,9 @@ impl Stream {
         self.created.extend(response.created);
         for delivery in deliveries(&response.deliveries) {
             let (ids, delivery) = delivery.unwrap();
+            if delivery.kind == DeliveryKind::Put && delivery.value.is_empty() {
+                self.without_values.extend(ids.iter());
+            }
             let key = String::from_utf8(delivery.key.to_vec()).unwrap();
             self.delivered.extend(ids.iter().map(|id| (id, (delivery.kind, key.clone(), delivery.index))));
         }
@@ -172,6 +180,15 @@ impl Stream {
         self.delivered.retain(|(of, _)| *of != id);
         taken
     }
+}
+
+/// A property that holds, but not with this fault.
+fn holds_unless(fault: Fault, property: impl Fn() -> bool) {
+    assert!(property(), "nothing was planted");
+    Plot::here().plant(Some(fault));
+    let holds = property();
+    Plot::here().plant(None);
+    assert!(!holds, "{fault:?} was not found");
 }
 
 fn delivery(kind: DeliveryKind, key: &str, index: u64) -> Delivered {
@@ -265,6 +282,30 @@ fn events_come_from_the_history_and_then_live() {
     let removed = [delivery(DeliveryKind::Remove, "a.b", 4), delivery(DeliveryKind::Remove, "a", 4)];
     assert_eq!(stream.take(1), removed);
     assert_eq!(stream.take(3), removed[..1], "only at and below the key");
+}
+
+#[test]
+fn a_resumed_watch_rests_although_the_last_entry_has_no_events() {
+    struct Woken(AtomicBool);
+    impl Wake for Woken {
+        fn wake(self: Arc<Woken>) {
+            self.0.store(true, Ordering::SeqCst);
+        }
+    }
+    holds_unless(Fault::LiveOnlyAfterEvent, || {
+        let (mut fixture, mut stream) = (Fixture::new(), Stream::new());
+        fixture.apply(&[put("a")]);
+        fixture.apply(&[]);
+        fixture.watch_events(&stream, 1, "a", Some(1));
+        assert_eq!(stream.take(1).len(), 1);
+        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        assert!(stream.outbox.poll(&Context::from_waker(&Waker::from(woken.clone()))).is_pending());
+        let rests = !woken.0.load(Ordering::SeqCst);
+        fixture.apply(&[put("a")]);
+        fixture.dispatch();
+        assert_eq!(stream.take(1), [delivery(DeliveryKind::Put, "a", 3)]);
+        rests
+    });
 }
 
 #[test]

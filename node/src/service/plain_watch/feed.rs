@@ -30,8 +30,6 @@ pub struct Changes<'a> {
 pub(super) struct Feed {
     group: Group,
     outbox: Arc<Outbox>,
-    /// Packed watches begin with a whole entry. The client already has the first events of this one.
-    known: v1::WatchCursor,
     _open: Gauged,
 }
 
@@ -42,8 +40,9 @@ impl Feed {
         check_ready(&group)?;
         let (creates, known) = request.begin(&group);
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
-        let feed = Feed { group, outbox: service.new_outbox(), known, _open };
+        let feed = Feed { group, outbox: service.new_outbox(), _open };
         feed.outbox.keep_order();
+        feed.outbox.skip(known);
         for (watch_id, create) in (0..).zip(creates) {
             service.create_watch(&feed.group, &v1::WatchCreate { watch_id, ..create }, &feed.outbox)?;
         }
@@ -68,12 +67,10 @@ impl Feed {
             if is_due || !changes.deliveries.is_empty() || changes.end.is_some() {
                 return Ok(request.response(changes));
             }
-            // The known part of a large entry can take many rounds.
-            tokio::task::yield_now().await;
         }
     }
 
-    fn unpack<'a>(&mut self, packed: &'a v1::WatchResponse) -> Result<Changes<'a>, Failure> {
+    fn unpack<'a>(&self, packed: &'a v1::WatchResponse) -> Result<Changes<'a>, Failure> {
         let mut changes = Changes {
             deliveries: Vec::new(),
             packed: &packed.deliveries,
@@ -87,11 +84,7 @@ impl Feed {
         }
         for delivery in deliveries(&packed.deliveries) {
             let (ids, delivery) = delivery.map_err(|malformed| Failure::internal(malformed.to_string()))?;
-            if self.known.skip > 0 && delivery.index == self.known.index {
-                self.known.skip -= 1;
-            } else {
-                changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery)));
-            }
+            changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery)));
         }
         changes.progress = packed.progress.first().map(|progress| progress.index);
         Ok(changes)

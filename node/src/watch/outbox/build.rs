@@ -115,13 +115,16 @@ impl State {
                     ids[usize::from(watch.keys_only)].push(id);
                 }
             }
+            self.skip_known(first.batch.index, &mut ids);
             packed.event(&first.batch, first.at, &ids);
         }
     }
 
     /// The index of each group up to which everything has been sent.
     fn progress(&self) -> Vec<v1::WatchProgress> {
-        if !self.queue.is_empty() {
+        // A client that does not know yet that a watch has ended would move it past the events that it has missed.
+        let hides_ends = !self.ended.is_empty() && !planted::has(Fault::ProgressBeforeEnd);
+        if !self.queue.is_empty() || hides_ends {
             return Vec::new();
         }
         let mut groups: FxHashMap<GroupId, v1::WatchProgress> = FxHashMap::default();

@@ -1,7 +1,7 @@
 //! Event watches that read the history until they are live. One scan serves all watches of a group.
 
 use super::build::Packed;
-use super::{Mode, State, bit, compacted};
+use super::{Mode, State, Watch, bit, compacted};
 use crate::planted::{self, Fault};
 use crate::watch::Hub;
 use crate::watch::by_key::ByKey;
@@ -46,6 +46,14 @@ impl CatchUp {
         CatchUp { hub, began: from, cursor: from, by_key: ByKey::default() }
     }
 
+    fn remove(&mut self, id: u32, key: &[u8]) {
+        let Some(ids) = self.by_key.get_mut(key) else { return };
+        ids.remove(&id);
+        if ids.is_empty() {
+            self.by_key.remove(key);
+        }
+    }
+
     /// Index up to which every event has been read.
     pub fn read_through(&self) -> u64 {
         self.cursor.index.saturating_sub(1)
@@ -83,11 +91,7 @@ impl State {
     /// Removes a watch that no longer needs the history.
     pub(super) fn leave_catch_up(&mut self, id: u32, hub: &Hub, key: &[u8]) {
         let Some(catch_up) = self.catching_up.get_mut(&hub.group()) else { return };
-        let Some(ids) = catch_up.by_key.get_mut(key) else { return };
-        ids.remove(&id);
-        if ids.is_empty() {
-            catch_up.by_key.remove(key);
-        }
+        catch_up.remove(id, key);
         if catch_up.by_key.is_empty() {
             self.catching_up.remove(&hub.group());
         }
@@ -122,7 +126,9 @@ impl State {
                     return false;
                 }
             }
-            if batches.is_empty() && catch_up.hub.dispatching() < catch_up.cursor.index {
+            let is_stuck =
+                planted::has(Fault::LiveOnlyAfterEvent) && catch_up.hub.completed() >= catch_up.cursor.index;
+            if batches.is_empty() && !is_stuck {
                 self.go_live(catch_up);
                 return true;
             }
@@ -147,6 +153,10 @@ impl State {
                     ids[usize::from(watch.keys_only)].push(*id);
                 }
             }
+            self.skip_known(batch.index, &mut ids);
+            if batch.lacks_value(here.at) {
+                ids[0].drain(..).for_each(|id| self.end_scanning(catch_up, id, batch.index + 1));
+            }
             packed.event(batch, here.at, &ids);
             here = here.behind_event();
             catch_up.cursor = here;
@@ -157,20 +167,19 @@ impl State {
 
     /// Ends the watches that need history below `oldest`. The others continue there.
     fn cut(&mut self, catch_up: &mut CatchUp, oldest: u64) {
-        catch_up.by_key.retain(|ids| {
-            ids.retain(|id| {
-                let Some(watch) = self.watches.get(id) else { return false };
-                let is_lost = matches!(watch.mode, Mode::Events { next, .. } if next.index < oldest);
-                if is_lost && let Some(watch) = self.watches.remove(id) {
-                    watch.hub.metrics().compacted.inc();
-                    self.ended.push_back(compacted(*id, oldest));
-                    self.orphans.push((*id, watch));
-                }
-                !is_lost
-            });
-            !ids.is_empty()
-        });
+        let is_lost = |id: &u32| matches!(self.watches.get(id), Some(Watch { mode: Mode::Events { next, .. }, .. }) if next.index < oldest);
+        let lost: Vec<u32> = catch_up.by_key.values().flatten().copied().filter(is_lost).collect();
+        lost.into_iter().for_each(|id| self.end_scanning(catch_up, id, oldest));
         catch_up.cursor = catch_up.cursor.max(Position::of_entry(oldest));
+    }
+
+    /// Ends a watch of this scan, for which the history begins at `oldest`.
+    fn end_scanning(&mut self, catch_up: &mut CatchUp, id: u32, oldest: u64) {
+        let Some(watch) = self.watches.remove(&id) else { return };
+        catch_up.remove(id, &watch.key);
+        watch.hub.metrics().compacted.inc();
+        self.ended.push_back(compacted(id, oldest));
+        self.orphans.push((id, watch));
     }
 
     fn go_live(&mut self, catch_up: &CatchUp) {

@@ -30,6 +30,11 @@ fn key() -> impl Strategy<Value = String> {
     prop::sample::select(vec!["a", "b", "a.x", "a.y", "a.x.p", "a.x.q", "b.z"]).prop_map(str::to_owned)
 }
 
+/// One key has values that the small histories cannot keep.
+fn put_of(key: &str) -> Op<'_> {
+    if key == "a.y" { Op { value: &[b'v'; 5000], ..put(key) } } else { put(key) }
+}
+
 fn watched() -> impl Strategy<Value = String> {
     prop_oneof![1 => Just(String::new()), 6 => key()]
 }
@@ -82,7 +87,7 @@ impl World {
             Step::Apply(changes) => {
                 let ops: Vec<Op<'_>> = changes
                     .iter()
-                    .map(|(key, is_put)| if *is_put { put(key) } else { remove(key) })
+                    .map(|(key, is_put)| if *is_put { put_of(key) } else { remove(key) })
                     .collect();
                 let events = fixture.apply(&ops);
                 self.note(fixture.index, &events);
@@ -123,6 +128,7 @@ impl World {
 
     fn check_events(&self, id: u32, got: &[Delivered], watched: &Watched, stream: &Stream) {
         let created = stream.created.iter().find(|created| created.watch_id == id).unwrap();
+        assert!(!stream.without_values.contains(&id));
         let from = watched.from.unwrap_or(created.index + 1);
         let wanted = self.log.iter().filter(|(_, key, _)| is_at_or_below(key, &watched.key));
         let wanted: Vec<Delivered> = wanted.filter(|(_, _, index)| *index >= from).cloned().collect();
