@@ -45,6 +45,7 @@ mod cluster {
     mod lost_disk;
     mod membership;
     mod memory;
+    mod older_copy;
     mod once;
     mod open_files;
     mod overload;

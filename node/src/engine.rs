@@ -4,11 +4,10 @@
 
 use crate::ids::GroupId;
 use crate::keyspace::Family;
-use crate::planted::{self, Fault};
 use bytes::Bytes;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 mod advice;
@@ -18,6 +17,8 @@ mod error;
 mod flush;
 mod foreign;
 mod format;
+mod inspect;
+mod manifest;
 mod metrics;
 mod options;
 mod reclaim;
@@ -155,24 +156,29 @@ impl Engine {
     ///
     /// # Errors
     /// When the directory cannot be used: it contains other files, has a newer format, is used by another
-    /// process, is damaged, or has lost acknowledged writes. The error says what to do.
+    /// process, is damaged, or has lost acknowledged writes. The error says what to do, and the
+    /// directory is as it was.
     pub fn open(options: EngineOptions, metrics: EngineMetrics) -> Result<Engine, EngineError> {
         std::fs::create_dir_all(&options.path).map_err(|e| EngineError::io(&options.path, e))?;
         let format = format::read(&options.path)?;
-        let fresh = format.is_none();
-        if fresh {
-            foreign::refuse(&options.path)?;
-        }
+        let mut file = match format {
+            Some(format) => {
+                let file = watermark::WatermarkFile::open(&options.path, false)?;
+                file.lock()?;
+                inspect::used(&options, format, file.stored())?;
+                file
+            }
+            None => {
+                foreign::refuse(&options.path)?;
+                inspect::fresh(&options)?;
+                let file = watermark::WatermarkFile::open(&options.path, true)?;
+                file.lock()?;
+                file
+            }
+        };
         let rocks = Arc::new(Rocks::open(&options)?);
-        let found = rocks.latest_sequence(Family::Log);
-        if fresh && found > 0 {
-            return Err(EngineError::NoFormat { path: options.path });
-        }
-        let file = watermark::WatermarkFile::open(&options.path, fresh)?;
-        if found < file.durable() && !planted::has(Fault::LossIgnored) {
-            return Err(EngineError::LostWrites { path: options.path, found, durable: file.durable() });
-        }
-        if fresh {
+        file.update(file.stored().durable).map_err(|e| EngineError::io(&options.path, e))?;
+        if format.is_none() {
             format::write(&options.path, format::FIRST).map_err(|e| EngineError::io(&options.path, e))?;
         }
         Ok(Engine::start(options, format.unwrap_or(format::FIRST), metrics, rocks, file))
@@ -186,7 +192,8 @@ impl Engine {
         file: watermark::WatermarkFile,
     ) -> Engine {
         let flusher = Arc::new(Flusher::new(rocks.clone()));
-        let commit = Commit::new(&options, rocks.clone(), flusher.clone(), metrics.clone(), file.durable());
+        let commit =
+            Commit::new(&options, rocks.clone(), flusher.clone(), metrics.clone(), file.stored().durable);
         let commit = Arc::new(commit);
         let (probe, reserve) = (options.disk_probe.clone(), options.disk_reserve_bytes);
         let space = Arc::new(SpaceWatch::new(&options.path, probe, reserve, metrics.clone()));
@@ -312,6 +319,11 @@ impl Engine {
     /// A number that is higher after every write.
     pub fn sequence(&self) -> u64 {
         self.0.rocks.latest_sequence(Family::Log)
+    }
+
+    /// The number of the last write whose caller was told that it is done. With `fsync`, no crash can lose it.
+    pub fn acknowledged(&self) -> Arc<AtomicU64> {
+        self.0.commit.acknowledged.clone()
     }
 
     /// The format in which the node writes its data.

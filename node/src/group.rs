@@ -11,6 +11,7 @@
 //! `catch_up` keeps the log that a follower with a snapshot needs. `breakdown` notices when a replica stops by itself.
 //! `group_clock` measures TTLs, and `expiry` removes what has expired. `network` and `inbound` connect the
 //! replica to the transport. `integrity` compares its state with those of the other replicas, and repairs it.
+//! `standing` keeps it out of quorums after its disk has gone back in time.
 
 pub mod base;
 pub mod breakdown;
@@ -44,6 +45,7 @@ pub mod replica;
 pub mod reply;
 pub mod runtime;
 pub mod snapshot;
+pub mod standing;
 pub mod state_machine;
 pub mod status;
 pub mod upkeep;
@@ -73,6 +75,7 @@ use crate::group::read::{ReadFrame, Reads};
 use crate::group::refresh::Refresh;
 use crate::group::replica::{Replica, State};
 use crate::group::reply::Answer;
+use crate::group::standing::Standing;
 use crate::group::state_machine::StateMachine;
 use crate::group::upkeep::Upkeep;
 use crate::ids::{GroupId, NodeId};
@@ -154,6 +157,7 @@ struct Inner {
     nodes: Arc<Nodes>,
     heard: Arc<Heard>,
     promise: Arc<Promise>,
+    standing: Arc<Standing>,
     catch_up: Arc<CatchUp>,
     /// Held by the receiver of a snapshot.
     receiving: Arc<tokio::sync::Mutex<()>>,
@@ -379,6 +383,7 @@ impl Group {
         let silence_max = 2 * Duration::from_millis(self.0.options.election_timeout_max_ms);
         self.breakdown().is_none()
             && !self.is_damaged()
+            && !self.has_gone_back()
             && self.is_recovered()
             && self.0.contact.is_recent(silence_max)
     }
@@ -405,6 +410,7 @@ impl Group {
         self.0.metrics.proposals_expired.inc_by(expired as u64);
         self.upkeep(now, log_tail_bytes);
         self.send_heartbeat_if_needed(now);
+        self.recover_if_needed(now);
         self.trim_history();
         self.judge_watches();
         self.park_if_idle();

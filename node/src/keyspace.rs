@@ -77,17 +77,20 @@ pub enum GroupKind {
     Committed = 5,
     /// `storage_v1::Verdict`
     Verdict = 6,
+    /// `storage_v1::Counted`
+    Counted = 7,
 }
 
 impl GroupKind {
     /// Every kind.
-    pub const ALL: [GroupKind; 6] = [
+    pub const ALL: [GroupKind; 7] = [
         GroupKind::Vote,
         GroupKind::LogMeta,
         GroupKind::Applied,
         GroupKind::Descriptor,
         GroupKind::Committed,
         GroupKind::Verdict,
+        GroupKind::Counted,
     ];
 }
 
@@ -95,6 +98,8 @@ const IDENTITY: u8 = 1;
 const ADDRESS: u8 = 2;
 const REPLICA_TOMBSTONE: u8 = 3;
 const EXTERNAL_ADDRESSES: u8 = 4;
+const DISK_HISTORY: u8 = 8;
+const PEER_DISKS: u8 = 9;
 
 /// A key of [`Family::Meta`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -109,6 +114,10 @@ pub enum MetaKey {
     ReplicaTombstone(GroupId),
     /// `storage_v1::ExternalAddresses`
     ExternalAddresses,
+    /// `storage_v1::DiskHistory`
+    DiskHistory,
+    /// `storage_v1::PeerDisks`
+    PeerDisks,
 }
 
 impl MetaKey {
@@ -121,6 +130,8 @@ impl MetaKey {
             MetaKey::Address(id) => node(ADDRESS, &id.0.to_be_bytes()),
             MetaKey::ReplicaTombstone(group) => node(REPLICA_TOMBSTONE, &group.0.to_be_bytes()),
             MetaKey::ExternalAddresses => node(EXTERNAL_ADDRESSES, &[]),
+            MetaKey::DiskHistory => node(DISK_HISTORY, &[]),
+            MetaKey::PeerDisks => node(PEER_DISKS, &[]),
         }
     }
 
@@ -143,6 +154,8 @@ fn decode_node_key(bytes: &[u8]) -> Option<MetaKey> {
     match *kind {
         IDENTITY if id.is_empty() => Some(MetaKey::Identity),
         EXTERNAL_ADDRESSES if id.is_empty() => Some(MetaKey::ExternalAddresses),
+        DISK_HISTORY if id.is_empty() => Some(MetaKey::DiskHistory),
+        PEER_DISKS if id.is_empty() => Some(MetaKey::PeerDisks),
         ADDRESS => Some(MetaKey::Address(NodeId(u64::from_be_bytes(id.try_into().ok()?)))),
         REPLICA_TOMBSTONE => {
             Some(MetaKey::ReplicaTombstone(GroupId(u32::from_be_bytes(id.try_into().ok()?))))
@@ -322,6 +335,9 @@ mod tests {
             (MetaKey::Address(node), "6e020000000000000a0b"),
             (MetaKey::ReplicaTombstone(group), "6e0301020304"),
             (MetaKey::ExternalAddresses, "6e04"),
+            (MetaKey::Group(group, GroupKind::Counted), "670102030407"),
+            (MetaKey::DiskHistory, "6e08"),
+            (MetaKey::PeerDisks, "6e09"),
         ]
     }
 

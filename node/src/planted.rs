@@ -26,6 +26,10 @@ pub enum Fault {
     VoteNotPersisted,
     /// A node starts on a disk that has lost acknowledged writes.
     LossIgnored,
+    /// A replica votes and counts although its disk has gone back in time.
+    GoneBackCounts,
+    /// A node does not store that its disk has gone back in time.
+    GoingBackForgotten,
     /// A checkpoint counts as written although it is not, so the log is purged too far.
     CheckpointSkipped,
     /// A checkpoint does not record its index.

@@ -2,6 +2,7 @@
 
 pub mod admin;
 mod balance;
+mod disks;
 mod external;
 mod format;
 pub mod identity;
@@ -145,6 +146,9 @@ impl Store {
     }
 
     async fn start(self) -> Result<Store, StoreError> {
+        self.begin_run().await?;
+        self.0.tasks.lock().spawn(disks::run(Arc::downgrade(&self.0)));
+        let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
         let descriptors = futures::stream::iter(records::descriptors(&self.0.engine)?);
         let start = async |descriptor: pb::Descriptor| {
@@ -157,6 +161,7 @@ impl Store {
             }
         };
         descriptors.for_each_concurrent(STARTS_AT_ONCE, start).await;
+        greeting.await.map_err(io::Error::other)?;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();
         tasks.spawn(ticker::run(Arc::downgrade(&self.0)));
@@ -352,6 +357,7 @@ impl Store {
         self.hand_over(handover_timeout).await;
         self.0.tasks.lock().abort_all();
         futures::future::join_all(self.groups().iter().map(Group::shutdown)).await;
+        self.save_peer_disks();
     }
 
     /// Hands over all leaderships: a few at a time, or more if there would not be enough time for all.

@@ -5,6 +5,7 @@
 pub mod book;
 mod call;
 mod dial;
+mod disks;
 mod forward;
 mod hello;
 mod liveness;
@@ -19,6 +20,7 @@ mod tests;
 
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
+pub use disks::Disks;
 pub use forward::ForwardHandler;
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
@@ -91,6 +93,7 @@ pub(crate) struct Shared {
     own_format: AtomicU32,
     options: TransportOptions,
     book: AddressBook,
+    disks: Arc<Disks>,
     metrics: TransportMetrics,
     inbound: RwLock<Option<Arc<dyn Inbound>>>,
     forward_handler: RwLock<Option<ForwardHandler>>,
@@ -149,6 +152,7 @@ impl Transport {
             snapshots_outgoing: Mutex::default(),
             options,
             book,
+            disks: Arc::default(),
             metrics,
             inbound: RwLock::new(None),
             forward_handler: RwLock::new(None),
@@ -193,6 +197,11 @@ impl Transport {
     /// The address book, which contains every known node.
     pub fn book(&self) -> &AddressBook {
         &self.0.book
+    }
+
+    /// How far the disks of this node and its peers have come.
+    pub fn disks(&self) -> &Arc<Disks> {
+        &self.0.disks
     }
 
     /// Limits and intervals.
@@ -414,11 +423,19 @@ impl Shared {
         hello::knows_format(self.own_format.load(Ordering::Relaxed), theirs)
     }
 
+    /// The hello with which a stream of batches begins.
+    fn hello(&self, identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hello {
+        pb::Hello { your_disk: self.disks.remembered(to), ..hello::hello(identity, to, lane) }
+    }
+
     /// Checks a hello and stores what is new in it.
     fn meet(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
         self.knows_format(theirs)?;
         let learned = hello::judge(&self.identity(), &self.book, theirs)?;
         let node = NodeId(theirs.node_id);
+        if let Some(remembered) = &theirs.your_disk {
+            self.disks.check(node, remembered);
+        }
         self.heard(node);
         if let Some(peer) = self.peer(node) {
             peer.answers_roll_calls.store(theirs.answers_roll_calls, Ordering::Relaxed);

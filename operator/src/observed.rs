@@ -375,7 +375,7 @@ pub struct Replica {
     pub leader: Option<NodeId>,
     /// It serves.
     pub ready: bool,
-    /// Why it stopped, when it did.
+    /// Why it counts in no quorum: it has stopped, or its disk went back in time.
     pub failure: Option<String>,
     /// Bytes of the tree and of the log.
     pub bytes: u64,

@@ -150,6 +150,13 @@ groups:
         annotations:
           summary: The disk of {{ $labels.pod }} is stalled
           description: Other nodes lead its groups, which tolerate one failure less. See the kernel log of its machine.
+      - alert: DtkvDiskWentBack
+        expr: dtkv_node_groups_gone_back > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.pod }} went back in time, and {{ $value }} of its replicas do not vote
+          description: They catch up if the other voters are a majority. `kubectl dtkv status` lists groups without one.
       - alert: DtkvDiskFilling
         expr: predict_linear(dtkv_engine_disk_free_bytes[6h], 86400) < dtkv_engine_disk_reserve_bytes
         for: 1h

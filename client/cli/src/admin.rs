@@ -3,6 +3,7 @@
 mod cluster;
 mod digest;
 mod external;
+mod loss;
 mod report;
 
 pub use cluster::cluster;

@@ -225,6 +225,19 @@ impl NodeAdmin {
         Ok(answer.destroyed)
     }
 
+    /// Lets the node's replica of a group vote again, although its disk went back in time and it has not caught up.
+    /// Acknowledged writes may be lost. Returns false if the replica votes already.
+    ///
+    /// # Errors
+    /// `GroupNotFound` if the node has no replica of the group, `Precondition` if it belongs to another cluster.
+    pub async fn accept_loss(&self, group_id: u32, cluster_id: &str) -> Result<bool, Error> {
+        let request =
+            v1::AcceptLossRequest { epoch: self.admin.epoch, group_id, cluster_id: cluster_id.to_string() };
+        let answer =
+            self.change(request, async |mut admin, request| admin.accept_loss(request).await).await?;
+        Ok(answer.accepted)
+    }
+
     /// Tombstones another node, which this node then never accepts again.
     ///
     /// # Errors

@@ -133,7 +133,7 @@ pub struct GroupView {
     pub log_bytes: u64,
     /// Number of entries by which the slowest replica is behind.
     pub lag_entries: u64,
-    /// Whether a majority of the voters answers, and of the outgoing voters.
+    /// Whether a majority of the voters answers and can vote, and of the outgoing voters.
     pub has_quorum: bool,
     /// Replicas of all members, and those on other nodes.
     pub replicas: Vec<ReplicaView>,
@@ -178,6 +178,8 @@ impl From<GroupInfo> for GroupView {
         let leader = info.leader.and_then(|id| info.replicas.iter().find(|status| status.node_id == id));
         let shown = leader.or(newest).cloned().unwrap_or_default();
         let replicas = replicas(&info, &outgoing_voters, commit_index);
+        let gone_back: Vec<u64> =
+            info.replicas.iter().filter(|status| status.gone_back).map(|status| status.node_id).collect();
         let mut view = GroupView {
             group_id: info.group_id,
             leader: info.leader,
@@ -195,9 +197,9 @@ impl From<GroupInfo> for GroupView {
             replicas,
             warnings: Vec::new(),
         };
-        let missing = missing_quorums(&view);
+        let missing = missing_quorums(&view, &gone_back);
         view.has_quorum = missing.is_empty();
-        view.warnings = warnings(&view, missing);
+        view.warnings = warnings(&view, missing, &gone_back);
         view
     }
 }
@@ -252,17 +254,27 @@ fn replica(
 }
 
 /// A warning for each set of voters without a majority.
-fn missing_quorums(group: &GroupView) -> Vec<String> {
+fn missing_quorums(group: &GroupView, gone_back: &[u64]) -> Vec<String> {
     let is_alive = |id: &&u64| group.replicas.iter().any(|r| r.node_id == **id && is_alive(r));
     let sets = [&group.voters, &group.outgoing_voters].into_iter().filter(|voters| !voters.is_empty());
     let missing = sets.filter_map(|voters| {
         let alive = voters.iter().filter(is_alive).count();
-        (alive * 2 <= voters.len()).then(|| format!("no quorum: {alive} of {} voters answer", voters.len()))
+        let whole = voters.iter().filter(is_alive).filter(|id| !gone_back.contains(id)).count();
+        let all = voters.len();
+        if alive * 2 <= all {
+            return Some(format!("no quorum: {alive} of {all} voters answer"));
+        }
+        (whole * 2 <= all).then(|| {
+            format!(
+                "no quorum: {whole} of {all} voters answer and have not gone back in time; bring back the others, or \
+                 see dtkv cluster accept-loss --help"
+            )
+        })
     });
     missing.collect()
 }
 
-fn warnings(group: &GroupView, missing_quorums: Vec<String>) -> Vec<String> {
+fn warnings(group: &GroupView, missing_quorums: Vec<String>, gone_back: &[u64]) -> Vec<String> {
     let mut warnings = missing_quorums;
     if group.leader.is_none() {
         warnings.push("no leader".into());
@@ -274,6 +286,9 @@ fn warnings(group: &GroupView, missing_quorums: Vec<String>) -> Vec<String> {
             r if r.role == "missing" => warnings.push(format!("n{id} is a member but has no replica")),
             r if !r.failure.is_empty() => warnings.push(format!("n{id} stopped: {}", r.failure)),
             r if r.member == "none" => warnings.push(format!("n{id} has a replica but is not a member")),
+            _ if gone_back.contains(&id) => {
+                warnings.push(format!("n{id} went back in time, and does not vote until it has caught up"));
+            }
             r if !r.ready => warnings.push(format!("n{id} is not ready and {}", contact(r))),
             r if r.lag_entries > LAG_ENTRIES_MAX => {
                 warnings.push(format!("n{id} is {} entries behind", r.lag_entries));

@@ -360,6 +360,10 @@ async fn administrative_calls_refuse_nonsense() -> Result<()> {
         destroy_group,
         v1::DestroyGroupRequest { group_id: cluster.group(), cluster_id: "x".into(), epoch: 0 }
     );
+    refuses!(
+        accept_loss,
+        v1::AcceptLossRequest { group_id: cluster.group(), cluster_id: "x".into(), epoch: 0 }
+    );
     refuses!(tombstone, v1::TombstoneRequest { node_id: 0, epoch: 0 });
     refuses!(tombstone, v1::TombstoneRequest { node_id: leader, epoch: 0 });
     // All replicas have applied this index, and its configuration contains all of them.

@@ -36,6 +36,8 @@ pub(super) struct Commit {
     completing: Mutex<()>,
     queue_bytes: AtomicUsize,
     durable: AtomicU64,
+    /// Sequence number of the last write with a completion. It is raised before the completion runs.
+    pub(super) acknowledged: Arc<AtomicU64>,
     room: tokio::sync::Notify,
     #[cfg(test)]
     pub(super) faults: faults::Faults,
@@ -103,6 +105,7 @@ impl Commit {
             completing: Mutex::new(()),
             queue_bytes: AtomicUsize::new(0),
             durable: AtomicU64::new(durable),
+            acknowledged: Arc::default(),
             room: tokio::sync::Notify::new(),
             #[cfg(test)]
             faults: faults::Faults::default(),
@@ -234,14 +237,17 @@ impl Commit {
         timer.observe_duration();
         let writes = batch.len();
         let mut done: Vec<_> = batch.into_iter().filter_map(|write| write.done).collect();
-        if let Err(cause) = result {
-            return self.fail(&format!("write of {bytes} bytes: {cause}"), done);
-        }
+        let sequence = match result {
+            Ok(sequence) => sequence,
+            Err(cause) => return self.fail(&format!("write of {bytes} bytes: {cause}"), done),
+        };
         self.metrics.writes.inc_by(writes as u64);
+        if self.durability == Durability::Os && !done.is_empty() {
+            self.acknowledged.fetch_max(sequence, Ordering::Release);
+        }
         if self.durability == Durability::Os || planted::has(Fault::SyncSkipped) {
             done.drain(..).for_each(|done| done(Ok(())));
         }
-        let sequence = self.rocks.latest_sequence(Family::Log);
         let mut state = self.state.lock();
         state.writing = None;
         if state.failed {
@@ -256,7 +262,8 @@ impl Commit {
         written.sequence = sequence;
     }
 
-    fn write_batch(&self, batch: &[Write], bytes: usize) -> io::Result<()> {
+    /// Returns the sequence number of the last operation.
+    fn write_batch(&self, batch: &[Write], bytes: usize) -> io::Result<u64> {
         #[cfg(test)]
         self.faults.write()?;
         let size = self.rocks.write(batch, bytes)?;
@@ -264,9 +271,10 @@ impl Commit {
         if batch.iter().flat_map(|write| &write.ops).any(is_purge) {
             self.flusher.purged();
         }
+        let sequence = self.rocks.latest_sequence(Family::Log);
         match self.durability {
-            Durability::Fsync => Ok(()),
-            Durability::Os => self.rocks.flush_log(false),
+            Durability::Fsync => Ok(sequence),
+            Durability::Os => self.rocks.flush_log(false).map(|()| sequence),
         }
     }
 
@@ -281,6 +289,9 @@ impl Commit {
         self.metrics.sync_writes.observe(written.writes as f64);
         if !planted::has(Fault::SyncSkipped) {
             self.durable.store(written.sequence, Ordering::Release);
+        }
+        if !written.done.is_empty() {
+            self.acknowledged.fetch_max(written.sequence, Ordering::Release);
         }
         let in_order = self.completing.lock();
         self.end_sync();

@@ -1,10 +1,9 @@
 //! The content of a data directory after a power failure of its node.
 
+use super::manifest::DATABASES;
 use std::collections::BTreeMap;
 use std::iter;
 use std::path::{Path, PathBuf};
-
-const DATABASES: [&str; 2] = ["db", "state"];
 
 /// Copies a data directory as it is on disk at one moment. RocksDB keeps unsynced data in its own memory, so
 /// the files do not contain it. The watermark is copied first, so it never promises more than the files that

@@ -75,6 +75,18 @@ pub enum EngineError {
         /// Last write known to be durable.
         durable: u64,
     },
+    /// A part of a database is missing.
+    #[error(
+        "{path} has lost data: {what}. Nothing was changed. If the directory is a copy, copy it again in full. Otherwise \
+         this node must not vote with it again: remove the node from its groups, and add it as a new node with a new \
+         id and an empty directory"
+    )]
+    Incomplete {
+        /// The folder of the database.
+        path: PathBuf,
+        /// What is missing.
+        what: String,
+    },
     /// The WATERMARK file is missing or damaged.
     #[error(
         "{file} is missing or damaged, so acknowledged writes may have been lost. This node must not vote with this \

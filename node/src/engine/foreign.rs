@@ -2,6 +2,7 @@
 //! there.
 
 use super::EngineError;
+use super::manifest::DATABASES;
 use std::io;
 use std::path::Path;
 
@@ -23,7 +24,7 @@ pub(super) fn refuse(path: &Path) -> Result<(), EngineError> {
         Err(cause) => Err(EngineError::io(directory, cause)),
     };
     check(path, |name| OF_NODES.contains(&name))?;
-    for database in ["db", "state"].map(|name| path.join(name)).iter().filter(|path| path.exists()) {
+    for database in DATABASES.map(|name| path.join(name)).iter().filter(|path| path.exists()) {
         check(database, |name| OF_ROCKSDB.iter().any(|part| name.starts_with(part) || name.ends_with(part)))?;
     }
     Ok(())

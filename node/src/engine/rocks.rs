@@ -3,15 +3,17 @@
 //! One has the log and everything else that must be durable at once, behind a write-ahead log. The other has the state
 //! of the groups and no such log: until it is in table files, the log of the group can produce it again.
 
+use super::inspect::incomplete;
+use super::manifest::DATABASES;
 use super::scan::Record;
 use super::{Cursor, EngineError, EngineOptions, Write, WriteOp, tuning};
-use crate::keyspace::{Family, KeyRange};
+use crate::keyspace::{Family, KeyRange, MetaKey};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
     Options, ReadOptions, WriteBatch,
 };
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// For snapshots, which are large. Other scans often find a single record; RocksDB itself reads ahead for them
@@ -29,18 +31,13 @@ pub(super) struct Rocks {
 impl Rocks {
     pub(super) fn open(options: &EngineOptions) -> Result<Rocks, EngineError> {
         let cache = Cache::new_lru_cache(options.write_buffer_bytes / 4);
-        let open = |name: &str, database: Options, families: &[Family]| {
-            let families = families.iter().map(|family| {
-                let settings = tuning::family(*family, options.write_buffer_bytes, &cache);
-                ColumnFamilyDescriptor::new(family.name(), settings)
-            });
-            DB::open_cf_descriptors(&database, options.path.join(name), families)
-                .map_err(|e| open_error(&options.path, e))
+        let open = |family| {
+            let (path, database, families) = layout(options, family, &cache)?;
+            DB::open_cf_descriptors(&database, path, families).map_err(|e| open_error(&options.path, e))
         };
-        let threads = tuning::threads(options)?;
         Ok(Rocks {
-            log: open("db", tuning::log_database(options, &threads), &Family::LOGGED)?,
-            state: open("state", tuning::state_database(options, &threads), &[Family::State])?,
+            log: open(Family::Log)?,
+            state: open(Family::State)?,
             log_buffer_bytes: options.write_buffer_bytes,
             logged_bytes: AtomicU64::new(0),
         })
@@ -238,6 +235,47 @@ impl Rocks {
             [("level0_file_num_compaction_trigger", compact), ("level0_slowdown_writes_trigger", slow)];
         self.log.set_options_cf(self.family(Family::Log), &options).unwrap();
     }
+}
+
+/// The folder, the options and the families of the database that has this family.
+fn layout(
+    options: &EngineOptions,
+    family: Family,
+    cache: &Cache,
+) -> Result<(PathBuf, Options, Vec<ColumnFamilyDescriptor>), EngineError> {
+    let ([log, state], threads) = (DATABASES, tuning::threads(options)?);
+    let (name, database, families) = match family {
+        Family::State => (state, tuning::state_database(options, &threads), &[Family::State][..]),
+        _ => (log, tuning::log_database(options, &threads), &Family::LOGGED[..]),
+    };
+    let families = families.iter().map(|family| {
+        ColumnFamilyDescriptor::new(family.name(), tuning::family(*family, options.write_buffer_bytes, cache))
+    });
+    Ok((options.path.join(name), database, families.collect()))
+}
+
+/// What a database would have if it were opened.
+pub(super) struct Content {
+    /// Sequence number of the last operation.
+    pub sequence: u64,
+    pub has_identity: bool,
+}
+
+/// Recovers the database of a family in memory, and checks that its tables are there. Its folder must exist.
+pub(super) fn read_only(options: &EngineOptions, family: Family) -> Result<Content, EngineError> {
+    let failed = |error| open_error(&options.path, error);
+    let (path, settings, families) = layout(options, family, &Cache::new_lru_cache(0))?;
+    let database = DB::open_cf_descriptors_read_only(&settings, &path, families, false).map_err(failed)?;
+    for table in database.live_files().map_err(failed)? {
+        let name = table.name.trim_start_matches('/');
+        if !path.join(name).metadata().is_ok_and(|file| file.len() == table.size as u64) {
+            return Err(incomplete(&path, format!("the table {name} is missing or cut")));
+        }
+    }
+    let meta = database.cf_handle(Family::Meta.name());
+    let identity = meta.map(|meta| database.get_cf(meta, MetaKey::Identity.encode()));
+    let has_identity = identity.transpose().map_err(failed)?.flatten().is_some();
+    Ok(Content { sequence: database.latest_sequence_number(), has_identity })
 }
 
 fn add(batch: &mut WriteBatch, handle: &ColumnFamily, op: &WriteOp) {

@@ -192,7 +192,7 @@ fn the_watermark_follows_and_stays_true_over_many_memtables() {
     }
     let stored = || {
         copy_unsynced_lost(dir.path(), after.path());
-        watermark::WatermarkFile::open(after.path(), false).unwrap().durable()
+        watermark::WatermarkFile::open(after.path(), false).unwrap().stored().durable
     };
     let deadline = crate::clock::now() + Duration::from_secs(20);
     while stored() != 600 && crate::clock::now() < deadline {
@@ -309,7 +309,7 @@ fn a_file_in_place_of_the_directory_and_damaged_data_need_other_things_than_spac
     drop(open(dir.path()));
     std::fs::write(dir.path().join("db/CURRENT"), "damaged").unwrap();
     let error = refused(dir.path()).to_string();
-    assert!(error.contains("Corruption") && error.contains("must not vote"), "{error}");
+    assert!(error.contains("CURRENT") && error.contains("must not vote"), "{error}");
 }
 
 #[test]

@@ -1,16 +1,17 @@
 //! Detects lost writes. RocksDB's recovery silently drops everything after the first bad record of its log.
 //! So the engine stores the number of the last durable write in a file beside it, at most a fraction of a
-//! second late.
+//! second late. The file also notes where the MANIFEST of each database ends.
 
 use super::commit::Commit;
 use super::format::sync_directory;
+use super::manifest::{DATABASES, ManifestEnd};
 use super::rocks::Rocks;
 use super::space::SpaceWatch;
 use super::{EngineError, EngineMetrics};
 use crate::keyspace::Family;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -24,15 +25,27 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const SIZES_EVERY: u32 = 10;
 
 const MAGIC: &[u8; 8] = b"dtkv-wm1";
-const RECORD_BYTES: usize = 20;
+/// A record has two parts, each with a checksum. Earlier releases read and write only the first one.
+const FIRST_PART_BYTES: usize = 20;
+const RECORD_BYTES: usize = FIRST_PART_BYTES + 36;
 /// Two records on separate pages, so that a torn write damages only one of them.
 const SLOTS: [u64; 2] = [0, 4096];
 const FILE_BYTES: u64 = 8192;
 
-/// The file with the number of the last durable write.
+/// What is known to be durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Watermark {
+    /// The number of the last write.
+    pub durable: u64,
+    /// In the order of [`DATABASES`].
+    pub manifests: [ManifestEnd; 2],
+}
+
+/// The file with the watermark.
 pub(super) struct WatermarkFile {
     file: File,
-    durable: u64,
+    directory: PathBuf,
+    stored: Watermark,
     next_slot: usize,
 }
 
@@ -50,59 +63,96 @@ impl WatermarkFile {
             }
             Err(e) => return Err(EngineError::io(&path, e)),
         };
-        WatermarkFile::read(file, path)
+        WatermarkFile::read(file, directory)
     }
 
     fn create(directory: &Path, path: &Path) -> io::Result<WatermarkFile> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
         // Written in full, so that later syncs change no metadata.
         file.write_all_at(&[0; FILE_BYTES as usize], 0)?;
-        let mut created = WatermarkFile { file, durable: 0, next_slot: 0 };
-        created.store(0)?;
+        let mut created = WatermarkFile {
+            file,
+            directory: directory.to_owned(),
+            stored: Watermark::default(),
+            next_slot: 0,
+        };
+        created.store(Watermark::default())?;
         sync_directory(directory)?;
         Ok(created)
     }
 
-    fn read(file: File, path: PathBuf) -> Result<WatermarkFile, EngineError> {
+    fn read(file: File, directory: &Path) -> Result<WatermarkFile, EngineError> {
         let mut best = None;
         for (slot, offset) in SLOTS.into_iter().enumerate() {
             let mut record = [0; RECORD_BYTES];
             let complete = file.read_exact_at(&mut record, offset).is_ok();
-            let found = decode(&record).filter(|_| complete).map(|durable| (durable, slot));
+            let found = decode(&record).filter(|_| complete).map(|stored| (stored, slot));
             best = best.max(found);
         }
-        match best {
-            Some((durable, slot)) => Ok(WatermarkFile { file, durable, next_slot: 1 - slot }),
-            None => Err(EngineError::BadWatermark { file: path }),
+        let (stored, slot) = best.ok_or_else(|| EngineError::BadWatermark { file: directory.join(FILE) })?;
+        Ok(WatermarkFile { file, directory: directory.to_owned(), stored, next_slot: 1 - slot })
+    }
+
+    /// Keeps other nodes from checking the directory while this one changes it, which would look like damage. If the
+    /// file system cannot do that, RocksDB's own lock still keeps them from writing.
+    pub(super) fn lock(&self) -> Result<(), EngineError> {
+        match self.file.try_lock() {
+            Err(TryLockError::WouldBlock) => {
+                Err(EngineError::Locked { path: self.directory.clone(), cause: format!("{FILE} is locked") })
+            }
+            _ => Ok(()),
         }
     }
 
-    /// The last write that is known to be durable.
-    pub(super) fn durable(&self) -> u64 {
-        self.durable
+    /// What the file says.
+    pub(super) fn stored(&self) -> Watermark {
+        self.stored
     }
 
-    fn store(&mut self, durable: u64) -> io::Result<()> {
-        self.file.write_all_at(&encode(durable), SLOTS[self.next_slot])?;
+    /// Stores the number of the last durable write and the ends of the MANIFESTs, unless nothing has changed.
+    pub(super) fn update(&mut self, durable: u64) -> io::Result<()> {
+        let manifests = std::array::from_fn(|at| {
+            let known = self.stored.manifests[at];
+            // RocksDB may just be replacing the file. What is known stays true.
+            ManifestEnd::durable(&self.directory.join(DATABASES[at]), known).unwrap_or(known)
+        });
+        let watermark = Watermark { durable, manifests };
+        if watermark == self.stored { Ok(()) } else { self.store(watermark) }
+    }
+
+    fn store(&mut self, watermark: Watermark) -> io::Result<()> {
+        self.file.write_all_at(&encode(watermark), SLOTS[self.next_slot])?;
         self.file.sync_data()?;
-        self.durable = durable;
+        self.stored = watermark;
         self.next_slot = 1 - self.next_slot;
         Ok(())
     }
 }
 
-fn encode(durable: u64) -> [u8; RECORD_BYTES] {
-    let mut record = [0; RECORD_BYTES];
-    record[..8].copy_from_slice(MAGIC);
-    record[8..16].copy_from_slice(&durable.to_le_bytes());
-    let checksum = crc32c::crc32c(&record[..16]);
-    record[16..].copy_from_slice(&checksum.to_le_bytes());
-    record
+impl Drop for WatermarkFile {
+    fn drop(&mut self) {
+        // A child process that is just being started shares the file, and would keep the lock.
+        let _ = self.file.unlock();
+    }
 }
 
-fn decode(record: &[u8; RECORD_BYTES]) -> Option<u64> {
-    let durable = u64::from_le_bytes(record[8..16].try_into().ok()?);
-    (encode(durable) == *record).then_some(durable)
+fn encode(Watermark { durable, manifests: [log, state] }: Watermark) -> Vec<u8> {
+    let first = [*MAGIC, durable.to_le_bytes()].concat();
+    let second = [log.number, log.bytes, state.number, state.bytes].map(u64::to_le_bytes).concat();
+    [first, second].map(|part| [&part[..], &crc32c::crc32c(&part).to_le_bytes()].concat()).concat()
+}
+
+fn decode(record: &[u8; RECORD_BYTES]) -> Option<Watermark> {
+    let number = |at: usize| record[at..].first_chunk().copied().map_or(0, u64::from_le_bytes);
+    let end = |at: usize| ManifestEnd { number: number(at), bytes: number(at + 8) };
+    let found = Watermark { durable: number(8), manifests: [0, 16].map(|at| end(FIRST_PART_BYTES + at)) };
+    let whole = encode(found);
+    if whole == record {
+        return Some(found);
+    }
+    whole
+        .starts_with(&record[..FIRST_PART_BYTES])
+        .then(|| Watermark { manifests: Default::default(), ..found })
 }
 
 /// Updates the file, and also measures sizes and the free space.
@@ -134,10 +184,7 @@ impl WatermarkKeeper {
     fn run(&self, mut file: WatermarkFile) {
         for round in 0u32.. {
             let stopping = self.wait();
-            let durable = self.commit.durable();
-            if durable != file.durable
-                && let Err(cause) = file.store(durable)
-            {
+            if let Err(cause) = file.update(self.commit.durable()) {
                 return self.commit.fail(&format!("the {FILE} file: {cause}"), Vec::new());
             }
             if stopping {
@@ -191,15 +238,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut file = WatermarkFile::open(dir.path(), true).unwrap();
         for durable in [5, 9, 12] {
-            file.store(durable).unwrap();
-            assert_eq!(WatermarkFile::open(dir.path(), false).unwrap().durable(), durable);
+            file.update(durable).unwrap();
+            assert_eq!(WatermarkFile::open(dir.path(), false).unwrap().stored().durable, durable);
         }
         let torn = SLOTS[1 - file.next_slot] + 10;
         file.file.write_all_at(&[0xff], torn).unwrap();
         let mut after = WatermarkFile::open(dir.path(), false).unwrap();
-        assert_eq!(after.durable(), 9);
-        after.store(13).unwrap();
-        assert_eq!(WatermarkFile::open(dir.path(), false).unwrap().durable(), 13);
+        assert_eq!(after.stored().durable, 9);
+        after.update(13).unwrap();
+        assert_eq!(WatermarkFile::open(dir.path(), false).unwrap().stored().durable, 13);
     }
 
     #[test]

@@ -126,7 +126,12 @@ impl Group {
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
         self.touch();
-        let _ = self.0.promise.vote(self.raft().trigger().elect(false)).await;
+        let elect = async {
+            if !self.has_gone_back() {
+                let _ = self.raft().trigger().elect(false).await;
+            }
+        };
+        self.0.promise.vote(elect).await;
     }
 
     fn members(&self) -> Membership {
@@ -135,6 +140,9 @@ impl Group {
 
     /// Asks the other voters whether they would vote for this replica. If one of them leads, it will be heard.
     async fn ask_for_votes(&self) -> bool {
+        if self.has_gone_back() {
+            return false;
+        }
         let members = self.members();
         let mut term = self.term();
         // The second time, the question names the term of those who were ahead.
@@ -154,25 +162,25 @@ impl Group {
         false
     }
 
-    async fn ask_for_votes_after(&self, term: u64, members: &Membership) -> (BTreeSet<NodeId>, u64) {
+    /// Asks a node whether it would vote for this replica in the term after this one.
+    pub(super) async fn ask_for_vote(&self, node: NodeId, term: u64) -> Option<pb::VoteReply> {
         let last_log_id: Option<LogId> = self.0.raft.data_metrics().borrow_watched().last_log;
-        let question = pb::VoteRequest {
+        let question = self.message_of(Body::PreVote(pb::VoteRequest {
             vote: Some(pb::Vote { term: term + 1, node_id: self.node_id().0, committed: false }),
             last_log_id: last_log_id.as_ref().map(log_id_to_pb),
             leader_transfer: false,
-        };
+        }));
+        let answer = self.0.transport.call_within(ASK_TIMEOUT, node, pb::Lane::Control, question).await;
+        if let Body::VoteReply(reply) = answer.ok()?.body? { Some(reply) } else { None }
+    }
+
+    async fn ask_for_votes_after(&self, term: u64, members: &Membership) -> (BTreeSet<NodeId>, u64) {
         let others: BTreeSet<NodeId> = members.voter_ids().filter(|node| *node != self.node_id()).collect();
-        let mut answers: FuturesUnordered<_> = others
-            .into_iter()
-            .map(|node| {
-                let message = self.message_of(Body::PreVote(question));
-                let call = self.0.transport.call_within(ASK_TIMEOUT, node, pb::Lane::Control, message);
-                async move { (node, call.await) }
-            })
-            .collect();
+        let ask = |node| async move { (node, self.ask_for_vote(node, term).await) };
+        let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
         let (mut granted, mut highest) = (BTreeSet::from([self.node_id()]), term);
         while let Some((node, answer)) = answers.next().await {
-            let Ok(pb::Message { body: Some(Body::VoteReply(reply)), .. }) = answer else { continue };
+            let Some(reply) = answer else { continue };
             if reply.granted {
                 granted.insert(node);
             }

@@ -8,6 +8,7 @@ use super::raft::{
     Entry, LogId, TypeConfig, Vote, entry_from_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
 use super::snapshot::SnapshotHandle;
+use super::standing::Standing;
 use crate::ids::{GroupId, NodeId};
 use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
@@ -59,6 +60,7 @@ where
     promise: Arc<Promise>,
     heard: Arc<Heard>,
     quorum: Arc<QuorumClock>,
+    standing: Arc<Standing>,
     queue: Mutex<Queue>,
 }
 
@@ -110,9 +112,10 @@ where
         promise: Arc<Promise>,
         heard: Arc<Heard>,
         quorum: Arc<QuorumClock>,
+        standing: Arc<Standing>,
     ) -> Self {
         let queue = Mutex::default();
-        let inner = Inner { group, generation, raft, promise, heard, quorum, queue };
+        let inner = Inner { group, generation, raft, promise, heard, quorum, standing, queue };
         GroupInbound { inner: Arc::new(inner) }
     }
 
@@ -288,7 +291,7 @@ where
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             self.heard.note_leader(leader);
         }
-        Ok(append_reply(&answer, last))
+        Ok(pb::AppendReply { gone_back: self.standing.has_gone_back(), ..append_reply(&answer, last) })
     }
 
     async fn heartbeat(self: Arc<Self>, append: pb::AppendRequest) -> Result<Body, Refusal> {
@@ -318,6 +321,7 @@ where
         let Some(leader) = self.other_leader(candidate) else { return Ok(None) };
         if leader == self.raft.node_id() {
             self.raft.get().trigger().heartbeat().await?;
+            self.raft.get().trigger().reset_backoff([candidate]).await?;
         }
         Ok(Some(self.own_vote(false)))
     }

@@ -24,6 +24,7 @@ use crate::group::quorum_clock::QuorumClock;
 use crate::group::read::{Patience as ReadPatience, Reads};
 use crate::group::refresh::Refresh;
 use crate::group::replica::Replica;
+use crate::group::standing::{Standing, appender};
 use crate::group::state_machine::StateMachine;
 use crate::group::upkeep::Upkeep;
 use crate::group::{Group, GroupOptions, Inner};
@@ -46,7 +47,7 @@ use std::time::{Duration, Instant};
 /// loss of a leader, voters wait a little longer than that.
 const LEASE_PART: f64 = 0.4;
 
-/// How long a candidate waits for votes.
+/// How long a candidate waits for votes, at least.
 const VOTE_TIMEOUT_MS: u64 = 2_000;
 /// A hundred years.
 const FOREVER_MS: u64 = 100 * 365 * 86_400_000;
@@ -95,6 +96,7 @@ impl Group {
         });
         let (replica, log, integrity) = opened.await.map_err(io::Error::other)??;
         let replica = Arc::new(replica);
+        let standing = Arc::new(Standing::load(&parts.engine, id, parts.transport.disks().clone())?);
         let recover_to = log.last_index();
         let election_timeout = Duration::from_millis(parts.options.election_timeout_min_ms);
         let promise = Arc::new(Promise::new(end_of_leases(&log, election_timeout), election_timeout));
@@ -137,6 +139,7 @@ impl Group {
             promise.clone(),
             heard.clone(),
             quorum.clone(),
+            standing.clone(),
         );
         let contact = Arc::new(Contact::new(
             raft.clone(),
@@ -167,6 +170,7 @@ impl Group {
             nodes: parts.nodes,
             heard,
             promise,
+            standing,
             catch_up,
             receiving: Arc::default(),
             integrity,
@@ -192,11 +196,15 @@ impl Group {
         self.watch_core();
     }
 
-    /// Writes the first configuration into an empty replica. Does nothing if the replica has one.
+    /// Writes the first configuration into an empty replica. Does nothing if the replica has one, or may have
+    /// had one before its disk went back in time.
     ///
     /// # Errors
     /// When the members are invalid or the replica stops.
     pub async fn initialize(&self, members: BTreeSet<NodeId>) -> Result<(), Failure> {
+        if self.has_gone_back() {
+            return Ok(());
+        }
         let members: std::collections::BTreeMap<_, _> =
             members.into_iter().map(|node| (node, openraft::EmptyNode::new())).collect();
         match self.raft().initialize(members).await {
@@ -212,6 +220,10 @@ impl Group {
 
     /// Handles a message of a peer for this replica.
     pub fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
+        if let Some(why) = self.refusal(appender(&message)) {
+            let refusal = self.message_of(Body::Refused(why));
+            return reply.send(pb::Message { call: message.call, ..refusal });
+        }
         if let Some(Body::Park(park)) = &message.body {
             // A leader of an earlier release stops its heartbeats if all members have everything.
             let parked = park.log_id.is_some_and(|id| self.0.replica.applied_index() >= id.index);
@@ -308,13 +320,18 @@ pub fn delete_state_op(id: GroupId) -> WriteOp {
     WriteOp::delete_range(Family::State, keyspace::group_state_range(id))
 }
 
+/// How long a candidate waits for votes.
+pub(super) fn vote_timeout(options: &GroupOptions) -> Duration {
+    Duration::from_millis(options.election_timeout_min_ms.max(VOTE_TIMEOUT_MS))
+}
+
 fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
     let config = openraft::Config {
         cluster_name: "dtkv".to_owned(),
         // `election` decides when to elect, and `promise` when to vote. This is only the timeout for votes, and how
         // long a leader writes without having heard from its followers.
         enable_tick: false,
-        election_timeout_min: options.election_timeout_min_ms.max(VOTE_TIMEOUT_MS),
+        election_timeout_min: vote_timeout(options).as_millis() as u64,
         election_timeout_max: FOREVER_MS,
         heartbeat_interval: options.heartbeat_interval_ms,
         // `upkeep` triggers checkpoints and purges by bytes and time.
@@ -329,6 +346,8 @@ fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
         // A restart loads the state of the last checkpoint. A leader that continued in its old term would not
         // know how far it had committed, and would answer reads from that older state.
         enable_leader_restore: Some(false),
+        // A follower whose disk went back in time needs entries again that it had acknowledged; see `standing`.
+        allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };
     config.validate().map_err(io::Error::other)

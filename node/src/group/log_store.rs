@@ -154,6 +154,11 @@ impl LogStore {
         self.0.check_complete(&entries[..entries.len().min(1)], from..from + 1).map(|()| entries)
     }
 
+    /// The engine that has the log.
+    pub fn engine(&self) -> &Engine {
+        &self.0.engine
+    }
+
     /// Bytes of all entries in the log.
     pub fn log_bytes(&self) -> u64 {
         self.0.log.read().window.bytes()

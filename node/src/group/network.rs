@@ -163,7 +163,7 @@ impl NetworkClient {
         reply: &pb::AppendReply,
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
         let result = append_result(sent, reply)?;
-        if result.is_ok() {
+        if result.is_ok() && !reply.gone_back {
             self.network.quorum.note(self.target, sent.term, sent.at, sent.told);
         }
         Ok(result)

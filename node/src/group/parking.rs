@@ -161,6 +161,7 @@ impl Group {
             && self.0.proposals.in_flight() == 0
             && self.0.reads.is_idle()
             && self.has_leader()
+            && !self.has_gone_back()
             && (!self.is_leader() || (self.0.contact.has_told_all() && !self.has_earlier_members()))
     }
 }

@@ -50,6 +50,7 @@ impl Group {
         let size =
             self.0.replica.state().map(|state| (state.machine.bytes(), state.machine.tree.node_count()));
         let (tree_bytes, tree_nodes) = size.unwrap_or_default();
+        let last_log = self.0.raft.data_metrics().borrow_watched().last_log;
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let broken = self.breakdown().map(|breakdown| breakdown.cause.clone());
         let state = if broken.is_some() { ServerState::Shutdown } else { metrics.state };
@@ -79,6 +80,8 @@ impl Group {
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
             ready: self.is_ready(),
+            gone_back: self.has_gone_back(),
+            last_term: last_log.map_or(0, |id| id.committed_leader_id().term),
             failure: broken.or(stopped).unwrap_or_default(),
             integrity: integrity.into(),
             integrity_detail,

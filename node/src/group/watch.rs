@@ -3,6 +3,7 @@
 use crate::clock;
 use crate::failure::Failure;
 use crate::group::Group;
+use crate::ids::NodeId;
 use crate::peer_v1 as pb;
 use crate::peer_v1::message::Body;
 use crate::planted::{self, Fault};
@@ -67,6 +68,11 @@ impl Group {
             Some(leader) if leader == self.node_id() => return self.confirm_committed().await,
             leader => leader.ok_or_else(|| Failure::not_leader(self.id(), None))?,
         };
+        self.ask_committed(leader).await
+    }
+
+    /// The same from the leader on that node.
+    pub(super) async fn ask_committed(&self, leader: NodeId) -> Result<u64, Failure> {
         let question = self.message_of(Body::CommittedQuery(true));
         let call = self.0.transport.call_within(ANSWER_TIMEOUT, leader, pb::Lane::Control, question);
         match call.await?.body {

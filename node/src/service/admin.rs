@@ -190,6 +190,15 @@ impl Admin for Service {
             .await
     }
 
+    async fn accept_loss(&self, request: Request<v1::AcceptLossRequest>) -> Answer<v1::AcceptLossResponse> {
+        self.ask_store(
+            "AcceptLoss",
+            request,
+            |store, request| async move { store.accept_loss(request).await },
+        )
+        .await
+    }
+
     async fn tree_digest(&self, request: Request<v1::TreeDigestRequest>) -> Answer<v1::TreeDigestResponse> {
         let allowed = Pass::of(&request).require(request.get_ref().group_id, Need::Read(b""));
         self.ask_store("TreeDigest", request, |store, request| async move {
@@ -280,6 +289,13 @@ impl Service {
                  meanwhile; check the disk and the kernel's log"
                     .to_owned(),
             );
+        }
+        let gone_back = self.0.store.groups().iter().filter(|group| group.has_gone_back()).count();
+        if gone_back > 0 {
+            problems.push(format!(
+                "has a disk that went back in time, and does not vote in {gone_back} of its groups; it catches up by \
+                 itself wherever the other voters are a majority"
+            ));
         }
         // If the smallest request is refused, all requests are.
         let room = self.0.budget.take(REQUEST_OVERHEAD_BYTES).map(drop);

@@ -43,6 +43,7 @@ pub struct GroupGauges {
     groups: IntGauge,
     leaders: IntGauge,
     not_ready: IntGauge,
+    gone_back: IntGauge,
     info: IntGaugeVec,
     columns: Vec<IntGaugeVec>,
     /// Two concurrent scrapes would see each other's half-filled columns.
@@ -68,6 +69,10 @@ impl GroupGauges {
             groups: gauge("dtkv_node_groups", "Groups with a replica on this node."),
             leaders: gauge("dtkv_node_leaders", "Groups led by this node."),
             not_ready: gauge("dtkv_node_groups_not_ready", "Replicas on this node that are not ready."),
+            gone_back: gauge(
+                "dtkv_node_groups_gone_back",
+                "Replicas on this node that do not vote, because its disk went back in time.",
+            ),
             info: vector("dtkv_node_info", "Always 1.", &["node", "cluster", "version", "durability"]),
             columns: columns.iter().map(|(name, help, _)| vector(name, help, &["group"])).collect(),
             scraping: Mutex::new(()),
@@ -86,6 +91,7 @@ impl GroupGauges {
         self.groups.set(groups.len() as i64);
         self.leaders.set(count(|status| status.role() == Role::Leader));
         self.not_ready.set(count(|status| !status.ready));
+        self.gone_back.set(count(|status| status.gone_back));
         self.info.reset();
         let node = identity.node_id.to_string();
         let labels = [&*node, &identity.cluster_id, &identity.version, &identity.durability];

@@ -28,6 +28,7 @@ const ROWS: &[(&str, Row, &[&str])] = &[
     ("dtkv.v1.Admin", Row::Operate, &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
+        "AcceptLoss",
     ]),
     ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
     ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),

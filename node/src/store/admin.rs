@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use crate::group::Group;
-use crate::group::lifecycle;
+use crate::group::{lifecycle, standing};
 use crate::ids::{GroupId, NodeId};
 use crate::peer_v1 as peer;
 use crate::storage_v1 as pb;
@@ -134,7 +134,7 @@ impl Store {
         Ok(v1::JoinClusterResponse {})
     }
 
-    fn check_cluster(&self, cluster_id: &str) -> Result<(), Failure> {
+    pub(super) fn check_cluster(&self, cluster_id: &str) -> Result<(), Failure> {
         let known = self.0.identity.read().cluster_id.clone();
         match known {
             known if known.is_empty() => {
@@ -180,7 +180,7 @@ impl Store {
             }
             Some(_) => false,
             None => {
-                self.create(&wanted, 0).await?;
+                self.create(&wanted, 0, self.may_have_lost(&wanted).await?).await?;
                 true
             }
         };
@@ -210,8 +210,14 @@ impl Store {
         }
     }
 
-    /// Writes the descriptor and starts an empty replica.
-    async fn create(&self, descriptor: &pb::Descriptor, config_index: u64) -> Result<Group, Failure> {
+    /// Writes the descriptor and starts an empty replica. If it replaces one that the disk may have lost, it counts
+    /// in no quorum until it has caught up.
+    pub(super) async fn create(
+        &self,
+        descriptor: &pb::Descriptor,
+        config_index: u64,
+        may_be_lost: bool,
+    ) -> Result<Group, Failure> {
         let id = GroupId(descriptor.group_id);
         if self.0.identity.read().draining {
             return Err(Failure::precondition(format!(
@@ -225,7 +231,9 @@ impl Store {
             check_tombstone(&tombstone, &descriptor, config_index)?;
             descriptor.first_epoch = self.0.engine.sequence() << EPOCH_BITS;
         }
-        self.0.engine.write(vec![records::descriptor_op(&descriptor)]).await.map_err(io_failure)?;
+        let era = if may_be_lost { 0 } else { self.0.transport.disks().era() };
+        let ops = vec![records::descriptor_op(&descriptor), standing::counted_op(id, era)];
+        self.0.engine.write(ops).await.map_err(io_failure)?;
         self.start_group(&descriptor).await.map_err(io_failure)
     }
 
@@ -273,7 +281,8 @@ impl Store {
             None => {
                 let layout_hash = create.layout_hash;
                 let descriptor = pb::Descriptor { group_id, generation, layout_hash, ..Default::default() };
-                self.create(&descriptor, create.config_index).await.map(|_| ())
+                let is_member = nodes.iter().any(|member| member.node_id == self.node_id().0);
+                self.create(&descriptor, create.config_index, is_member).await.map(|_| ())
             }
         }
     }

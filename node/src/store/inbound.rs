@@ -36,6 +36,9 @@ impl Inbound for StoreInbound {
         if let Some(pb::message::Body::RollCall(roll)) = &message.body {
             return store.answer_roll_call(from, roll, message.call, &reply);
         }
+        if let Some(pb::message::Body::HistoryQuery(_)) = message.body {
+            return store.answer_history(&message, &reply);
+        }
         if let Some(pb::message::Body::CreateReplica(create)) = message.body {
             tokio::spawn(async move {
                 store.create_replica(message.group_id, message.generation, message.call, create, reply).await
@@ -58,7 +61,14 @@ impl Inbound for StoreInbound {
                 );
                 refuse(&message, &reply, why);
             }
-            Err(failure) => refuse(&message, &reply, failure.message),
+            Err(failure) => {
+                if matches!(message.body, Some(pb::message::Body::Append(_)))
+                    && store.may_have_lost_replicas()
+                {
+                    tokio::spawn(store.create_lost_replica(message.group_id, message.generation));
+                }
+                refuse(&message, &reply, failure.message);
+            }
         }
     }
 
@@ -77,6 +87,9 @@ impl Inbound for StoreInbound {
                     "{from} sent a snapshot of another generation of {}",
                     group.id()
                 )));
+            }
+            if let Some(why) = group.refusal(header.vote.as_ref()) {
+                return Err(Failure::precondition(why));
             }
             // The state of a damaged replica is useless, and is dropped before the new one is loaded.
             match group.is_damaged() {

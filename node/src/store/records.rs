@@ -100,3 +100,19 @@ pub(super) fn external_addresses(engine: &Engine) -> io::Result<pb::ExternalAddr
 pub(super) fn external_addresses_op(record: &pb::ExternalAddresses) -> WriteOp {
     put(MetaKey::ExternalAddresses, record)
 }
+
+pub(super) fn disk_history(engine: &Engine) -> io::Result<pb::DiskHistory> {
+    get(engine, MetaKey::DiskHistory).map(Option::unwrap_or_default)
+}
+
+pub(super) fn disk_history_op(record: &pb::DiskHistory) -> WriteOp {
+    put(MetaKey::DiskHistory, record)
+}
+
+pub(super) fn peer_disks(engine: &Engine) -> io::Result<pb::PeerDisks> {
+    get(engine, MetaKey::PeerDisks).map(Option::unwrap_or_default)
+}
+
+pub(super) fn peer_disks_op(record: &pb::PeerDisks) -> WriteOp {
+    put(MetaKey::PeerDisks, record)
+}

@@ -80,6 +80,10 @@ async fn run(seed: u64, plot: Plot) -> Report {
     let (wrong, answered) = clients.verdict();
     let mut violations = cluster.network.audit.violations();
     violations.extend(wrong);
+    let is_alarmed = |id: &u64| cluster.store(*id).is_some_and(|store| store.0.transport.disks().era() > 0);
+    violations.extend(
+        cluster.ids().into_iter().filter(is_alarmed).map(|id| format!("n{id} took a crash for a loss")),
+    );
     let mut counts = cluster.network.counts();
     counts.insert("terms", cluster.network.audit.terms() as u64);
     counts.insert("woken", cluster.woken());

@@ -54,6 +54,7 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
         answers_roll_calls: true,
         data_format: FORMAT_VERSION,
         answers_forwarded: true,
+        your_disk: None,
     }
 }
 

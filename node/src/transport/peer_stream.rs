@@ -5,7 +5,7 @@ mod renewal;
 use super::Shared;
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
 use super::dial::{Obstacle, describe, dial};
-use super::hello::{Identity, Refusal, hello, other_release};
+use super::hello::{Identity, Refusal, other_release};
 use super::metrics::LaneMetrics;
 use super::queue::{BatchStream, Budget, Outbound, QueueLimits};
 use crate::clock;
@@ -253,8 +253,9 @@ impl Link {
     ) -> Result<Opened, Obstacle> {
         let certificates = shared.options.entrance.tls.changes();
         let (mut client, is_tls) = dial(&shared.options, self.peer, address).await?;
-        outbound.greet(hello(identity, self.peer, self.lane));
-        let answer = client.exchange(BatchStream(outbound.clone())).await.map_err(|s| describe(&s))?;
+        outbound.greet(shared.hello(identity, self.peer, self.lane));
+        let batches = BatchStream(outbound.clone(), shared.disks.clone());
+        let answer = client.exchange(batches).await.map_err(|s| describe(&s))?;
         let mut stream = answer.into_inner();
         let first = stream.message().await.map_err(|s| describe(&s))?;
         let Some(pb::Batch { hello: Some(theirs), .. }) = first else {
@@ -299,6 +300,7 @@ impl Link {
                 batch = stream.message() => match batch {
                     Ok(Some(batch)) => {
                         shared.heard(self.peer);
+                        shared.disks.remember(self.peer, batch.disk);
                         self.dispatch(batch.messages);
                     }
                     Ok(None) => return "the peer closed the stream".into(),

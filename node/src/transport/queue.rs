@@ -1,5 +1,6 @@
 //! Messages that wait for a stream, and limits for them.
 
+use super::Disks;
 use super::metrics::LaneMetrics;
 use crate::peer_v1 as pb;
 use futures::Stream;
@@ -109,7 +110,7 @@ impl Outbound {
             return Poll::Ready(None);
         }
         if let Some(hello) = state.hello.take() {
-            return Poll::Ready(Some(pb::Batch { hello: Some(hello), messages: Vec::new() }));
+            return Poll::Ready(Some(pb::Batch { hello: Some(hello), ..pb::Batch::default() }));
         }
         if !state.open || state.messages.is_empty() {
             keep_waker(&mut state.reader, cx);
@@ -119,7 +120,7 @@ impl Outbound {
         drop(state);
         self.metrics.queue_bytes.sub(bytes as i64);
         self.metrics.sent.batch(messages.len(), bytes);
-        Poll::Ready(Some(pb::Batch { hello: None, messages }))
+        Poll::Ready(Some(pb::Batch { messages, ..pb::Batch::default() }))
     }
 }
 
@@ -155,9 +156,9 @@ pub(super) fn keep_waker(slot: &mut Option<Waker>, cx: &Context<'_>) {
     }
 }
 
-/// The requesting side's end of an [`Outbound`]; dropping it closes the queue.
+/// The requesting side's end of an [`Outbound`], which stamps the batches; dropping it closes the queue.
 #[derive(Debug)]
-pub(super) struct BatchStream(pub Arc<Outbound>);
+pub(super) struct BatchStream(pub Arc<Outbound>, pub Arc<Disks>);
 
 impl Drop for BatchStream {
     fn drop(&mut self) {
@@ -169,7 +170,7 @@ impl Stream for BatchStream {
     type Item = pb::Batch;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<pb::Batch>> {
-        self.0.poll_batch(cx)
+        self.0.poll_batch(cx).map(|batch| Some(pb::Batch { disk: self.1.stamp(), ..batch? }))
     }
 }
 
@@ -261,7 +262,7 @@ mod tests {
         let outbound = outbound(10_000);
         outbound.greet(pb::Hello::default());
         outbound.push(message(1, 1)).unwrap();
-        let mut stream = BatchStream(outbound.clone());
+        let mut stream = BatchStream(outbound.clone(), Arc::default());
         assert!(stream.next().now_or_never().flatten().unwrap().hello.is_some());
         assert!(stream.next().now_or_never().is_none());
         outbound.open();
@@ -275,7 +276,7 @@ mod tests {
         (0..4).for_each(|call| outbound.push(message(call, 10)).unwrap());
         (4..7).for_each(|call| outbound.push(message(call, 600)).unwrap());
         outbound.push(message(7, 5000)).unwrap();
-        let mut stream = BatchStream(outbound);
+        let mut stream = BatchStream(outbound, Arc::default());
         let mut sizes = Vec::new();
         let mut calls = Vec::new();
         while let Some(Some(batch)) = stream.next().now_or_never() {
@@ -293,7 +294,7 @@ mod tests {
         assert_eq!(outbound.push(message(2, 1)), Err(PushError::Full));
         outbound.close();
         assert_eq!(outbound.push(message(3, 1)), Err(PushError::Closed));
-        let mut stream = BatchStream(outbound.clone());
+        let mut stream = BatchStream(outbound.clone(), Arc::default());
         assert_eq!(stream.next().now_or_never().unwrap(), None);
         assert_eq!(outbound.metrics.queue_bytes.get(), 0);
     }

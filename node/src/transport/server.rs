@@ -1,6 +1,6 @@
 //! The answering side of the transport, which serves the peer port.
 
-use super::hello::{Refusal, hello, judge};
+use super::hello::{Refusal, judge};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
 use super::{Shared, snapshot_stream};
 use crate::accept::Origin;
@@ -108,7 +108,7 @@ impl Peer for PeerService {
             return Err(Status::invalid_argument("a stream must begin with a hello"));
         };
         let connection = self.admit(&origin, &theirs)?;
-        let replies = Replies(BatchStream(connection.outbound.clone()));
+        let replies = Replies(BatchStream(connection.outbound.clone(), self.0.disks.clone()));
         self.0.spawn(read(self.0.clone(), connection, theirs, stream));
         Ok(Response::new(replies))
     }
@@ -139,7 +139,7 @@ impl PeerService {
         let lane = pb::Lane::try_from(theirs.lane)
             .map_err(|_| Status::invalid_argument(format!("there is no lane {}", theirs.lane)))?;
         let outbound = Outbound::new(shared.options.queue_limits(), shared.metrics.lane(lane).clone());
-        outbound.greet(hello(&shared.identity(), from, lane));
+        outbound.greet(shared.hello(&shared.identity(), from, lane));
         outbound.open();
         // Both ends watch whether the other one is alive.
         shared.watch(from);
@@ -186,7 +186,7 @@ async fn read(
     loop {
         tokio::select! {
             batch = stream.message() => match batch {
-                Ok(Some(batch)) => deliver(&shared, &connection, batch.messages),
+                Ok(Some(batch)) => deliver(&shared, &connection, batch),
                 Ok(None) | Err(_) => break,
             },
             () = connection.cut.cancelled() => break,
@@ -200,7 +200,9 @@ async fn read(
     connection.outbound.close();
 }
 
-fn deliver(shared: &Shared, connection: &Arc<Connection>, messages: Vec<pb::Message>) {
+fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
+    let messages = batch.messages;
+    shared.disks.remember(connection.from, batch.disk);
     let bytes = messages.iter().map(Message::encoded_len).sum();
     shared.metrics.lane(connection.lane).received.batch(messages.len(), bytes);
     shared.heard(connection.from);

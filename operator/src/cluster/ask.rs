@@ -158,7 +158,9 @@ fn replica(status: &GroupStatus) -> Replica {
         config: config(status),
         leader: Some(status.leader_id).filter(|leader| *leader != 0),
         ready: status.ready,
-        failure: Some(status.failure.clone()).filter(|failure| !failure.is_empty()),
+        failure: Some(status.failure.clone())
+            .filter(|failure| !failure.is_empty())
+            .or_else(|| status.gone_back.then(|| "its disk went back in time".to_owned())),
         bytes: status.tree_bytes.saturating_add(status.log_bytes),
     }
 }
@@ -173,5 +175,17 @@ fn leader(status: &GroupStatus) -> Leader {
         commit: status.commit_index,
         peers: status.peers.iter().map(peer).collect(),
         bytes: status.tree_bytes.saturating_add(status.log_bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_whose_disk_went_back_has_failed_until_it_has_caught_up() {
+        let has_failed =
+            |gone_back| replica(&GroupStatus { gone_back, ..GroupStatus::default() }).failure.is_some();
+        assert_eq!([true, false].map(has_failed), [true, false]);
     }
 }

@@ -1,7 +1,7 @@
 //! Creating a cluster, and adding nodes to it.
 
 use super::report::{InitTable, Outcome};
-use super::{cluster_id, external, patient};
+use super::{cluster_id, external, loss, patient};
 use crate::args::ClusterCommand;
 use crate::context::Context;
 use crate::fault::{Exit, Fault};
@@ -18,6 +18,9 @@ pub async fn cluster(context: &Context, command: ClusterCommand) -> Result<Exit,
             init(context, groups, replicas, cluster_id).await
         }
         ClusterCommand::AddNodes { addresses } => add_nodes(context, addresses).await,
+        ClusterCommand::AcceptLoss { confirm, without, only } => {
+            loss::accept(context, confirm, &without, &only).await
+        }
         ClusterCommand::ExternalAddresses { addresses, clear } => {
             let is_question = addresses.is_empty() && !clear;
             if is_question { external::show(context).await } else { external::set(context, addresses).await }

@@ -174,6 +174,32 @@ Examples:
         #[arg(required = true, value_name = "HOST:PORT")]
         addresses: Vec<String>,
     },
+    /// Let groups continue that have no majority, because disks went back in time
+    #[command(after_help = "\
+A node that was started on an older copy of its disk does not vote until it has caught up from the
+others. If they are no majority, the group stops. This command lets as few of these replicas vote
+as each such group needs, those with the newest logs. Acknowledged writes that no remaining replica
+has are lost for good. Groups that have a majority are left alone.
+
+Bring back all nodes first. If one cannot come back, name it with --without, and never start it
+again: it may have writes that its groups have lost. Without --confirm, the command only shows what
+it would do. Confirm it with the id of the cluster, which dtkv status shows.
+
+Examples:
+  dtkv cluster accept-loss
+  dtkv cluster accept-loss --confirm 6f1c0a52-...
+  dtkv cluster accept-loss --without 1 --only 7,8 --confirm 6f1c0a52-...")]
+    AcceptLoss {
+        /// Id of the cluster
+        #[arg(long, value_name = "CLUSTER_ID")]
+        confirm: Option<String>,
+        /// Ids of the nodes that will not come back
+        #[arg(long, value_delimiter = ',', value_name = "NODE")]
+        without: Vec<u64>,
+        /// Ids of the groups; default: all
+        #[arg(long, value_delimiter = ',', value_name = "GROUP")]
+        only: Vec<u32>,
+    },
     /// Show or set the addresses for clients outside the nodes' network
     #[command(after_help = "\
 These clients cannot reach the addresses that the nodes advertise. Set listen.external on each

@@ -317,6 +317,7 @@ impl Node {
             promise,
             heard,
             quorum,
+            Arc::default(),
         );
         assert!(door.0.set((inbound, raft.clone(), state.clone())).is_ok());
         Node { id, transport, address, raft, state }

@@ -24,6 +24,9 @@ pub struct GroupStatus {
     pub replicas: Vec<ReplicaStatus>,
     #[serde(skip)]
     pub has_quorum: bool,
+    /// Its majority includes replicas that do not vote, because their disks went back in time.
+    #[serde(skip)]
+    pub has_gone_back: bool,
 }
 
 /// A `degraded` group serves, but one of its voters is not `ok`.
@@ -83,20 +86,24 @@ fn group(answers: &Answers, reported: &[&v1::GroupStatus]) -> Option<GroupStatus
     let replicas: Vec<_> =
         members.into_iter().map(|node| replica(node, answers.get(&node), own(node), best)).collect();
     let runs = |node: &&u64| replicas.iter().any(|replica| replica.node == **node && replica.state.runs());
-    let is_majority = |voters: &[u64]| 2 * voters.iter().filter(runs).count() > voters.len();
-    let has_quorum =
-        is_majority(&best.voters) && (best.outgoing_voters.is_empty() || is_majority(&best.outgoing_voters));
+    let is_quorum = |counts: &dyn Fn(&&u64) -> bool| {
+        let is_majority = |voters: &[u64]| 2 * voters.iter().filter(counts).count() > voters.len();
+        is_majority(&best.voters) && (best.outgoing_voters.is_empty() || is_majority(&best.outgoing_voters))
+    };
+    let has_quorum = is_quorum(&runs);
+    let has_gone_back =
+        has_quorum && !is_quorum(&|node| runs(node) && own(**node).is_none_or(|own| !own.gone_back));
     let leader = replicas.iter().find(|replica| replica.role == Role::Leader).map(|replica| replica.node);
     let is_well =
         |replica: &ReplicaStatus| replica.state == ReplicaState::Ok || replica.role == Role::Learner;
-    let state = match has_quorum && leader.is_some() {
+    let state = match has_quorum && !has_gone_back && leader.is_some() {
         true if replicas.iter().all(is_well) => GroupState::Ok,
         true => GroupState::Degraded,
         false => GroupState::Unavailable,
     };
     let temporary = answers.get(&best.node_id)?.report()?.temporary.get(&best.group_id).copied().unwrap_or(0);
     let (id, keys, bytes) = (best.group_id, best.tree_nodes.saturating_sub(1), best.tree_bytes);
-    Some(GroupStatus { id, state, leader, keys, bytes, temporary, replicas, has_quorum })
+    Some(GroupStatus { id, state, leader, keys, bytes, temporary, replicas, has_quorum, has_gone_back })
 }
 
 fn replica(
@@ -113,6 +120,7 @@ fn replica(
         None | Some(Answer::Silent) => ReplicaState::Away,
         Some(Answer::Report(_)) if own.is_none_or(|own| !own.failure.is_empty()) => ReplicaState::Stopped,
         _ if is_behind || best.ready && own.is_some_and(|own| !own.ready) => ReplicaState::Lagging,
+        _ if own.is_some_and(|own| own.gone_back) => ReplicaState::Lagging,
         _ => ReplicaState::Ok,
     };
     let role = match best.learners.contains(&node) {

@@ -50,9 +50,22 @@ pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
             )
         },
     );
+    let gone_back = among(
+        groups,
+        |group| group.has_gone_back,
+        |named| {
+            error(
+                format!(
+                    "{named} cannot serve, because disks went back in time and too few other replicas are running."
+                ),
+                "Bring back the nodes that are away. If no majority is left, `dtkv cluster accept-loss` continues \
+                 with the newest data that remains.",
+            )
+        },
+    );
     let no_leader = among(
         groups,
-        |group| group.has_quorum && group.leader.is_none(),
+        |group| group.has_quorum && !group.has_gone_back && group.leader.is_none(),
         |named| {
             error(
                 format!("{named} cannot serve until a leader is elected."),
@@ -60,7 +73,7 @@ pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
             )
         },
     );
-    let mut all: Vec<Finding> = no_quorum.into_iter().chain(no_leader).collect();
+    let mut all: Vec<Finding> = no_quorum.into_iter().chain(gone_back).chain(no_leader).collect();
     for (node, answer) in answers {
         all.extend(
             of_node(*node, answer, groups)

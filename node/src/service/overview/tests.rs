@@ -76,3 +76,15 @@ fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
         &["n3 has no running replica of g7: bad record.", "n2 is behind in 2 groups."],
     );
 }
+
+#[test]
+fn replicas_that_went_back_make_no_quorum() {
+    let mut answers = cluster(|replica| replica.gone_back = replica.node_id == 2);
+    check(&answers, GroupState::Degraded, &["n2 is behind"]);
+    answers.insert(3, Answer::Silent);
+    check(
+        &answers,
+        GroupState::Unavailable,
+        &["100 groups cannot serve, because disks went back", "n2", "n3"],
+    );
+}

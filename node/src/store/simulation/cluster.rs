@@ -242,6 +242,7 @@ impl Cluster {
         self.check_records(id);
         let Some(node) = self.nodes.lock().remove(&id) else { return };
         node.alive.store(false, Ordering::SeqCst);
+        node.transport.disks().close();
         self.network.set_dead(id, true);
         let life = self.lives.fetch_add(1, Ordering::SeqCst) + 1;
         let copy = self.root.path().join(format!("n{id}-{life}"));

@@ -1,6 +1,7 @@
 //! Proves that the simulation finds mistakes. Every fault of [`crate::planted`] has a script that provokes
 //! it: with the fault there must be a violation, and none without it.
 
+mod disks;
 mod integrity;
 mod leases;
 mod promises;
@@ -295,6 +296,8 @@ fn a_disk_that_forgot_and_votes_is_found() {
     finds(Fault::LossIgnored, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
+        // So that no peer remembers what n2 loses.
+        cluster.crash(4).await;
         cluster.crash(3).await;
         cluster.crash(2).await;
         let older = tempfile::tempdir().expect("a directory");

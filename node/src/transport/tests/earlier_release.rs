@@ -20,7 +20,7 @@ fn hello(from: u64, to: u64) -> pb::Batch {
         client_address: String::new(),
         ..pb::Hello::default()
     };
-    pb::Batch { hello: Some(hello), messages: Vec::new() }
+    pb::Batch { hello: Some(hello), ..pb::Batch::default() }
 }
 
 /// Answers every vote request.
@@ -42,6 +42,7 @@ impl Peer for Earlier {
         };
         let answers = stream.map(move |batch| {
             batch.map(|batch| pb::Batch {
+                disk: None,
                 hello: None,
                 messages: batch.messages.into_iter().map(answer).collect(),
             })
@@ -62,7 +63,7 @@ impl Peer for Earlier {
 async fn is_answered_when_it_asks() {
     let b = Node::start(2, |_, _| {}).await;
     let (mut client, _) = dial(b.transport.options(), b.id(), &b.address).await.unwrap();
-    let question = pb::Batch { hello: None, messages: vec![vote(7)] };
+    let question = pb::Batch { messages: vec![vote(7)], ..pb::Batch::default() };
     let said = futures::stream::iter([hello(1, 2), question]).chain(futures::stream::pending());
     let mut answers = client.exchange(said).await.unwrap().into_inner();
     let first = answers.message().await.unwrap().unwrap().hello.expect("it introduces itself");

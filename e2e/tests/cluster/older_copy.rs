@@ -1,0 +1,87 @@
+//! A node is started on an older copy of its data directory. It lacks writes that it has acknowledged, so it must not
+//! vote until it has caught up, or until a person accepts the loss.
+
+use anyhow::{Result, ensure};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, run_program, wait_until};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const GONE_BACK: &str = "dtkv_node_groups_gone_back";
+
+async fn copy(from: &Path, to: &Path) -> Result<()> {
+    let paths = [from, to].map(|path| path.display().to_string());
+    run_program(Path::new("cp"), &["-a", &paths[0], &paths[1]], "").await?.success().map(drop)
+}
+
+fn copy_of_n2(cluster: &Cluster) -> PathBuf {
+    cluster.node(2).directory().join("copy")
+}
+
+/// n1 and n2 acknowledge a write. Then n1 is gone, and n2 and n3 run without the write.
+async fn lose_a_write(cluster: &mut Cluster, value: &'static str) -> Result<()> {
+    let group = cluster.client().group(1);
+    cluster.node_mut(2).kill()?;
+    copy(&cluster.node(2).data_path(), &copy_of_n2(cluster)).await?;
+    cluster.restart(2).await?;
+    cluster.wait_ready().await?;
+    // n3 has answered n2 since then, and saves what it knows when it stops.
+    cluster.client().admin().transfer_leader(1, Some(3)).await?;
+    cluster.same_digest(1, &[1, 2, 3]).await?;
+    cluster.node_mut(3).terminate(PATIENCE).await?;
+    group.put("key", value).await?;
+    cluster.kill_all()?;
+    cluster.node(2).wipe()?;
+    std::fs::rename(copy_of_n2(cluster), cluster.node(2).data_path())?;
+    cluster.restart(2).await?;
+    cluster.restart(3).await?;
+    wait_gone_back(cluster, 1.0).await
+}
+
+async fn wait_gone_back(cluster: &Cluster, replicas: f64) -> Result<()> {
+    wait_until(&format!("{replicas} replicas of n2 to have gone back"), PATIENCE, async || {
+        let found = cluster.metric(2, GONE_BACK).await?;
+        Ok(if found == replicas { Ok(()) } else { Err(found) })
+    })
+    .await
+}
+
+async fn expect(cluster: &Cluster, expected: &str) -> Result<()> {
+    let value =
+        cluster.client().group(1).with_timeout(PATIENCE).get("key").await?.and_then(|node| node.value);
+    promise!(value.as_deref() == Some(expected.as_bytes()), "the key is {value:?}, not {expected}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
+    let options = ClusterOptions::new(3, 1).in_plaintext();
+    let mut cluster = Cluster::start("older-copy", "a disk goes back in time", options).await?;
+    lose_a_write(&mut cluster, "kept").await?;
+    let read = cluster.client().group(1).with_timeout(Duration::from_secs(4)).get("key").await;
+    promise!(read.is_err(), "a quorum was formed with an older copy: {read:?}");
+    let status = cluster.dtkv(&["status"]).await?;
+    ensure!(status.code == Some(1) && status.stdout.contains("accept-loss"), "{status:?}");
+    let (_, status) = http_get(&cluster.node(3).client_address(), "/v1/status").await?;
+    ensure!(status.contains("g1 cannot serve, because disks went back in time"), "{status}");
+    cluster.restart(1).await?;
+    wait_gone_back(&cluster, 0.0).await?;
+    expect(&cluster, "kept").await?;
+
+    lose_a_write(&mut cluster, "lost").await?;
+    let id = cluster.cluster_id().to_owned();
+    let accept = async |more: &[&str]| cluster.dtkv(&[&["cluster", "accept-loss"], more].concat()).await;
+    let refused = accept(&["--confirm", &id]).await?;
+    ensure!(refused.code != Some(0) && refused.stderr.contains("--without 1"), "{refused:?}");
+    ensure!(accept(&["--without", "1", "--confirm", "another"]).await?.code != Some(0));
+    let shown = accept(&["--without", "1"]).await?.success()?;
+    ensure!(shown.contains("g1: accept the loss on n2"), "{shown}");
+    promise!(cluster.metric(2, GONE_BACK).await? == 1.0, "the loss was accepted without --confirm");
+    accept(&["--without", "1", "--confirm", &id]).await?.success()?;
+    expect(&cluster, "kept").await?;
+    for node in [2, 3] {
+        promise!(cluster.metric(node, GONE_BACK).await? == 0.0, "n{node} does not vote");
+    }
+    cluster.finish()
+}

@@ -1,0 +1,144 @@
+//! Keeps on disk what `transport::disks` knows, and creates again the replicas that a disk has lost by going back in time.
+
+use crate::engine::{Write, WriteOp};
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::ids::{GroupId, NodeId};
+use crate::peer_v1 as peer;
+use crate::peer_v1::message::Body;
+use crate::planted::{self, Fault};
+use crate::storage_v1 as pb;
+use crate::store::admin::io_failure;
+use crate::store::{Inner, Store, records};
+use crate::transport::ReplySender;
+use dtkv_contract::v1;
+use futures::future::join_all;
+use std::io;
+use std::sync::Weak;
+use std::time::Duration;
+
+/// How long a silent peer may delay the start of this node.
+const GREETING_MAX: Duration = Duration::from_secs(1);
+/// How long the other members may take to say whether a group is new.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Saves what has changed, until the store is dropped.
+pub(super) async fn run(store: Weak<Inner>) {
+    let parts =
+        store.upgrade().map(|inner| (inner.transport.disks().clone(), inner.options.roll_call.interval));
+    let Some((disks, interval)) = parts else { return };
+    loop {
+        let is_new_era = tokio::time::timeout(interval, disks.new_era()).await.is_ok();
+        let Some(store) = store.upgrade().map(Store) else { return };
+        if is_new_era {
+            if !planted::has(Fault::GoingBackForgotten) {
+                store.save_unacknowledged(disks.history().as_ref().map(records::disk_history_op));
+            }
+            store.groups().iter().for_each(Group::touch);
+        }
+        if !store.is_disk_stalled() {
+            store.save_peer_disks();
+        }
+    }
+}
+
+impl Store {
+    /// Notes this start on disk. No stream may be opened before.
+    pub(super) async fn begin_run(&self) -> io::Result<()> {
+        let engine = &self.0.engine;
+        let mut history = records::disk_history(engine)?;
+        history.begin_run(engine.sequence());
+        engine.write(vec![records::disk_history_op(&history)]).await?;
+        self.0.transport.disks().open(history, records::peer_disks(engine)?, engine.acknowledged());
+        Ok(())
+    }
+
+    /// Exchanges hellos with every peer that can be reached, because any of them may know that this disk has gone
+    /// back. It takes no longer than a replica waits with its first vote.
+    pub(super) async fn greet_peers(self) {
+        let patience = Duration::from_millis(self.0.options.group.election_timeout_min_ms).min(GREETING_MAX);
+        let peers = self.0.transport.book().list().into_iter();
+        let peers = peers.filter(|peer| !peer.tombstone && peer.node != self.node_id());
+        if !self.cluster_id().is_empty() {
+            join_all(peers.map(|peer| self.0.transport.probe(peer.node, patience))).await;
+        }
+    }
+
+    pub(super) fn save_peer_disks(&self) {
+        self.save_unacknowledged(self.0.transport.disks().take_news().as_ref().map(records::peer_disks_op));
+    }
+
+    /// Such a write does not change this node's own stamp, so idle nodes do not keep each other writing.
+    fn save_unacknowledged(&self, op: Option<WriteOp>) {
+        if let Some(op) = op {
+            self.0.engine.submit(Write { ops: vec![op], done: None });
+        }
+    }
+
+    /// Whether this node may have had replicas that it does not remember.
+    pub(super) fn may_have_lost_replicas(&self) -> bool {
+        self.0.transport.disks().era() > 0
+    }
+
+    /// Creates the replica that a leader is sending entries to.
+    pub(super) async fn create_lost_replica(self, group_id: u32, generation: u64) {
+        let _changing = self.0.changing.lock().await;
+        if matches!(records::descriptor(&self.0.engine, GroupId(group_id)), Ok(None)) {
+            let descriptor = pb::Descriptor { group_id, generation, ..Default::default() };
+            if let Err(failure) = self.create(&descriptor, 0, true).await {
+                tracing::debug!(group = group_id, %failure, "cannot create a lost replica");
+            }
+        }
+    }
+
+    /// Whether a group that is being bootstrapped has had a leader already, so that this node may have lost a replica
+    /// of it.
+    pub(super) async fn may_have_lost(&self, group: &pb::Descriptor) -> Result<bool, Failure> {
+        if !self.may_have_lost_replicas() {
+            return Ok(false);
+        }
+        let ask = async |node: NodeId| {
+            let (group_id, generation, body) = (group.group_id, group.generation, Body::HistoryQuery(true));
+            let question = peer::Message { group_id, generation, call: 0, body: Some(body) };
+            match self.0.transport.call_within(ASK_TIMEOUT, node, peer::Lane::Control, question).await {
+                Ok(answer) => Ok(answer.body != Some(Body::HasHistory(false))),
+                Err(failure) => Err(Failure::precondition(format!(
+                    "the disk of {} once went back in time, so {node} must confirm that g{group_id} is new: {}; \
+                     nothing was changed, try again when it responds",
+                    self.node_id(),
+                    failure.message
+                ))),
+            }
+        };
+        let others = group.members.iter().map(|id| NodeId(*id)).filter(|node| *node != self.node_id());
+        let answers = join_all(others.map(ask)).await;
+        if answers.iter().any(|answer| matches!(answer, Ok(true))) {
+            return Ok(true);
+        }
+        answers.into_iter().try_for_each(|answer| answer.map(drop)).map(|()| false)
+    }
+
+    /// Answers that question of another node.
+    pub(super) fn answer_history(&self, question: &peer::Message, reply: &ReplySender) {
+        let id = GroupId(question.group_id);
+        let has_history = match self.group(id) {
+            Ok(group) => group.generation() == question.generation && group.status_now().last_index > 0,
+            Err(_) => self.0.failed.read().contains_key(&id),
+        };
+        reply.send(peer::Message { body: Some(Body::HasHistory(has_history)), ..*question });
+    }
+
+    /// Lets replicas that have gone back vote with what they have.
+    ///
+    /// # Errors
+    /// PRECONDITION for an old epoch or another cluster, GROUP_NOT_FOUND.
+    pub async fn accept_loss(
+        &self,
+        request: v1::AcceptLossRequest,
+    ) -> Result<v1::AcceptLossResponse, Failure> {
+        self.check_epoch(request.epoch).await?;
+        self.check_cluster(&request.cluster_id)?;
+        let accepted = self.group(GroupId(request.group_id))?.accept_loss().await.map_err(io_failure)?;
+        Ok(v1::AcceptLossResponse { accepted })
+    }
+}

@@ -1,0 +1,244 @@
+//! Disks that go back in time.
+
+use super::{Play, finds, play};
+use crate::engine::crash::copy_unsynced_lost;
+use crate::peer_v1::message::Body;
+use crate::planted::Fault;
+use crate::store::records;
+use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
+use crate::store::simulation::nemesis::change_members;
+use crate::store::simulation::network::{Fate, Flow};
+use dtkv_contract::v1::{self, Consistency};
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+impl Play {
+    /// Copies the disk of a node, and waits until the running nodes durably know that it has gone on.
+    async fn copy_disk(&self, id: u64) -> TempDir {
+        let (cluster, copy) = (&self.cluster, tempfile::tempdir().expect("a directory"));
+        cluster.crash(id).await;
+        copy_unsynced_lost(&cluster.directory(id), copy.path());
+        self.restart(id).await;
+        let history = cluster.store(id).and_then(|store| store.0.transport.disks().history());
+        let run = history.and_then(|history| history.runs.last().copied()).expect("it runs").id;
+        for other in cluster.running().into_iter().filter(|other| *other != id) {
+            let engine = cluster.store(other).expect("it runs").0.engine.clone();
+            let known = || records::peer_disks(&engine).expect("a record").stamps.get(&id).map(|at| at.run);
+            eventually("the peer remembers", || async { known() == Some(run) }).await;
+            engine.write(Vec::new()).await.expect("a sync");
+        }
+        copy
+    }
+
+    async fn restore_disk(&self, id: u64, copy: &TempDir) {
+        self.cluster.crash(id).await;
+        copy_unsynced_lost(copy.path(), &self.cluster.directory(id));
+        self.restart(id).await;
+    }
+
+    /// n2 and n3 lack the write, so they must wait for n1.
+    async fn expect_to_wait_for_n1(&self) {
+        let leads = |id| self.cluster.group(id).is_some_and(|group| group.is_leader());
+        // Longer than the first election takes after a start.
+        sleep(Duration::from_secs(2)).await;
+        self.let_happen("n2 and n3 elect a leader", || leads(2) || leads(3)).await;
+        if !leads(2) && !leads(3) {
+            self.restart(1).await;
+            wait_counted(&self.cluster, 2).await;
+        }
+        self.expect("key", "kept").await;
+    }
+}
+
+fn has_gone_back(cluster: &Cluster, id: u64) -> bool {
+    cluster.group(id).is_some_and(|group| group.has_gone_back())
+}
+
+async fn wait_counted(cluster: &Cluster, id: u64) {
+    eventually("the replica counts again", || async {
+        cluster.group(id).is_some_and(|group| !group.has_gone_back() && group.is_ready())
+    })
+    .await;
+}
+
+fn holds<F: Future<Output = ()>>(script: impl FnOnce(Play) -> F) {
+    let mut setup = Setup::script();
+    setup.group.park_after = Some(Duration::from_millis(200));
+    assert_eq!(play(&setup, None, script), Vec::<String>::new());
+}
+
+#[test]
+fn an_older_copy_that_votes_is_found() {
+    finds(Fault::GoneBackCounts, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        let copy = play.copy_disk(2).await;
+        cluster.crash(3).await;
+        cluster.put_somewhere("key", b"kept").await;
+        for id in [1, 4] {
+            cluster.crash(id).await;
+        }
+        // It starts alone, and hears of its loss from the node that asks for its vote.
+        play.restore_disk(2, &copy).await;
+        play.restart(3).await;
+        play.expect_to_wait_for_n1().await;
+    });
+}
+
+/// Only n1 knows, and it is gone when n2 starts for the second time.
+#[test]
+fn a_loss_that_is_forgotten_in_a_restart_is_found() {
+    finds(Fault::GoingBackForgotten, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        for id in [3, 4] {
+            cluster.crash(id).await;
+        }
+        let copy = play.copy_disk(2).await;
+        cluster.put_somewhere("key", b"kept").await;
+        play.restore_disk(2, &copy).await;
+        assert!(has_gone_back(cluster, 2), "it knows before it answers anybody");
+        sleep(Duration::from_millis(500)).await;
+        for id in [1, 2] {
+            cluster.crash(id).await;
+        }
+        for id in [2, 3] {
+            play.restart(id).await;
+        }
+        play.expect_to_wait_for_n1().await;
+    });
+}
+
+/// n2 forgets that it has helped to replace n1, which does not know it either.
+#[test]
+fn an_older_copy_gives_a_replaced_leader_no_quorum() {
+    holds(async |play: Play| {
+        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        cluster.put_somewhere("key", b"old").await;
+        let copy = play.copy_disk(2).await;
+        cluster.lead(1).await;
+        play.overtake().await;
+        cluster.crash(2).await;
+        network.set_both(2, 3, Flow::Cut);
+        network.set_both(1, 2, Flow::Open);
+        play.restore_disk(2, &copy).await;
+        // Long enough for its first attempts to catch up.
+        sleep(Duration::from_secs(3)).await;
+        assert!(cluster.put(1, "key", "lost").await.is_err());
+        play.expect_no_stale_read(Consistency::Linearizable).await;
+        play.expect_no_stale_read(Consistency::Lease).await;
+        network.repair();
+        wait_counted(cluster, 2).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
+    holds(async |play: Play| {
+        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let copy = play.copy_disk(2).await;
+        cluster.lead(1).await;
+        cluster.put_somewhere("key", b"kept").await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        network.catch(|_, to, message| match &message.body {
+            Some(Body::Append(append)) if to == 2 && !append.entries.is_empty() => Fate::Lose,
+            _ => Fate::Pass,
+        });
+        play.restore_disk(2, &copy).await;
+        eventually("n2 follows", || async { cluster.group(2).is_some_and(|g| g.follows().is_some()) }).await;
+        // It answers heartbeats by now, but lacks entries.
+        network.set_both(1, 3, Flow::Cut);
+        assert!(cluster.get(1, "key", Consistency::Linearizable).await.is_err());
+        assert!(has_gone_back(cluster, 2));
+        network.caught();
+        network.repair();
+        wait_counted(cluster, 2).await;
+        // The same copy again, which needs a snapshot this time.
+        cluster.outgrow_log(&[1, 3]).await;
+        play.restore_disk(2, &copy).await;
+        assert!(has_gone_back(cluster, 2));
+        wait_counted(cluster, 2).await;
+        cluster.crash(1).await;
+        cluster.crash(2).await;
+        play.restart(2).await;
+        play.expect("key", "kept").await;
+    });
+}
+
+#[test]
+fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        let copy = play.copy_disk(4).await;
+        change_members(cluster, &[1, 2, 4]).await.expect("n4 is a member");
+        play.restore_disk(4, &copy).await;
+        cluster.put_somewhere("key", b"kept").await;
+        eventually("n4 has a replica", || async { cluster.group(4).is_some() }).await;
+        assert!(has_gone_back(cluster, 4));
+        wait_counted(cluster, 4).await;
+        cluster.wait_equal(&[1, 2, 4]).await;
+
+        let request = v1::BootstrapRequest {
+            cluster_id: "c".into(),
+            group_id: 2,
+            members: vec![1, 4],
+            preferred_leader: 4,
+            ..Default::default()
+        };
+        let bootstrap = async |id| {
+            let store = cluster.store(id).expect("it runs");
+            eventually("the bootstrap", || async { store.bootstrap(request.clone()).await.is_ok() }).await;
+            store.group(2.into()).expect("it was created")
+        };
+        let (first, second) = (bootstrap(1).await, bootstrap(4).await);
+        eventually("the new group serves", || async { first.is_ready() && second.is_ready() }).await;
+        play.restore_disk(4, &copy).await;
+        assert!(bootstrap(4).await.has_gone_back(), "a repeated bootstrap makes no empty voter");
+    });
+}
+
+#[test]
+fn without_a_majority_the_group_waits_until_the_loss_is_accepted() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        let copies = [play.copy_disk(2).await, play.copy_disk(3).await];
+        cluster.lead(1).await;
+        cluster.put_somewhere("key", b"kept").await;
+        cluster.crash(3).await;
+        for (id, copy) in [2, 3].into_iter().zip(&copies) {
+            play.restore_disk(id, copy).await;
+        }
+        sleep(Duration::from_secs(3)).await;
+        assert!(has_gone_back(cluster, 2) && has_gone_back(cluster, 3));
+        let request = v1::AcceptLossRequest { epoch: 0, group_id: GROUP.0, cluster_id: "c".into() };
+        let store = cluster.store(2).expect("it runs");
+        for is_first in [true, false] {
+            assert_eq!(store.accept_loss(request.clone()).await.expect("an answer").accepted, is_first);
+        }
+        wait_counted(cluster, 3).await;
+        play.expect("key", "kept").await;
+    });
+}
+
+/// No peer that remembers runs when n2 is elected.
+#[test]
+fn a_leader_that_hears_of_its_loss_steps_down() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        for id in [1, 3] {
+            cluster.crash(id).await;
+        }
+        let copy = play.copy_disk(2).await;
+        cluster.crash(4).await;
+        play.restore_disk(2, &copy).await;
+        for id in [1, 3] {
+            play.restart(id).await;
+        }
+        cluster.lead(2).await;
+        play.restart(4).await;
+        cluster.leader_among(&[1, 3]).await;
+        wait_counted(cluster, 2).await;
+    });
+}

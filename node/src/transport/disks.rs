@@ -1,0 +1,191 @@
+//! Notices that this node's disk has gone back in time. Only its peers can know that.
+//!
+//! Every batch carries a stamp that says how far the sender's disk has come, so a peer that gets a vote or an
+//! acknowledgement also gets a stamp that covers it. The peer returns the last one in its next hello, before any other
+//! message. If the disk has never been at that stamp, it has gone back, and a new era begins.
+
+use crate::ids::NodeId;
+use crate::peer_v1::DiskStamp;
+use crate::storage_v1::{DiskHistory, DiskRun, PeerDisks};
+use parking_lot::{Mutex, RwLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::Notify;
+
+/// Stamps from before so many starts are taken on trust.
+const RUNS_MAX: usize = 256;
+
+/// The history of this node's disk, and the last stamps of its peers. The store loads and saves both.
+#[derive(Debug, Default)]
+pub struct Disks {
+    own: RwLock<Option<Own>>,
+    /// That of the history, for readers that take no lock.
+    era: AtomicU64,
+    new_era: Notify,
+    peers: Mutex<PeerDisks>,
+    has_news_of_peers: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Own {
+    history: DiskHistory,
+    acknowledged: Arc<AtomicU64>,
+}
+
+impl DiskHistory {
+    /// Adds a run, whose writes come after number `began`. Its random id distinguishes them from lost writes with the
+    /// same numbers.
+    pub fn begin_run(&mut self, began: u64) {
+        self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX - 1));
+        self.runs.push(DiskRun { id: rand::random(), began });
+    }
+}
+
+impl Own {
+    fn stamp(&self) -> Option<DiskStamp> {
+        let (era, run) = (self.history.era, self.history.runs.last()?.id);
+        Some(DiskStamp { era, run, sequence: self.acknowledged.load(Ordering::Acquire) })
+    }
+
+    /// Whether the stamp shows a loss that is not known yet.
+    fn lacks(&self, stamp: &DiskStamp) -> bool {
+        let DiskHistory { era, runs } = &self.history;
+        if stamp.era != *era {
+            return stamp.era > *era;
+        }
+        match runs.iter().rfind(|run| run.began < stamp.sequence) {
+            Some(run) => run.id != stamp.run || stamp.sequence > self.acknowledged.load(Ordering::Acquire),
+            None => runs.len() < RUNS_MAX,
+        }
+    }
+}
+
+impl Disks {
+    /// Begins to send and check stamps. The last run of the history is this one, and must be on disk. `acknowledged`
+    /// is the number of the last write that anybody may rely on.
+    pub fn open(&self, history: DiskHistory, peers: PeerDisks, acknowledged: Arc<AtomicU64>) {
+        self.era.store(history.era, Ordering::SeqCst);
+        *self.peers.lock() = peers;
+        *self.own.write() = Some(Own { history, acknowledged });
+    }
+
+    /// Sends no more stamps, like a node without power.
+    #[cfg(test)]
+    pub fn close(&self) {
+        *self.own.write() = None;
+    }
+
+    /// Grows whenever the disk turns out to have gone back; 0 if it never has.
+    pub fn era(&self) -> u64 {
+        self.era.load(Ordering::SeqCst)
+    }
+
+    /// Waits until the era has changed since the last call. For a single caller.
+    pub async fn new_era(&self) {
+        self.new_era.notified().await;
+    }
+
+    /// The history of this node's disk.
+    pub fn history(&self) -> Option<DiskHistory> {
+        self.own.read().as_ref().map(|own| own.history.clone())
+    }
+
+    /// The stamps of all peers, if one has changed since the last call.
+    pub fn take_news(&self) -> Option<PeerDisks> {
+        self.has_news_of_peers.swap(false, Ordering::SeqCst).then(|| self.peers.lock().clone())
+    }
+
+    /// How far this node's disk has come.
+    pub(super) fn stamp(&self) -> Option<DiskStamp> {
+        self.own.read().as_ref()?.stamp()
+    }
+
+    /// The last stamp of a peer.
+    pub(super) fn remembered(&self, peer: NodeId) -> Option<DiskStamp> {
+        self.peers.lock().stamps.get(&peer.0).copied()
+    }
+
+    /// Notes the stamp of a batch. It may replace a later one, because the peer has checked that one in the hello.
+    pub(super) fn remember(&self, peer: NodeId, stamp: Option<DiskStamp>) {
+        let Some(stamp) = stamp else { return };
+        let mut peers = self.peers.lock();
+        let known = peers.stamps.entry(peer.0).or_default();
+        // Batches of different streams overtake each other.
+        if known.run != stamp.run || (known.era, known.sequence) < (stamp.era, stamp.sequence) {
+            *known = stamp;
+            self.has_news_of_peers.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Checks what a peer remembers of this node's disk.
+    pub(super) fn check(&self, peer: NodeId, remembered: &DiskStamp) {
+        let mut own = self.own.write();
+        let Some(own) = own.as_mut().filter(|own| own.lacks(remembered)) else { return };
+        own.history.era = remembered.era.saturating_add(1);
+        self.era.store(own.history.era, Ordering::SeqCst);
+        self.new_era.notify_one();
+        tracing::error!(
+            %peer,
+            "the disk of this node went back in time: the peer has seen writes that it lacks. Its replicas do not vote \
+             until they have caught up; dtkv status shows whether they can"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId(1);
+
+    /// Starts on a disk that ends at write `found`, and writes up to `upto`.
+    fn run(mut history: DiskHistory, found: u64, upto: u64) -> Disks {
+        history.begin_run(found);
+        let disks = Disks::default();
+        disks.open(history, PeerDisks::default(), Arc::new(upto.into()));
+        disks
+    }
+
+    fn era_after(disks: &Disks, seen: &Disks) -> u64 {
+        disks.check(PEER, &seen.stamp().unwrap());
+        disks.era()
+    }
+
+    #[test]
+    fn restarts_are_no_loss_however_long_a_peer_was_away() {
+        let first = run(DiskHistory::default(), 0, 10);
+        let mut history = first.history().unwrap();
+        for start in 1..2 * RUNS_MAX as u64 {
+            let next = run(history, start * 10, start * 10 + 5);
+            assert_eq!(era_after(&next, &first), 0, "start {start}");
+            history = next.history().unwrap();
+        }
+        assert_eq!(history.runs.len(), RUNS_MAX);
+    }
+
+    #[test]
+    fn a_copy_is_noticed_although_it_has_written_more_than_it_lost() {
+        let first = run(DiskHistory::default(), 0, 10);
+        let second = run(first.history().unwrap(), 10, 20);
+        // Copied in the middle of a run, between two runs, and before the first one with a history.
+        for (copy, found, seen) in [
+            (first.history(), 5, &first),
+            (first.history(), 10, &second),
+            (None, 3, &first),
+            (None, 50, &first),
+        ] {
+            let restored = run(copy.unwrap_or_default(), found, 100);
+            assert_eq!(era_after(&run(restored.history().unwrap(), 100, 200), seen), 1, "from {found}");
+        }
+    }
+
+    #[test]
+    fn each_loss_begins_one_era_and_a_crash_cannot_undo_it() {
+        let first = run(DiskHistory::default(), 0, 10);
+        let restored = run(first.history().unwrap(), 5, 6);
+        let unsaved = restored.history().unwrap();
+        assert_eq!(era_after(&restored, &first), 1);
+        assert_eq!(era_after(&restored, &first), 1, "another peer reports the same loss");
+        assert_eq!(era_after(&run(unsaved, 6, 7), &restored), 2, "the peer has the stamp of the new era");
+    }
+}
