@@ -293,8 +293,10 @@ impl Link {
         cut: &CancellationToken,
     ) -> String {
         let mut changes = shared.book.changes();
-        // Something may have changed since the hello.
-        changes.mark_changed();
+        // The format may have changed since the hello.
+        if shared.knows_format(theirs).is_err() {
+            changes.mark_changed();
+        }
         loop {
             tokio::select! {
                 batch = stream.message() => match batch {

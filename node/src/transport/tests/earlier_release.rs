@@ -16,7 +16,7 @@ fn hello(from: u64, to: u64) -> pb::Batch {
         incarnation: format!("i{from}"),
         to_node_id: to,
         lane: pb::Lane::Control.into(),
-        peer_address: "127.0.0.1:9".into(),
+        peer_address: String::new(),
         client_address: String::new(),
         ..pb::Hello::default()
     };
