@@ -124,7 +124,7 @@ pub enum Expect<'a> {
     /// The key must hold this value.
     Value(&'a [u8]),
     /// The node must have this update index, so that even a rewrite of the same value counts as a change. Take the
-    /// index from a read or a watch, not from the result of a write: a later write of another client can share it.
+    /// index from a read, a watch or the result of a write: separate calls never share an index for one key.
     Index(u64),
 }
 

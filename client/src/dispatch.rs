@@ -97,7 +97,7 @@ impl Shared {
                            submit more";
             return done(Err(Error::did_not_happen(Reason::Overloaded, message)));
         }
-        self.push(lane, op.kind, Waiter::Done(done), size, timeout, |out| op.pack(out));
+        self.push(lane, op.kind, Waiter::Done(done), size, timeout, || std::iter::once(*op));
     }
 
     /// Sends one operation and waits for its answer.
@@ -105,7 +105,7 @@ impl Shared {
         let size = Size::of(op);
         let timeout = self.take_room(size, timeout).await?;
         let (caller, answer) = oneshot::channel();
-        self.push(lane, op.kind, Waiter::Call(caller), size, timeout, |out| op.pack(out));
+        self.push(lane, op.kind, Waiter::Call(caller), size, timeout, || std::iter::once(*op));
         answer.await.unwrap_or_else(|_| Err(of_kind(lane.kind, ended())))
     }
 
@@ -127,8 +127,8 @@ impl Shared {
             Err(error) => return Some(Err(error)),
         };
         let (caller, answer) = oneshot::channel();
-        let pack = |out: &mut Vec<u8>| keys.iter().for_each(|key| Op::new(Kind::Get, key, b"").pack(out));
-        self.push(lane, Kind::Get, Waiter::Many(ops, caller), size, timeout, pack);
+        let gets = || keys.iter().map(|key| Op::new(Kind::Get, key, b""));
+        self.push(lane, Kind::Get, Waiter::Many(ops, caller), size, timeout, gets);
         Some(answer.await.unwrap_or_else(|_| Err(ended().of_read())))
     }
 
@@ -153,16 +153,16 @@ impl Shared {
     }
 
     #[inline]
-    fn push(
+    fn push<'a, I: Iterator<Item = Op<'a>>>(
         &self,
         lane: &Arc<Lane>,
         kind: Kind,
         waiter: Waiter,
         size: Size,
         timeout: Duration,
-        pack: impl FnOnce(&mut Vec<u8>),
+        ops: impl Fn() -> I,
     ) {
-        if let Some(destination) = lane.push(kind, waiter, size, timeout, pack) {
+        if let Some(destination) = lane.push(kind, waiter, size, timeout, ops) {
             self.schedule(lane.clone(), destination);
         }
         if self.dispatch.ticker_sleeps.load(Ordering::SeqCst) {

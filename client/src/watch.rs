@@ -99,7 +99,7 @@ pub struct Event {
     pub value: Option<Bytes>,
     /// Whether the node is, or was, a directory.
     pub dir: bool,
-    /// Raft index of the change. Several events, which are in order, can share an index.
+    /// Raft index of the change. Several events can share it, but for one key only those of the same call.
     pub index: u64,
     /// Leader's wall clock when it accepted the operation, in ms since the Unix epoch.
     pub time_ms: u64,

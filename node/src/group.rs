@@ -18,6 +18,7 @@ pub mod breakdown;
 pub mod catch_up;
 pub mod contact;
 pub mod core;
+mod cost;
 pub mod election;
 mod expiry;
 mod expiry_pace;
@@ -79,6 +80,7 @@ use crate::group::standing::Standing;
 use crate::group::state_machine::StateMachine;
 use crate::group::upkeep::Upkeep;
 use crate::ids::{GroupId, NodeId};
+use crate::memory::MemoryWatch;
 use crate::transport::Transport;
 use crate::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery, Tree};
 use crate::watch::WatchOptions;
@@ -116,6 +118,8 @@ pub struct GroupOptions {
     pub park_after: Option<Duration>,
     /// How often the replicas of a group that is written to compare their states; None: only when there is a reason.
     pub compare_interval: Option<Duration>,
+    /// The memory of the node.
+    pub memory: Arc<MemoryWatch>,
     /// History and metrics of watches.
     pub watch: WatchOptions,
 }
@@ -130,6 +134,7 @@ impl Default for GroupOptions {
             checkpoint_interval: Duration::from_secs(1),
             small_checkpoint_interval: Duration::from_secs(10),
             log_bytes_max: 64 << 20,
+            memory: Arc::default(),
             log_budget: Arc::default(),
             neighbours: Arc::default(),
             log_tail_bytes: 32 << 20,

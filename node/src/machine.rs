@@ -19,6 +19,7 @@ use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
 use crate::tally::Tally;
 use crate::tree::{Ahead, ApplyContext, Dirty, Meta, Tree};
 use bytes::Bytes;
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, SESSION_BYTES_MAX};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
@@ -28,19 +29,37 @@ use std::sync::Arc;
 /// The result of applying an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// Packed results, one for each operation; scopes have none.
+    /// Packed results, one for each operation that is not part of a repeat; scopes have none.
     pub results: Vec<u8>,
-    /// The frames that had been applied before, in the order of their results.
+    /// The frames that had been applied before, in order.
     pub repeats: Vec<Repeat>,
+    /// Whether the results are missing because they were too large, which only those of earlier formats can be.
+    pub is_cut: bool,
 }
 
-/// A frame that had been applied before. Its results are those of the first time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A frame that had been applied before.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repeat {
-    /// Where its results begin.
+    /// Where the frame begins in the operations of the entry.
     pub offset: usize,
     /// The index at which it was applied.
     pub index: u64,
+    /// The results of the first time, shared with its session.
+    pub results: Arc<[u8]>,
+}
+
+/// What the gets of an entry may return, and plenty for the codes of its other operations.
+const RESULTS_BYTES_MAX: usize = ANSWER_BYTES_MAX + (1 << 20);
+
+impl Outcome {
+    /// Keeps only `len` bytes of results once there have been too many.
+    #[inline]
+    fn cut_to(&mut self, len: usize) {
+        if self.is_cut || self.results.len() > RESULTS_BYTES_MAX {
+            self.is_cut = true;
+            self.results.truncate(len);
+        }
+    }
 }
 
 /// The changes since the last checkpoint, to be written in one batch. They share keys and values with the
@@ -106,6 +125,7 @@ impl Machine {
     /// before the malformed one stay applied, on every replica alike, and have results.
     pub fn apply(&mut self, at: ApplyContext, ops: &Bytes, outcome: &mut Outcome) -> Result<(), Malformed> {
         let at = self.tree.begin_entry(at, ops);
+        self.sessions.set_format(at.format);
         let mut ahead = Ahead::new(ops);
         let mut ops = packed::ops(ops);
         while let Some(op) = ops.next() {
@@ -116,6 +136,7 @@ impl Machine {
             } else {
                 self.tree.apply_op(at, &op, &mut outcome.results);
             }
+            outcome.cut_to(0);
         }
         Ok(())
     }
@@ -139,12 +160,14 @@ impl Machine {
                     let mut op = next_covered(ops)?;
                     op.session = op.session.or(session);
                     self.tree.apply_op(at, &op, &mut outcome.results);
+                    // The session must get all results, or see that they are too large to keep.
+                    outcome.cut_to(offset + SESSION_BYTES_MAX + 1);
                 }
                 self.sessions.record(moment, &scope, &outcome.results[offset..]);
             }
             Verdict::Repeated(index, results) => {
-                outcome.results.extend_from_slice(results);
-                outcome.repeats.push(Repeat { offset, index });
+                let offset = ops.offset() - Scope::PACKED_BYTES;
+                outcome.repeats.push(Repeat { offset, index, results: results.clone() });
                 for _ in 0..scope.operations {
                     ahead.step(&self.tree);
                     next_covered(ops)?;

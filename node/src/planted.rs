@@ -88,6 +88,16 @@ pub enum Fault {
     SessionIgnored,
     /// A frame is applied although it may have been applied before.
     DoubtfulWriteApplied,
+    /// A session that began under suspicion applies retries above its first sequence.
+    DoubtEndsEarly,
+    /// Whole sessions are dropped to make room for large answers.
+    SessionDroppedForBytes,
+    /// Frames share an entry whatever they write and cost.
+    FramesMergedBlindly,
+    /// An entry may read and visit as much as it asks for.
+    EntryUnlimited,
+    /// A request to wait for a lock shortens the hold of a client that has it by now.
+    HoldShortened,
     /// Checkpoints and snapshots contain no sessions.
     SessionsNotSaved,
     /// An event is lost when the queue is full.

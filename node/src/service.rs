@@ -2,8 +2,8 @@
 //! converts.
 //!
 //! `pipe` and `kv` receive requests, and `calls` lists the unary ones. `watch` and `plain_watch` send changes.
-//! `forward` takes a call to the node that can answer it. `admission` checks requests against the `rules`, and `scope`
-//! reads which client sent them. `status` converts failures into gRPC statuses. `admin`, `health` and `reflection` are
+//! `forward` takes a call to the node that can answer it. `admission` checks requests against the `rules`, `cost`
+//! refuses those that multiply, and `scope` reads which client sent them. `status` converts failures into gRPC statuses. `admin`, `health` and `reflection` are
 //! for operators, `http` and `page` for people and metrics collectors. `server` owns the client ports; there, `gate`
 //! reads what the `caller` wants and checks its `rights`, `cluster` refuses clients of other clusters, and `audience`
 //! chooses the node addresses that the port's clients can reach.
@@ -17,6 +17,7 @@ mod audience;
 mod caller;
 mod calls;
 mod cluster;
+mod cost;
 mod forward;
 mod gate;
 pub mod group_gauges;
@@ -237,10 +238,12 @@ impl Service {
         let group = self.0.store.group(submission.group)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
         let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
+        let mut answer_bytes = 0;
         if access == Access::Write {
+            answer_bytes = cost::check(ops, &group, self.0.engine.format())?;
             self.check_disk(ops)?;
         }
-        let hold = self.0.budget.take(ops.len() + REQUEST_OVERHEAD_BYTES)?;
+        let hold = self.0.budget.take_with_answer(ops.len() + REQUEST_OVERHEAD_BYTES, answer_bytes)?;
         if let Some(pass) = pass {
             let (scope, covered) = scope::take(ops, count)?;
             let forbidden;
@@ -304,9 +307,13 @@ where
     let Submission { ops, count, access, consistency, deadline, .. } = submission;
     let give = move |answer: Result<Answer, Failure>| {
         let mut hold = hold;
-        if let Ok(answer) = &answer {
+        let answer = answer.and_then(|answer| {
+            if access == Access::Read {
+                hold.check_room(answer.results.len())?;
+            }
             hold.grow(answer.results.len());
-        }
+            Ok(answer)
+        });
         reply(answer, Some(hold));
     };
     let (ops, count, reply): (Bytes, u32, Reply) = match checked {

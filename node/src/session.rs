@@ -12,10 +12,11 @@
 //! | acknowledged | expired |
 //! | remembered | its first answer |
 //! | below an answer that was dropped to make room | expired |
-//! | a retry of an unknown client whose session may have been dropped to make room | expired |
+//! | a retry that an earlier session of the client, dropped to make room, may have applied | expired |
 //! | any other | the frame is applied |
 //!
-//! A session is dropped to make room, the least recently used first, or because its client has written nothing
+//! When bytes are short, sessions that take more than an equal share lose answers, the least recently used first. A
+//! session is dropped if there are too many, in the same order, or because its client has written nothing
 //! for [`Bounds::idle_ms`]. Clients must not repeat a frame after that time, so an idle client needs no trace.
 
 mod changes;
@@ -27,12 +28,15 @@ mod tests;
 pub use changes::Changed;
 pub use record::BadSession;
 
+use crate::keyspace::{FORMAT_VERSION, RULES_IN_ENTRY};
+use crate::planted::{self, Fault};
 use changes::Changes;
 use client::Client;
 use dtkv_contract::limits;
 use dtkv_contract::packed::scope::Scope;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The id of a client.
@@ -51,6 +55,13 @@ pub struct Bounds {
     pub bytes: usize,
     /// A client that writes nothing for this long is dropped, in ms of the group clock.
     pub idle_ms: u64,
+}
+
+impl Bounds {
+    /// The bytes that every session can have at the same time.
+    fn share(&self) -> usize {
+        self.bytes / self.clients
+    }
 }
 
 impl Default for Bounds {
@@ -79,7 +90,7 @@ pub enum Verdict<'a> {
     /// They have not been applied. Apply them, then call [`Sessions::record`].
     Fresh,
     /// They were applied at this index, with these results.
-    Repeated(u64, &'a [u8]),
+    Repeated(u64, &'a Arc<[u8]>),
     /// It is no longer known whether they were applied. Refuse them.
     Expired,
 }
@@ -120,7 +131,11 @@ pub struct Sessions {
     clients: HashMap<ClientId, Client, IdHashes>,
     /// Index and client of the last use, oldest first, with the group clock at that time.
     uses: BTreeMap<(u64, ClientId), u64>,
+    /// The keys in `uses` of all sessions that take more than their share, and of some that did.
+    large: BTreeSet<(u64, ClientId)>,
     bytes: usize,
+    /// The data format by whose rules scopes are judged.
+    format: u32,
     /// Until the group clock shows this, an unknown client may be one whose session was dropped to make room.
     suspect_until_ms: u64,
     changes: Changes,
@@ -133,10 +148,17 @@ impl Sessions {
             bounds,
             clients: HashMap::with_hasher(IdHashes(RandomState::new().hash_one(()))),
             uses: BTreeMap::new(),
+            large: BTreeSet::new(),
             bytes: 0,
+            format: FORMAT_VERSION,
             suspect_until_ms: 0,
             changes: Changes::default(),
         }
+    }
+
+    /// Judges the next scopes by the rules of this data format.
+    pub fn set_format(&mut self, format: u32) {
+        self.format = format;
     }
 
     /// Decides what happens to the operations of a scope.
@@ -153,8 +175,13 @@ impl Sessions {
             let client = self.clients.entry(scope.client_id).or_insert_with(|| {
                 self.bytes += client::OVERHEAD_BYTES;
                 self.uses.insert((at.index, scope.client_id), at.clock_ms);
-                // An earlier session of this client may have been dropped, with answers below this sequence.
-                Client::new(at, if is_suspect { scope.sequence } else { 0 })
+                // An earlier session of this client may have been dropped, with answers below this sequence, and with
+                // answers above it if frames overtook each other.
+                let mut client = Client::new(at, if is_suspect { scope.sequence } else { 0 });
+                if is_suspect && self.format >= RULES_IN_ENTRY && !planted::has(Fault::DoubtEndsEarly) {
+                    client.doubtful_until_ms = self.suspect_until_ms;
+                }
+                client
             });
             client.generation = generation;
         }
@@ -162,6 +189,9 @@ impl Sessions {
         if client.used != at {
             self.uses.remove(&(client.used.index, scope.client_id));
             self.uses.insert((at.index, scope.client_id), at.clock_ms);
+            if self.large.remove(&(client.used.index, scope.client_id)) {
+                self.large.insert((at.index, scope.client_id));
+            }
             client.used = at;
         }
         self.bytes -= client.acknowledge(scope.acknowledged_below);
@@ -174,7 +204,24 @@ impl Sessions {
         let before = client.bytes();
         client.remember(scope.sequence, at.index, results, &self.bounds);
         self.bytes = self.bytes - before + client.bytes();
+        if client.bytes() > self.bounds.share() {
+            self.large.insert((at.index, scope.client_id));
+        }
+        if self.format >= RULES_IN_ENTRY && !planted::has(Fault::SessionDroppedForBytes) {
+            self.drop_answers();
+        }
         self.make_room();
+    }
+
+    /// Frees bytes without forgetting a client, so that its repeated frames are still recognized.
+    fn drop_answers(&mut self) {
+        while self.bytes > self.bounds.bytes {
+            let Some((_, id)) = self.large.pop_first() else { return };
+            self.mark_changed(&id);
+            if let Some(client) = self.clients.get_mut(&id) {
+                self.bytes -= client.shrink_to(self.bounds.share());
+            }
+        }
     }
 
     fn make_room(&mut self) {
@@ -200,6 +247,7 @@ impl Sessions {
         self.mark_changed(id);
         if let Some(client) = self.clients.remove(id) {
             self.bytes -= client.bytes();
+            self.large.remove(&(client.used.index, *id));
         }
     }
 
@@ -247,6 +295,9 @@ impl Sessions {
         }
         self.bytes += client.bytes();
         self.uses.insert((client.used.index, id), client.used.clock_ms);
+        if client.bytes() > self.bounds.share() {
+            self.large.insert((client.used.index, id));
+        }
         self.clients.insert(id, client);
         self.changes.note_stored(id, Some(record));
         Ok(())

@@ -10,11 +10,13 @@
 //! then is drained once, as changed.
 
 mod ahead;
+mod allowance;
 mod apply;
 mod detached;
 mod digest;
 mod dirty;
 mod event;
+mod forecast;
 mod list;
 mod lock;
 mod node;
@@ -46,6 +48,7 @@ pub use scan::{ScanPage, ScanQuery};
 pub use spare::Spares;
 pub use ttl::{ClientId, Due, Ttl};
 
+use allowance::Allowance;
 use dirty::{Changes, Mark};
 use dtkv_contract::limits::{check_key, check_key_or_root};
 use dtkv_contract::packed::lock::LockEntry;
@@ -99,6 +102,7 @@ pub struct Tree {
     ttls: Ttls,
     counters: Counters,
     undo: Undo,
+    allowance: Allowance,
     nodes: u64,
     bytes: u64,
 }
@@ -138,6 +142,7 @@ impl Tree {
             ttls: Ttls::default(),
             counters: Counters::default(),
             undo: Undo::default(),
+            allowance: Allowance::default(),
             nodes: 1,
             bytes,
         }

@@ -148,7 +148,7 @@ impl Node {
             Listeners::<Reserved>::bind(&config, files.http, access.entrance.clone(), &registry).await?;
         let watch_metrics = WatchMetrics::register(&registry);
         let store = Store::open(
-            StoreOptions { memory, ..store_options(&config, plan, watch_metrics.clone()) },
+            store_options(&config, plan, memory, watch_metrics.clone()),
             identity,
             engine.clone(),
             transport.clone(),
@@ -268,11 +268,17 @@ fn watch_options(config: &Config, metrics: WatchMetrics) -> WatchOptions {
     }
 }
 
-fn store_options(config: &Config, plan: MemoryPlan, watch_metrics: WatchMetrics) -> StoreOptions {
+fn store_options(
+    config: &Config,
+    plan: MemoryPlan,
+    memory: Arc<MemoryWatch>,
+    watch_metrics: WatchMetrics,
+) -> StoreOptions {
     let raft = &config.raft;
     let park_after = Duration::from_millis(raft.park_after_ms);
     StoreOptions {
         group: GroupOptions {
+            memory: memory.clone(),
             election_timeout_min_ms: raft.election_timeout_min_ms,
             election_timeout_max_ms: raft.election_timeout_max_ms,
             heartbeat_interval_ms: raft.heartbeat_interval_ms,
@@ -293,7 +299,7 @@ fn store_options(config: &Config, plan: MemoryPlan, watch_metrics: WatchMetrics)
                 * config.peers.silent_pings_max)
                 .max(Duration::from_millis(raft.election_timeout_min_ms)),
         },
-        memory: Arc::default(),
+        memory,
         durability: config.node.durability.name(),
         address: v1::NodeAddress {
             node_id: config.node.id.unwrap_or_default(),

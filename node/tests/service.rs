@@ -2,6 +2,8 @@
 
 #[path = "service/cluster_id.rs"]
 mod cluster_id;
+#[path = "service/cost.rs"]
+mod cost;
 #[path = "service/disk.rs"]
 mod disk;
 #[path = "service/external.rs"]

@@ -4,6 +4,8 @@
 
 #[path = "store/expiry.rs"]
 mod expiry;
+#[path = "store/format.rs"]
+mod format;
 #[path = "store/harness.rs"]
 mod harness;
 #[path = "store/leadership.rs"]

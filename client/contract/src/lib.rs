@@ -4,11 +4,15 @@
 
 pub mod check;
 pub mod cluster_id;
+#[doc(hidden)]
+pub mod cost;
 pub mod details;
 pub mod limits;
 pub mod metadata;
 pub mod operation;
 pub mod packed;
+#[doc(hidden)]
+pub mod sharing;
 
 /// gRPC messages and stubs, generated from package `dtkv.v1`.
 #[allow(missing_docs, clippy::unwrap_used, clippy::doc_lazy_continuation)]

@@ -20,8 +20,16 @@ pub const FRAME_OPS_MAX: usize = 256;
 pub const FRAME_BYTES_TARGET: usize = 64 << 10;
 /// Largest gRPC message that a node accepts, in bytes: a full batch and its envelope.
 pub const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + (1 << 20);
-/// Maximum size of the answer to one frame or batch of gets, in bytes. The answer to a single get always fits.
+/// Maximum size of what the gets of one frame or batch return, also those in transactions, in bytes. The answer to a
+/// single get always fits.
 pub const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of the nodes that one request can create, in bytes. Each counts [`CREATED_NODE_BYTES`], and a parent
+/// directory also its full key. The parents of a single key always fit.
+pub const CREATED_BYTES_MAX: usize = 20 << 20;
+/// What each node counts towards [`CREATED_BYTES_MAX`].
+pub const CREATED_NODE_BYTES: usize = 256;
+/// After this many recursive removes of one frame or batch have failed, the others remove only empty directories.
+pub const FAILED_REMOVES_MAX: usize = 16;
 /// Maximum size of the answer to `BatchGetPage`, in bytes. Most gRPC clients accept 4 MiB by default.
 pub const GET_PAGE_BYTES_MAX: usize = 3 << 20;
 /// Maximum number of keys in a call of `WatchState` or `WatchEvents`.

@@ -312,6 +312,12 @@ const NODE_LEASE: u8 = 8;
 const NODE_HEADER_BYTES: usize = 42;
 
 impl PackedNode<'_> {
+    /// Length of what [`PackedNode::pack`] appends.
+    #[doc(hidden)]
+    pub fn packed_len(&self) -> usize {
+        NODE_HEADER_BYTES + self.value.len() + self.lease.map_or(0, |_| 24)
+    }
+
     /// Appends a SUCCESS code and the node.
     #[doc(hidden)]
     pub fn pack(&self, out: &mut Vec<u8>) {
@@ -477,7 +483,10 @@ mod tests {
         };
         let mut bytes = vec![Code::SuccessOverwrite as u8];
         pack_batch_result(Code::Success, &[0, 1], &mut bytes);
+        let before = bytes.len();
         node.pack(&mut bytes);
+        assert_eq!(bytes.len() - before, node.packed_len());
+        assert_eq!(node.packed_len(), crate::cost::GET_OVERHEAD_BYTES + node.value.len());
         bytes.push(Code::NotFound as u8);
         let mut r = results(&bytes);
         assert_eq!(r.next(Kind::Put), Ok(PackedResult::Code(Code::SuccessOverwrite)));

@@ -3,6 +3,8 @@
 //! No timer delays a frame. The client sends it as soon as the stream has room, but limits the number of unanswered
 //! frames that are not full; meanwhile, the next frame fills up. Thus a single operation is sent at once, and many
 //! concurrent operations are sent together.
+//!
+//! A frame has one index. So a write that may not share it (`dtkv_contract::sharing`) closes the frame and opens the next.
 
 use crate::dispatch::frame::{Contents, Entry, Frame, Waiter};
 use crate::dispatch::limiter::units;
@@ -13,6 +15,7 @@ use crate::limits::FRAME_BYTES_TARGET;
 use crate::packed::scope::Scope;
 use crate::packed::{Kind, Op};
 use crate::v1::Consistency;
+use dtkv_contract::sharing::Company;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -72,6 +75,8 @@ pub(crate) enum Cut {
 struct State {
     /// The frame that is being packed.
     open: Option<Contents>,
+    /// The writes in it.
+    company: Company,
     /// `None` for reads, and if writes are not numbered.
     numbering: Option<Numbering>,
     /// Generation of the group in the last answer; 0 if unknown.
@@ -116,20 +121,23 @@ impl Lane {
         Lane { group, kind, frame_ops_max, small_frames_max, state }
     }
 
-    /// Packs operations with a common answer. If this returns a destination, the caller has to schedule the lane there.
+    /// Packs the operations of one call. If this returns a destination, the caller has to schedule the lane there.
     #[inline]
-    pub fn push(
+    pub fn push<'a, I: Iterator<Item = Op<'a>>>(
         &self,
         kind: Kind,
         waiter: Waiter,
         size: Size,
         timeout: Duration,
-        pack: impl FnOnce(&mut Vec<u8>),
+        ops: impl Fn() -> I,
     ) -> Option<Destination> {
         let mut state = self.state.lock();
         state.make_room(&size, timeout, self.frame_ops_max);
+        if !self.kind.is_read() && !state.company.join(&ops) {
+            state.close_frame();
+        }
         let open = state.opened(timeout);
-        pack(&mut open.ops);
+        ops().for_each(|op| op.pack(&mut open.ops));
         open.entries.push(Entry { kind, waiter });
         open.count += size.ops;
         open.units += size.units as usize;
@@ -370,6 +378,11 @@ impl State {
     }
 
     fn close_open(&mut self) {
+        self.company.clear();
+        self.close_frame();
+    }
+
+    fn close_frame(&mut self) {
         let Some(open) = self.open.take() else { return };
         self.last_bytes = open.ops.len().min(FRAME_BYTES_TARGET);
         self.last_entries = open.entries.len();

@@ -114,9 +114,10 @@ impl Group {
             lease,
         );
         let (node_id, log_store, replica_to_start) = (parts.node_id, log.clone(), replica.clone());
+        let memory = parts.options.memory.clone();
         let start = move |config: Arc<openraft::Config>| {
             let replica = replica_to_start.clone();
-            let (machine, let_go) = StateMachine::new(replica.clone());
+            let (machine, let_go) = StateMachine::new(replica.clone(), memory.clone());
             replica.note_loading();
             let raft = openraft::Raft::new(node_id, config, network.clone(), log_store.clone(), machine);
             async move {

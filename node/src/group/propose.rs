@@ -1,9 +1,12 @@
 //! Turns frames into proposals.
 //!
-//! A large frame becomes a proposal of its own. Small frames of a group are merged: they wait while two
+//! A large frame is proposed at once, as an entry of its own. Small frames of a group are merged: they wait while two
 //! proposals of the group are in flight, and are then proposed together. There is no timer; a batch is what
 //! arrived while the previous proposals were in flight. While other groups are written to, large frames wait as well; see
 //! `neighbours`.
+//!
+//! Frames that may not share an index (`dtkv_contract::sharing`) become several entries of one proposal. These go to Raft
+//! together, so many writers of one key do not wait for each other's replication.
 
 use crate::clock;
 use crate::failure::Failure;
@@ -14,20 +17,24 @@ use crate::group::replica::Replica;
 use crate::group::reply::{Answer, Deadlines, Reply, ReplySlot};
 use crate::group::state_machine::StateMachine;
 use crate::ids::GroupId;
+use crate::machine::Outcome;
+use crate::planted::{self, Fault};
 use bytes::{Bytes, BytesMut};
+use dtkv_contract::limits::ANSWER_BYTES_MAX;
 use dtkv_contract::packed::{self, Kind, PackedResult};
+use dtkv_contract::sharing::Company;
 use dtkv_contract::v1::failure::Reason;
 use futures::FutureExt;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
 use openraft::vote::leader_id_std::CommittedLeaderId;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::future::IntoFuture;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A frame with at least this many operations or bytes becomes a proposal of its own.
+/// A frame with at least this many operations or bytes becomes an entry of its own.
 const DIRECT_OPS_MIN: u32 = 32;
 const DIRECT_BYTES_MIN: usize = 16 << 10;
 /// Limits of a merged proposal.
@@ -56,9 +63,19 @@ struct Waiting {
     reply: ReplySlot,
 }
 
+impl Waiting {
+    fn is_large(&self) -> bool {
+        self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
+    }
+}
+
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Waiting>,
+    /// The frames of proposals that count as in flight, but have not been passed to Raft yet.
+    ready: VecDeque<Vec<Waiting>>,
+    /// Whether a thread is passing them on. Only one does, so that they keep their order.
+    is_submitting: bool,
     in_flight: u32,
     in_flight_bytes: usize,
     has_neighbours: bool,
@@ -68,6 +85,20 @@ struct Queue {
 }
 
 impl Queue {
+    /// Frames of one caller keep their order, so a large frame takes a few small ones along, or waits behind more.
+    fn push(&mut self, frame: Waiting) {
+        let starts = frame.is_large()
+            && !self.is_held()
+            && self.waiting.len() < DIRECT_OPS_MIN as usize
+            && !self.waiting.iter().any(Waiting::is_large);
+        self.waiting.push_back(frame);
+        if starts {
+            self.in_flight += 1;
+            self.in_flight_bytes += self.waiting.iter().map(|frame| frame.ops.len()).sum::<usize>();
+            self.ready.push_back(self.waiting.drain(..).collect());
+        }
+    }
+
     fn is_held(&self) -> bool {
         self.paused > 0 || self.has_neighbours && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
     }
@@ -99,25 +130,13 @@ impl Proposals {
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
         let waiting = Waiting { ops: frame.ops, count: frame.count, reply };
-        let is_large = waiting.count >= DIRECT_OPS_MIN || waiting.ops.len() >= DIRECT_BYTES_MIN;
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
             return waiting.reply.send(Err(Failure::stopping(self.group)));
         }
-        // Frames of one caller keep their order, so a large frame does not overtake waiting ones.
-        if is_large && queue.waiting.is_empty() && !queue.is_held() {
-            queue.in_flight_bytes += waiting.ops.len();
-            queue.in_flight += 1;
-            drop(queue);
-            return self.submit(vec![waiting]);
-        }
-        queue.waiting.push_back(waiting);
-        let batch = take_batch(&mut queue);
-        drop(queue);
-        if let Some(batch) = batch {
-            self.submit(batch);
-        }
+        queue.push(waiting);
+        self.advance(queue);
     }
 
     /// Sets whether other groups of the node are being written to.
@@ -132,14 +151,9 @@ impl Proposals {
 
     /// Ends one `pause`.
     pub fn resume(self: &Arc<Self>) {
-        let batch = {
-            let mut queue = self.queue.lock();
-            queue.paused = queue.paused.saturating_sub(1);
-            take_batch(&mut queue)
-        };
-        if let Some(batch) = batch {
-            self.submit(batch);
-        }
+        let mut queue = self.queue.lock();
+        queue.paused = queue.paused.saturating_sub(1);
+        self.advance(queue);
     }
 
     /// Answers the frames whose deadline has passed; returns how many.
@@ -173,9 +187,25 @@ impl Proposals {
         }
     }
 
-    fn submit(self: &Arc<Self>, frames: Vec<Waiting>) {
+    /// Starts the next proposal if it may, and passes on those that have started.
+    fn advance(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) {
+        let batch = take_batch(&mut queue);
+        queue.ready.extend(batch);
+        if std::mem::replace(&mut queue.is_submitting, true) {
+            return;
+        }
+        while let Some(frames) = queue.ready.pop_front() {
+            MutexGuard::unlocked(&mut queue, || {
+                let bytes = frames.iter().map(|frame| frame.ops.len()).sum();
+                let flight = Arc::new(Flight { proposals: self.clone(), bytes });
+                entries_of(frames).into_iter().for_each(|frames| self.submit(frames, flight.clone()));
+            });
+        }
+        queue.is_submitting = false;
+    }
+
+    fn submit(&self, frames: Vec<Waiting>, flight: Arc<Flight>) {
         let (ops, count) = merge(&frames);
-        let bytes = ops.len();
         // First the term, then the clock. The clock is unreliable until all entries of earlier terms have
         // been applied; read in this order, Raft refuses a proposal with such a clock.
         let term = CommittedLeaderId { term: self.replica.applied_term() };
@@ -184,7 +214,7 @@ impl Proposals {
             Commands { time_ms, clock_ms, count, ops, format: self.replica.entry_format(), compares: false };
         self.metrics.proposals.inc();
         self.metrics.commands.inc_by(u64::from(count));
-        let completion = Completion { proposals: self.clone(), frames, bytes, proposed_at: clock::now() };
+        let completion = Completion { flight, frames, proposed_at: clock::now() };
         let responder = Responder(Box::new(move |result| completion.complete(result)));
         let raft = self.raft.get();
         let send = raft.write(commands).with_leader(term).responder(responder).into_future();
@@ -207,15 +237,10 @@ impl Proposals {
     }
 
     fn proposal_done(self: &Arc<Self>, bytes: usize) {
-        let batch = {
-            let mut queue = self.queue.lock();
-            queue.in_flight = queue.in_flight.saturating_sub(1);
-            queue.in_flight_bytes -= bytes;
-            take_batch(&mut queue)
-        };
-        if let Some(batch) = batch {
-            self.submit(batch);
-        }
+        let mut queue = self.queue.lock();
+        queue.in_flight = queue.in_flight.saturating_sub(1);
+        queue.in_flight_bytes -= bytes;
+        self.advance(queue);
     }
 }
 
@@ -239,6 +264,26 @@ fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
     Some(queue.waiting.drain(..frames).collect())
 }
 
+/// Divides the frames of a proposal into entries, in order. A large frame gains little from company, so its keys are not
+/// looked at.
+fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
+    if frames.len() == 1 || planted::has(Fault::FramesMergedBlindly) {
+        return vec![frames];
+    }
+    let (mut entries, mut company) = (Vec::<Vec<Waiting>>::new(), Company::default());
+    for frame in frames {
+        if frame.is_large() {
+            company.clear();
+        }
+        let joins = !frame.is_large() && company.join(|| packed::ops(&frame.ops).flatten());
+        match entries.last_mut() {
+            Some(entry) if joins && !entry[0].is_large() => entry.push(frame),
+            _ => entries.push(vec![frame]),
+        }
+    }
+    entries
+}
+
 fn merge(frames: &[Waiting]) -> (Bytes, u32) {
     if let [single] = frames {
         return (single.ops.clone(), single.count);
@@ -250,25 +295,36 @@ fn merge(frames: &[Waiting]) -> (Bytes, u32) {
     (ops.freeze(), frames.iter().map(|frame| frame.count).sum())
 }
 
-/// Answers every frame of a proposal. If it is dropped without a result, because Raft has stopped or did not
-/// accept the proposal, it reports an unknown outcome.
-struct Completion {
+/// A proposal in flight, until all its entries are completed.
+struct Flight {
     proposals: Arc<Proposals>,
-    frames: Vec<Waiting>,
     bytes: usize,
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        self.proposals.proposal_done(self.bytes);
+    }
+}
+
+/// Answers every frame of an entry. If it is dropped without a result, because Raft has stopped or did not
+/// accept the entry, it reports an unknown outcome.
+struct Completion {
+    flight: Arc<Flight>,
+    frames: Vec<Waiting>,
     proposed_at: Instant,
 }
 
 impl Completion {
     fn complete(mut self, result: ClientWriteResult<TypeConfig>) {
-        let frames = std::mem::take(&mut self.frames);
+        let (frames, proposals) = (std::mem::take(&mut self.frames), &self.flight.proposals);
         match result {
             Ok(response) => {
-                self.proposals.metrics.proposal_seconds.observe(self.proposed_at.elapsed().as_secs_f64());
+                proposals.metrics.proposal_seconds.observe(self.proposed_at.elapsed().as_secs_f64());
                 answer_frames(frames, response.data);
             }
             Err(error) => {
-                let failure = self.proposals.failure_of(&error);
+                let failure = proposals.failure_of(&error);
                 for frame in frames {
                     frame.reply.send(Err(failure.clone()));
                 }
@@ -280,28 +336,30 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         for frame in self.frames.drain(..) {
-            frame.reply.send(Err(Failure::stopping(self.proposals.group).unknown()));
+            frame.reply.send(Err(Failure::stopping(self.flight.proposals.group).unknown()));
         }
-        self.proposals.proposal_done(self.bytes);
     }
 }
 
-fn answer_frames(frames: Vec<Waiting>, applied: Applied) {
-    if let [frame] = &frames[..] {
-        let index = applied.index_at(0);
-        return frame.reply.send(Ok(Answer { index, results: applied.results, lag_ms: None }));
-    }
-    let mut results = packed::results(&applied.results);
+fn answer_frames(frames: Vec<Waiting>, Applied { index, outcome }: Applied) {
+    let Outcome { results, repeats, is_cut } = outcome;
+    let (all, mut repeats) = (Bytes::from(results), repeats.into_iter().peekable());
+    let (mut reader, mut offset, is_alone) = (packed::results(&all), 0, frames.len() == 1);
     for frame in frames {
-        let from = results.offset();
-        let answer = skip_results(&mut results, &frame.ops)
-            .map(|()| Answer {
-                index: applied.index_at(from),
-                results: applied.results.slice(from..results.offset()),
-                lag_ms: None,
-            })
-            .ok_or_else(|| Failure::internal("the entry has fewer results than operations").unknown());
-        frame.reply.send(answer);
+        let from = reader.offset();
+        let answer = match repeats.next_if(|repeat| repeat.offset == offset) {
+            Some(repeat) => Ok((repeat.index, Bytes::from_owner(repeat.results))),
+            None if is_cut => Err(format!(
+                "the results of entry {index} exceed {ANSWER_BYTES_MAX} bytes; read before you write again"
+            )),
+            None if is_alone => Ok((index, all.clone())),
+            None => skip_results(&mut reader, &frame.ops)
+                .map(|()| (index, all.slice(from..reader.offset())))
+                .ok_or_else(|| "the entry has fewer results than operations".to_owned()),
+        };
+        offset += frame.ops.len();
+        let answer = answer.map(|(index, results)| Answer { index, results, lag_ms: None });
+        frame.reply.send(answer.map_err(|message| Failure::internal(message).unknown()));
     }
 }
 
@@ -349,6 +407,7 @@ mod tests {
     use crate::machine::Repeat;
     use dtkv_contract::packed::Op;
     use dtkv_contract::packed::scope::Scope;
+    use proptest::prelude::*;
 
     fn waiting(count: u32, bytes: usize) -> Waiting {
         Waiting { ops: Bytes::from(vec![0; bytes]), count, reply: ReplySlot::new(Box::new(|_| {})) }
@@ -362,6 +421,43 @@ mod tests {
         queue.in_flight = 1;
         assert_eq!(take_batch(&mut queue).map(|batch| batch.len()), Some(1));
         assert_eq!(queue.in_flight, 2);
+    }
+
+    #[test]
+    fn a_large_frame_starts_at_once_and_takes_small_ones_along() {
+        let mut queue = Queue { in_flight: 2, ..Queue::default() };
+        queue.push(waiting(1, 10));
+        assert!(queue.ready.is_empty());
+        queue.push(waiting(DIRECT_OPS_MIN, 500));
+        assert_eq!((queue.ready[0].len(), queue.in_flight, queue.in_flight_bytes), (2, 3, 510));
+    }
+
+    /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.
+    fn entries_write_each_key_once(frames: Vec<(u8, u32)>) -> Result<(), TestCaseError> {
+        let frame = |(key, count): &(u8, u32)| {
+            let mut ops = Vec::new();
+            (0..*count).for_each(|_| Op::new(Kind::Put, &[*key], b"v").pack(&mut ops));
+            Waiting { ops: ops.into(), ..waiting(*count, 0) }
+        };
+        let mut expected: Vec<Vec<(u8, u32)>> = Vec::new();
+        for (key, count) in frames.iter().copied() {
+            let may_join = |other: &(u8, u32)| other.0 != key && other.1.max(count) < DIRECT_OPS_MIN;
+            match expected.last_mut() {
+                Some(entry) if entry.iter().all(may_join) => entry.push((key, count)),
+                _ => expected.push(vec![(key, count)]),
+            }
+        }
+        let describe = |frame: &Waiting| (frame.ops[packed::HEADER_BYTES], frame.count);
+        let entries = entries_of(frames.iter().map(frame).collect());
+        let entries: Vec<Vec<_>> = entries.iter().map(|entry| entry.iter().map(describe).collect()).collect();
+        prop_assert_eq!(entries, expected);
+        Ok(())
+    }
+
+    #[test]
+    fn frames_that_share_an_entry_and_a_key_are_found() {
+        let frames = prop::collection::vec((b'a'..b'f', prop::sample::select(vec![1, 1, 2, 40])), 1..30);
+        planted::assert_found(Fault::FramesMergedBlindly, &frames, entries_write_each_key_once);
     }
 
     #[test]
@@ -383,14 +479,17 @@ mod tests {
             Waiting { ops: ops.into(), count: count.into(), reply: ReplySlot::new(reply) }
         };
         let frames = vec![frame(0, None, 1), frame(1, Some(4), 2), frame(2, Some(5), 1)];
-        let repeats = vec![Repeat { offset: 1, index: 7 }];
-        let results = Bytes::from_static(&[0, 0, 2, 2]);
-        answer_frames(frames, Applied { index: 9, results: results.clone(), repeats });
+        let applied = |results: &[u8], repeat| Applied {
+            index: 9,
+            outcome: Outcome { results: results.to_vec(), repeats: vec![repeat], is_cut: false },
+        };
+        // These results belong to other operations that had the same sequence, and do not disturb the next frame.
+        let repeat = Repeat { offset: frames[0].ops.len(), index: 7, results: Arc::from([0, 2, 0]) };
+        answer_frames(frames, applied(&[0, 2], repeat));
         let alone = vec![frame(3, Some(6), 1)];
-        let repeats = vec![Repeat { offset: 0, index: 8 }];
-        answer_frames(alone, Applied { index: 9, results: results.slice(..1), repeats });
+        answer_frames(alone, applied(&[], Repeat { offset: 0, index: 8, results: Arc::from([0]) }));
         let answers: Vec<_> = receive.try_iter().collect();
-        let expected: [(u64, &[u8]); 4] = [(9, &[0]), (7, &[0, 2]), (9, &[2]), (8, &[0])];
+        let expected: [(u64, &[u8]); 4] = [(9, &[0]), (7, &[0, 2, 0]), (9, &[2]), (8, &[0])];
         for ((number, answer), (index, results)) in answers.into_iter().zip(expected) {
             let answer = answer.expect("an answer");
             assert_eq!((answer.index, &answer.results[..]), (index, results), "frame {number}");

@@ -4,7 +4,7 @@
 
 use crate::group::runtime::Runtime;
 use crate::ids::NodeId;
-use crate::machine::Repeat;
+use crate::machine::Outcome;
 use crate::peer_v1 as pb;
 use bytes::Bytes;
 use openraft::EmptyNode;
@@ -61,18 +61,8 @@ impl fmt::Display for Commands {
 pub struct Applied {
     /// Index at which the entry was applied.
     pub index: u64,
-    /// Packed results, one for each operation.
-    pub results: Bytes,
-    /// The frames of the entry that had been applied before, in the order of their results.
-    pub repeats: Vec<Repeat>,
-}
-
-impl Applied {
-    /// The index at which the frame with results at `offset` was applied.
-    pub fn index_at(&self, offset: usize) -> u64 {
-        let found = self.repeats.binary_search_by_key(&offset, |repeat| repeat.offset);
-        found.ok().and_then(|at| self.repeats.get(at)).map_or(self.index, |repeat| repeat.index)
-    }
+    /// Its results.
+    pub outcome: Outcome,
 }
 
 impl fmt::Display for Applied {

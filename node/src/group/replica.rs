@@ -32,7 +32,6 @@ use crate::storage_v1 as pb;
 use crate::tally::Tally;
 use crate::tree::{ApplyContext, Due, EventKind, Spares};
 use crate::watch::{Hub, WatchOptions};
-use bytes::Bytes;
 use checkpoint::Frozen;
 use dtkv_contract::v1::failure::Reason;
 use openraft::EntryPayload;
@@ -394,7 +393,7 @@ impl Replica {
             self.hub.publish(index, commands.map_or(0, |commands| commands.time_ms), events);
         }
         self.expiry_pace.note(expired, began.elapsed());
-        Some(Applied { index, results: Bytes::from(outcome.results), repeats: outcome.repeats })
+        Some(Applied { index, outcome })
     }
 
     /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.

@@ -1,8 +1,10 @@
 //! openraft's state machine over a [`Replica`].
 
+use crate::group::cost;
 use crate::group::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::group::replica::Replica;
 use crate::group::snapshot::SnapshotHandle;
+use crate::memory::MemoryWatch;
 use crate::planted;
 use futures::future::Shared;
 use futures::{FutureExt, Stream, StreamExt};
@@ -19,14 +21,15 @@ pub type LetGo = Shared<oneshot::Receiver<Infallible>>;
 /// Connects openraft to the shared [`Replica`], which holds all state.
 pub struct StateMachine {
     replica: Arc<Replica>,
+    memory: Arc<MemoryWatch>,
     _in_use: oneshot::Sender<Infallible>,
 }
 
 impl StateMachine {
     /// A state machine on this replica.
-    pub fn new(replica: Arc<Replica>) -> (StateMachine, LetGo) {
+    pub fn new(replica: Arc<Replica>, memory: Arc<MemoryWatch>) -> (StateMachine, LetGo) {
         let (in_use, let_go) = oneshot::channel();
-        (StateMachine { replica, _in_use: in_use }, let_go.shared())
+        (StateMachine { replica, memory, _in_use: in_use }, let_go.shared())
     }
 }
 
@@ -45,6 +48,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         planted::apply_slowly().await;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            cost::check_memory(&self.replica, &entry, &self.memory)?;
             let applied = self.replica.apply(&entry);
             // A damaged replica has no results. Dropping the responder reports an unknown outcome.
             if let Some((responder, applied)) = responder.zip(applied) {

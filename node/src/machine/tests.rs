@@ -1,3 +1,4 @@
+mod cost;
 mod together;
 
 use super::*;
@@ -46,8 +47,11 @@ fn a_frame_that_comes_again_is_answered_with_its_first_results_and_index() {
     // One entry with several frames, two of which are repeated.
     let plain = frame(None, &[Op::new(Kind::Put, b"b", b"3")]);
     let outcome = apply(&mut machine, 9, &[&plain[..], &one, &two, &plain].concat());
-    assert_eq!(outcome.results, [OVER, OK, OK, OVER, OVER]);
-    let repeats = [Repeat { offset: 1, index: 5 }, Repeat { offset: 3, index: 6 }];
+    assert_eq!(outcome.results, [OVER, OVER]);
+    let repeats = [
+        Repeat { offset: plain.len(), index: 5, results: Arc::from([OK, OK]) },
+        Repeat { offset: plain.len() + one.len(), index: 6, results: Arc::from([OVER]) },
+    ];
     assert_eq!(outcome.repeats, repeats);
     assert_eq!((value(&machine, "a"), value(&machine, "b")), (b"2".to_vec(), b"3".to_vec()));
 }
@@ -57,8 +61,8 @@ fn twice_in_one_entry_is_applied_once() {
     let mut machine = Machine::default();
     let put = frame(Some(scope(1, 1)), &[Op::new(Kind::Put, b"a", b"1")]);
     let outcome = apply(&mut machine, 5, &[&put[..], &put].concat());
-    assert_eq!(outcome.results, [OK, OK]);
-    assert_eq!(outcome.repeats, [Repeat { offset: 1, index: 5 }]);
+    assert_eq!(outcome.results, [OK]);
+    assert_eq!(outcome.repeats, [Repeat { offset: put.len(), index: 5, results: Arc::from([OK]) }]);
 }
 
 #[test]
@@ -158,7 +162,7 @@ proptest! {
 }
 
 /// Small enough for all limits to be reached.
-const BOUNDS: Bounds = Bounds { clients: 3, answers: 4, client_bytes: 400, bytes: 2000, idle_ms: 20_000 };
+const BOUNDS: Bounds = Bounds { clients: 3, answers: 4, client_bytes: 400, bytes: 1100, idle_ms: 20_000 };
 
 /// The frames of an entry: client, sequence if any, whether it is a retry, and keys with values.
 type Frames = Vec<(u8, Option<u64>, bool, Vec<(u8, u8)>)>;

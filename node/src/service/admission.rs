@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::service::rules::check_op;
 use crate::service::scope;
 use bytes::Bytes;
-use dtkv_contract::limits::FRAME_OPS_MAX;
+use dtkv_contract::limits::{FRAME_BYTES_TARGET, FRAME_OPS_MAX};
 use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
@@ -232,7 +232,7 @@ impl Budget {
     /// Reserves bytes for an answer that already exists, even beyond the limit.
     pub fn force(self: &Arc<Budget>, bytes: usize) -> Hold {
         self.used.fetch_add(bytes, Ordering::Relaxed);
-        Hold { budget: self.clone(), bytes }
+        Hold { budget: self.clone(), bytes, for_answer: 0 }
     }
 
     /// Reserves bytes for a request.
@@ -242,7 +242,7 @@ impl Budget {
     pub fn take(self: &Arc<Budget>, bytes: usize) -> Result<Hold, Failure> {
         let fits = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
         match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
-            Ok(_) => Ok(Hold { budget: self.clone(), bytes }),
+            Ok(_) => Ok(Hold { budget: self.clone(), bytes, for_answer: 0 }),
             Err(used) => Err(Failure::overloaded(
                 format!(
                     "{used} bytes of requests are in flight on this node and this one has {bytes}; the limit is {}",
@@ -251,6 +251,17 @@ impl Budget {
                 RETRY_AFTER_MS,
             )),
         }
+    }
+
+    /// Like [`Budget::take`], and also reserves the expected size of the answer, as far as the budget can ever have it.
+    ///
+    /// # Errors
+    /// See [`Budget::take`].
+    pub fn take_with_answer(self: &Arc<Budget>, bytes: usize, answer: usize) -> Result<Hold, Failure> {
+        let for_answer = answer.min(self.bytes_max.saturating_sub(bytes) / 2);
+        let mut hold = self.take(bytes + for_answer)?;
+        hold.for_answer = for_answer;
+        Ok(hold)
     }
 }
 
@@ -263,12 +274,30 @@ pub const RETRY_AFTER_MS: u32 = 50;
 pub struct Hold {
     budget: Arc<Budget>,
     bytes: usize,
+    /// The part of the bytes that the answer has not used yet.
+    for_answer: usize,
 }
 
 impl Hold {
+    /// Checks that the node can keep the answer to a read. Many small reads may have been admitted before the first
+    /// large answer exists.
+    ///
+    /// # Errors
+    /// `OVERLOADED` if the answer is large and others have exceeded the budget already.
+    pub fn check_room(&self, bytes: usize) -> Result<(), Failure> {
+        let (used, limit) = (self.budget.used(), self.budget.bytes_max);
+        if bytes <= FRAME_BYTES_TARGET || used <= limit {
+            return Ok(());
+        }
+        let message =
+            format!("{used} bytes of requests and answers are in flight on this node, the limit is {limit}");
+        Err(Failure::overloaded(message, RETRY_AFTER_MS))
+    }
+
     /// Reserves more bytes, because the size of an answer is known only when the answer exists. This never
     /// fails; the node refuses later requests instead.
     pub fn grow(&mut self, bytes: usize) {
+        let bytes = bytes.saturating_sub(std::mem::take(&mut self.for_answer));
         self.budget.used.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;
     }

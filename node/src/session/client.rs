@@ -4,6 +4,7 @@ use super::{Bounds, Moment, Verdict};
 use crate::planted::{self, Fault};
 use dtkv_contract::packed::scope::Scope;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Memory of a session besides its answers: the session itself and its places in two maps.
 pub(super) const OVERHEAD_BYTES: usize = 256;
@@ -16,7 +17,7 @@ pub(super) struct Answer {
     pub(super) sequence: u64,
     pub(super) index: u64,
     /// None: too large to keep.
-    pub(super) results: Option<Box<[u8]>>,
+    pub(super) results: Option<Arc<[u8]>>,
 }
 
 impl Answer {
@@ -32,6 +33,8 @@ pub(super) struct Client {
     pub(super) lost_below: u64,
     /// A retry below this may have been answered by an earlier session.
     pub(super) began_at: u64,
+    /// Until the group clock shows this, so may any other retry.
+    pub(super) doubtful_until_ms: u64,
     pub(super) used: Moment,
     /// Sorted by sequence.
     pub(super) answers: VecDeque<Answer>,
@@ -46,6 +49,7 @@ impl Client {
             acknowledged_below: 0,
             lost_below: 0,
             began_at,
+            doubtful_until_ms: 0,
             used,
             answers: VecDeque::new(),
             answer_bytes: 0,
@@ -97,7 +101,8 @@ impl Client {
             return repeated.unwrap_or(Verdict::Expired);
         }
         let is_lost = scope.sequence < self.lost_below;
-        let is_earlier = scope.is_retry && scope.sequence < self.began_at;
+        let is_earlier =
+            scope.is_retry && (scope.sequence < self.began_at || self.used.clock_ms < self.doubtful_until_ms);
         let is_doubtful = (is_lost || is_earlier) && !planted::has(Fault::DoubtfulWriteApplied);
         if is_doubtful { Verdict::Expired } else { Verdict::Fresh }
     }
@@ -113,8 +118,21 @@ impl Client {
     /// Keeps an answer. The lowest sequences are dropped to make room.
     pub(super) fn remember(&mut self, sequence: u64, index: u64, results: &[u8], bounds: &Bounds) {
         let fits = ANSWER_BYTES + results.len() <= bounds.client_bytes;
-        self.push(Answer { sequence, index, results: fits.then(|| Box::from(results)) });
-        while self.answers.len() > bounds.answers || self.answer_bytes > bounds.client_bytes {
+        self.push(Answer { sequence, index, results: fits.then(|| Arc::from(results)) });
+        self.lose_while(|client| {
+            client.answers.len() > bounds.answers || client.answer_bytes > bounds.client_bytes
+        });
+    }
+
+    /// Drops the lowest sequences until the session has at most this size. Returns their bytes.
+    pub(super) fn shrink_to(&mut self, bytes: usize) -> usize {
+        let before = self.answer_bytes;
+        self.lose_while(|client| client.bytes() > bytes);
+        before - self.answer_bytes
+    }
+
+    fn lose_while(&mut self, is_too_large: impl Fn(&Client) -> bool) {
+        while is_too_large(self) {
             let Some(lost) = self.pop() else { return };
             self.lost_below = self.lost_below.max(lost + 1);
         }

@@ -2,17 +2,20 @@
 //!
 //! | field | bytes | |
 //! |---|---|---|
-//! | version | 1 | 1 |
+//! | version | 1 | 2 if the session began under suspicion, otherwise 1 |
 //! | acknowledged below, lost below, began at | 3 x 8 | |
 //! | index and clock of the last use | 2 x 8 | |
+//! | doubtful until | 8 | only in version 2 |
 //! | answers, to the end: sequence, index | 2 x 8 | sorted by sequence |
 //! | length of the results | 4 | 0xFFFFFFFF: too large to keep |
 //! | results | | |
 
 use super::client::{Answer, Client};
 use super::{ClientId, Moment};
+use std::sync::Arc;
 
 const VERSION: u8 = 1;
+const VERSION_WITH_DOUBT: u8 = 2;
 const NOT_KEPT: u32 = u32::MAX;
 
 /// A record that cannot be loaded, because it is damaged or was written by a newer release.
@@ -27,10 +30,14 @@ pub struct BadSession {
 
 pub(super) fn encode(client: &Client) -> Vec<u8> {
     let mut out = Vec::with_capacity(client.bytes());
-    out.push(VERSION);
+    let has_doubt = client.doubtful_until_ms != 0;
+    out.push(if has_doubt { VERSION_WITH_DOUBT } else { VERSION });
     let Moment { index, clock_ms } = client.used;
     for number in [client.acknowledged_below, client.lost_below, client.began_at, index, clock_ms] {
         out.extend_from_slice(&number.to_le_bytes());
+    }
+    if has_doubt {
+        out.extend_from_slice(&client.doubtful_until_ms.to_le_bytes());
     }
     for answer in &client.answers {
         out.extend_from_slice(&answer.sequence.to_le_bytes());
@@ -45,13 +52,14 @@ pub(super) fn encode(client: &Client) -> Vec<u8> {
 pub(super) fn decode(bytes: &[u8]) -> Result<Client, &'static str> {
     const CUT: &str = "it is too short";
     let (&version, mut rest) = bytes.split_first().ok_or(CUT)?;
-    if version != VERSION {
+    if ![VERSION, VERSION_WITH_DOUBT].contains(&version) {
         return Err("its format version is unknown; it was written by a newer release or is damaged");
     }
     let mut number = || take_u64(&mut rest).ok_or(CUT);
     let (acknowledged_below, lost_below, began_at) = (number()?, number()?, number()?);
     let used = Moment { index: number()?, clock_ms: number()? };
     let mut client = Client::new(used, began_at);
+    client.doubtful_until_ms = if version == VERSION { 0 } else { number()? };
     client.acknowledged_below = acknowledged_below;
     client.lost_below = lost_below;
     while !rest.is_empty() {
@@ -78,7 +86,7 @@ fn take_answer(rest: &mut &[u8]) -> Option<Answer> {
     let (sequence, index) = (take_u64(rest)?, take_u64(rest)?);
     let results = match u32::from_le_bytes(take(rest, 4)?.try_into().ok()?) {
         NOT_KEPT => None,
-        len => Some(Box::from(take(rest, len as usize)?)),
+        len => Some(Arc::from(take(rest, len as usize)?)),
     };
     Some(Answer { sequence, index, results })
 }
@@ -93,7 +101,7 @@ mod tests {
         client.acknowledged_below = 1;
         client.lost_below = 2;
         client.push(Answer { sequence: 7, index: 9, results: None });
-        client.push(Answer { sequence: 6, index: 8, results: Some(Box::from(&b"ab"[..])) });
+        client.push(Answer { sequence: 6, index: 8, results: Some(Arc::from(&b"ab"[..])) });
         client
     }
 
@@ -110,6 +118,15 @@ mod tests {
     }
 
     #[test]
+    fn version_2_adds_the_end_of_the_doubt() {
+        let (first, mut client) = (encode(&sample()), sample());
+        client.doubtful_until_ms = 9;
+        let golden = [&[2], &first[1..41], &[9, 0, 0, 0, 0, 0, 0, 0], &first[41..]].concat();
+        assert_eq!(encode(&client), golden);
+        assert_eq!(decode(&golden), Ok(client));
+    }
+
+    #[test]
     fn damaged_records_are_refused_with_a_reason() {
         let good = encode(&sample());
         // Cut between two answers it is a shorter session; the engine's checksums find that.
@@ -117,7 +134,7 @@ mod tests {
         for cut in (0..good.len()).filter(|cut| !whole.contains(cut)) {
             assert_eq!(decode(&good[..cut]), Err("it is too short"), "cut at {cut}");
         }
-        let newer = [&[2], &good[1..]].concat();
+        let newer = [&[3], &good[1..]].concat();
         assert!(decode(&newer).unwrap_err().contains("version"));
         let twice = [&good[..], &good[41..]].concat();
         assert!(decode(&twice).unwrap_err().contains("sorted"));

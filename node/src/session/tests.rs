@@ -6,7 +6,7 @@ const ME: ClientId = [1; 16];
 const OTHER: ClientId = [2; 16];
 
 /// Small enough for every limit to be reached.
-const BOUNDS: Bounds = Bounds { clients: 3, answers: 4, client_bytes: 400, bytes: 2000, idle_ms: 1000 };
+const BOUNDS: Bounds = Bounds { clients: 3, answers: 4, client_bytes: 400, bytes: 1350, idle_ms: 1000 };
 
 fn at(index: u64) -> Moment {
     Moment { index, clock_ms: index }
@@ -120,9 +120,46 @@ fn all_clients_together_are_bounded_in_bytes() {
     let mut sessions = Sessions::new(Bounds { clients: 100, ..BOUNDS });
     for client in 1..=50 {
         run(&mut sessions, at(client.into()), scope([client; 16], 1), &[1; 100]);
-        assert!(sessions.bytes() <= 2000);
+        assert!(sessions.bytes() <= 1350);
     }
-    assert_eq!(sessions.len(), 4);
+    assert_eq!(sessions.len(), 5);
+}
+
+#[test]
+fn large_answers_make_room_before_any_session_does() {
+    // Answers that were stored before format 4 dropped sessions, and their entries still do.
+    for (format, small, large) in [
+        (FORMAT_VERSION, Outcome::First(1, b"small".to_vec()), Outcome::Expired),
+        (0, Outcome::Applied, Outcome::Applied),
+    ] {
+        let mut sessions = Sessions::new(Bounds::default());
+        sessions.set_format(format);
+        let (key, results) = (|number: u64| scope(u128::from(number).to_le_bytes(), 1), vec![1; 250_000]);
+        run(&mut sessions, at(1), key(1), b"small");
+        (2..=300).for_each(|number| drop(run(&mut sessions, at(number), key(number), &results)));
+        assert!(sessions.bytes() <= limits::SESSIONS_BYTES_MAX as u64);
+        assert_eq!(run(&mut sessions, at(301), key(1), b""), small);
+        assert_eq!(run(&mut sessions, at(302), key(2), b""), large);
+        assert_eq!(run(&mut sessions, at(303), key(300), b""), Outcome::First(300, results));
+    }
+}
+
+#[test]
+fn a_session_that_begins_again_refuses_retries_above_its_first_sequence_for_a_while() {
+    for (format, expected) in [(FORMAT_VERSION, Outcome::Expired), (0, Outcome::Applied)] {
+        let mut sessions = Sessions::new(Bounds::default());
+        sessions.set_format(format);
+        run(&mut sessions, at(1), scope(ME, 2), b"r");
+        for number in 0..limits::SESSIONS_MAX as u128 {
+            run(&mut sessions, at(2), scope(number.to_le_bytes(), 1), b"r");
+        }
+        assert_eq!(run(&mut sessions, at(3), scope(ME, 1), b"r"), Outcome::Applied);
+        assert_eq!(run(&mut sessions, at(4), retry(scope(ME, 2)), b"r"), expected);
+        assert_eq!(run(&mut sessions, at(5), retry(scope(ME, 1)), b""), Outcome::First(3, b"r".to_vec()));
+        // No frame of the earlier session is repeated this late, although other sessions were dropped since.
+        let late = at(1 + limits::SESSION_IDLE_MS);
+        assert_eq!(run(&mut sessions, late, retry(scope(ME, 3)), b"r"), Outcome::Applied);
+    }
 }
 
 #[test]
@@ -150,10 +187,16 @@ struct ModelClient {
     acknowledged: u64,
     lost: u64,
     began: u64,
+    doubtful_until: u64,
     used: u64,
 }
 
 impl ModelClient {
+    fn lose_lowest(&mut self) {
+        let (sequence, _) = self.answers.pop_first().unwrap();
+        self.lost = self.lost.max(sequence + 1);
+    }
+
     fn bytes(&self) -> usize {
         let kept = |(_, results): &(u64, Vec<u8>)| if results.len() + 48 > 400 { 0 } else { results.len() };
         self.answers.values().map(|answer| 48 + kept(answer)).sum()
@@ -167,9 +210,10 @@ impl Model {
         if !self.clients.contains_key(&scope.client_id) && scope.is_retry && suspect {
             return Outcome::Expired;
         }
-        let began = if suspect { scope.sequence } else { 0 };
+        let (began, doubtful_until) = if suspect { (scope.sequence, self.suspect_until) } else { (0, 0) };
         let client = self.clients.entry(scope.client_id);
-        let client = client.or_insert_with(|| ModelClient { began, ..ModelClient::default() });
+        let client =
+            client.or_insert_with(|| ModelClient { began, doubtful_until, ..ModelClient::default() });
         client.used = now;
         client.acknowledged = client.acknowledged.max(scope.acknowledged_below);
         client.answers = client.answers.split_off(&client.acknowledged);
@@ -181,13 +225,13 @@ impl Model {
             Some((index, results)) => return Outcome::First(*index, results.clone()),
             None => {}
         }
-        if scope.sequence < client.lost || (scope.is_retry && scope.sequence < client.began) {
+        let is_doubtful = scope.sequence < client.began || now < client.doubtful_until;
+        if scope.sequence < client.lost || (scope.is_retry && is_doubtful) {
             return Outcome::Expired;
         }
         client.answers.insert(scope.sequence, (now, results.to_vec()));
         while client.answers.len() > BOUNDS.answers || client.bytes() > BOUNDS.client_bytes {
-            let (sequence, _) = client.answers.pop_first().unwrap();
-            client.lost = client.lost.max(sequence + 1);
+            client.lose_lowest();
         }
         self.make_room();
         Outcome::Applied
@@ -195,6 +239,14 @@ impl Model {
 
     fn make_room(&mut self) {
         let bytes = |model: &Model| model.clients.values().map(|c| c.bytes() + 256).sum::<usize>();
+        let is_large = |client: &ModelClient| client.bytes() + 256 > BOUNDS.bytes / BOUNDS.clients;
+        while bytes(self) > BOUNDS.bytes
+            && let Some(client) = self.clients.values_mut().filter(|c| is_large(c)).min_by_key(|c| c.used)
+        {
+            while is_large(client) {
+                client.lose_lowest();
+            }
+        }
         while self.clients.len() > BOUNDS.clients || bytes(self) > BOUNDS.bytes {
             let (used, id) = self.clients.iter().map(|(id, client)| (client.used, *id)).min().unwrap();
             self.clients.remove(&id);
@@ -267,6 +319,16 @@ fn a_write_that_is_applied_again_is_found() {
 #[test]
 fn a_write_that_is_applied_on_suspicion_is_found() {
     model_finds(Fault::DoubtfulWriteApplied);
+}
+
+#[test]
+fn a_retry_that_an_earlier_session_may_have_applied_is_found() {
+    model_finds(Fault::DoubtEndsEarly);
+}
+
+#[test]
+fn a_session_that_is_dropped_for_large_answers_is_found() {
+    model_finds(Fault::SessionDroppedForBytes);
 }
 
 proptest! {

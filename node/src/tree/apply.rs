@@ -5,6 +5,7 @@
 //! `CLIENT_REQ_ERROR`.
 
 use super::ahead::Ahead;
+use super::allowance::Allowance;
 use super::lock::Grant;
 use super::node::{Body, NewNode, Node};
 use super::place::Place;
@@ -77,6 +78,8 @@ impl Tree {
     #[inline]
     pub fn begin_entry(&mut self, at: ApplyContext, ops: &Bytes) -> ApplyContext {
         self.events.begin_entry(ops);
+        self.ttls.renewed.clear();
+        self.allowance = Allowance::of_entry(at.format);
         self.counters.clock_ms = self.counters.clock_ms.max(at.clock_ms);
         ApplyContext { clock_ms: self.counters.clock_ms, ..at }
     }

@@ -67,6 +67,8 @@ pub(super) struct Events {
     bytes_max: Option<u64>,
     /// Whether nodes were removed without events.
     pub(super) has_gap: bool,
+    /// Events of the current entry for the contents of removed directories.
+    pub(super) removed_below: usize,
 }
 
 impl Events {
@@ -79,6 +81,7 @@ impl Events {
     #[inline]
     pub(super) fn begin_entry(&mut self, ops: &Bytes) {
         self.ops.clone_from(ops);
+        self.removed_below = 0;
     }
 
     /// Adds the event for a written value or, without a value, for a new directory or lock.
@@ -116,8 +119,8 @@ impl Events {
 }
 
 impl Tree {
-    /// Sets how many bytes of events the caller can keep. A directory whose removal would cause more is detached without
-    /// events. This affects neither results nor state, so replicas may have different limits.
+    /// Sets how many bytes of events the caller can keep. A directory whose removal would cause more, together with
+    /// those before it in the entry, is detached without events. This affects neither results nor state, so replicas may have different limits.
     pub fn limit_events(&mut self, bytes_max: u64) {
         self.events.bytes_max = Some(bytes_max);
     }

@@ -8,6 +8,7 @@
 use super::node::NewNode;
 use super::slab::Slot;
 use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
+use crate::keyspace::RULES_IN_ENTRY;
 use crate::planted::{self, Fault};
 use dtkv_contract::limits::{check_lock_key, check_lock_times};
 use dtkv_contract::packed::Op;
@@ -54,7 +55,8 @@ impl Tree {
             (None, _) => Ok((Code::Success, self.enter_free_lock(at, lock, &name, held))),
             (Some(holder), Some((slot, entry))) if holder == slot => {
                 // The client keeps its grant and fencing token; only the hold time restarts.
-                self.replace_entry(at, slot, LockEntry { hold_ms, ..entry }, held);
+                let hold_ms = hold_ms.max(self.least_hold_ms(at, slot, wait_ms));
+                self.replace_entry(at, slot, LockEntry { hold_ms, ..entry }, Ttl { ttl_ms: hold_ms, ..held });
                 Ok((Code::LockBySelf, entry.token))
             }
             (Some(_), _) if wait_ms == 0 => Err(Code::LockByOther),
@@ -77,6 +79,12 @@ impl Tree {
                 Err(Code::LockByOther)
             }
         }
+    }
+
+    /// A request to wait may have been sent before the grant, and so must not shorten the hold that its client relies on.
+    fn least_hold_ms(&self, at: ApplyContext, holder: Slot, wait_ms: u64) -> u64 {
+        let is_kept = wait_ms > 0 && at.format >= RULES_IN_ENTRY && !planted::has(Fault::HoldShortened);
+        self.slab[holder].ttl.as_ref().filter(|_| is_kept).map_or(0, |ttl| ttl.ttl_ms)
     }
 
     /// Returns the lock, or as `Err` the directory in which to create it.
@@ -182,6 +190,7 @@ impl Tree {
         let node = &self.slab[slot];
         let (Some(entry), Some(ttl)) = (node.lock_entry(), &node.ttl) else { return };
         let owner = ttl.owner;
+        self.ttls.end_wait(&owner, slot);
         let token = self.next_token(at);
         let held = Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index: at.index };
         self.replace_entry(at, slot, LockEntry { token, ..entry }, held);

@@ -192,8 +192,18 @@ impl<'a> NodeView<'a> {
     /// Appends the packed result of a get. The remaining TTL is relative to `clock_ms`.
     #[inline]
     pub fn pack(&self, clock_ms: u64, out: &mut Vec<u8>) {
+        self.to_packed(clock_ms).pack(out);
+    }
+
+    /// Length of the packed result of a get.
+    pub(super) fn packed_len(&self) -> usize {
+        self.to_packed(0).packed_len()
+    }
+
+    #[inline]
+    fn to_packed(self, clock_ms: u64) -> PackedNode<'a> {
         let meta = self.meta();
-        let node = PackedNode {
+        PackedNode {
             dir: self.is_dir(),
             temp: self.ttl().is_some(),
             lock: self.is_lock(),
@@ -204,8 +214,7 @@ impl<'a> NodeView<'a> {
             child_count: self.child_count(),
             value: self.value().map_or(&[], |value| value),
             lease: self.ttl().map(|ttl| (ttl.remaining_ms(clock_ms), ttl.owner)),
-        };
-        node.pack(out);
+        }
     }
 
     /// Returns a copy that stays valid after the tree is unlocked. It shares key and value with the tree.

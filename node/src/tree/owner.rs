@@ -41,18 +41,14 @@ impl Tree {
     /// Entries that wait for a lock keep their original time limit.
     pub(super) fn keep_alive(&mut self, at: ApplyContext, caller: Option<ClientId>) -> Result<u32, Code> {
         let owner = caller.ok_or(Code::ClientReqError)?;
-        // Many tasks of one client may renew at once, and one log entry may contain all their requests.
-        if let Some((client, index, count)) = self.ttls.renewed
-            && (client, index) == (owner, at.index)
-        {
-            return Ok(count);
+        // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
+        // is set after the first one begins with this entry anyway.
+        if self.ttls.renewed.insert(owner) {
+            let mut owned = self.owned_slots(caller)?;
+            owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
+            owned.iter().for_each(|slot| self.renew(at, *slot));
         }
-        let mut owned = self.owned_slots(caller)?;
-        owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
-        owned.iter().for_each(|slot| self.renew(at, *slot));
-        let count = owned.len() as u32;
-        self.ttls.renewed = Some((owner, at.index, count));
-        Ok(count)
+        Ok(self.ttls.held_count(&owner) as u32)
     }
 
     /// Removes everything that the client owns, in key order, and returns the number of nodes. A

@@ -26,14 +26,18 @@ impl Tree {
             return check_key(op.key).and(Err(Code::NotFound));
         };
         self.check_removable(&[slot], caller)?;
-        if !op.recursive && self.slab[slot].child_count() > 0 {
+        if self.slab[slot].child_count() > 0 && !(op.recursive && self.allowance.visit()) {
             return Err(Code::HasChildren);
         }
         let below = self.below(slot);
         // Every lock has a holder, whose entry has a TTL.
         let (Below::Few(nodes) | Below::Many(nodes)) = &below;
-        self.check_removable(nodes, caller)?;
-        self.check_expected(op, Some(slot))?;
+        let checked = self.check_removable(nodes, caller).and_then(|()| self.check_expected(op, Some(slot)));
+        // A transaction can still fail later.
+        if !self.undo.is_open() {
+            self.allowance.settle(checked.is_err());
+        }
+        checked?;
         self.remove_subtree(at, slot, below);
         Ok(Code::Success)
     }
@@ -51,6 +55,7 @@ impl Tree {
     pub(super) fn remove_subtree(&mut self, at: ApplyContext, slot: Slot, below: Below) {
         match below {
             Below::Few(all) => {
+                self.events.removed_below += all.len();
                 // Children before their directories, so that a client that mirrors the tree can apply the events in order.
                 all.into_iter().rev().for_each(|slot| self.empty_slot(slot));
                 self.unlink(at, slot);
@@ -67,7 +72,11 @@ impl Tree {
             work::add(1);
             if let Some(children) = self.slab[slot].children() {
                 let key = &self.slab[dir].key;
-                if !self.events.can_keep(below.len() + children.len(), key.len()) {
+                let count = below.len() + children.len();
+                // The limit is for the whole entry. But the search for TTLs asks every owner, which a small directory is
+                // not worth.
+                let earlier = if count > self.ttls.owners() { self.events.removed_below } else { 0 };
+                if !self.events.can_keep(earlier + count, key.len()) {
                     return Below::Many(self.ttls.below(key));
                 }
                 below.extend(children.iter());

@@ -84,14 +84,33 @@ pub(super) struct Ttls {
     owned: BTreeMap<ClientId, BTreeMap<Arc<[u8]>, Slot>>,
     /// Lock directory, ticket, entry. The first entry of a lock is its holder.
     pub(super) queues: BTreeSet<(Slot, u64, Slot)>,
-    /// The latest keep-alive: client, log index, and number of renewed nodes. Cleared when any TTL changes.
-    pub(super) renewed: Option<(ClientId, u64, u32)>,
+    /// The entries of each client that wait for their lock.
+    waiting: BTreeMap<ClientId, BTreeSet<Slot>>,
+    /// The clients whose keep-alive the current log entry has applied.
+    pub(super) renewed: BTreeSet<ClientId>,
 }
 
 impl Ttls {
     /// Returns the nodes that a client owns, by key.
     pub(super) fn owned(&self, owner: &ClientId) -> Option<&BTreeMap<Arc<[u8]>, Slot>> {
         self.owned.get(owner)
+    }
+
+    /// Number of clients that own something.
+    pub(super) fn owners(&self) -> usize {
+        self.owned.len()
+    }
+
+    /// Number of nodes that a client owns, without its entries that wait for a lock.
+    pub(super) fn held_count(&self, owner: &ClientId) -> usize {
+        self.owned(owner).map_or(0, BTreeMap::len) - self.waiting.get(owner).map_or(0, BTreeSet::len)
+    }
+
+    /// Notes that an entry does not wait for its lock any more.
+    pub(super) fn end_wait(&mut self, owner: &ClientId, entry: Slot) {
+        if self.waiting.get_mut(owner).is_some_and(|waiting| waiting.remove(&entry) && waiting.is_empty()) {
+            self.waiting.remove(owner);
+        }
     }
 
     /// Returns all nodes with a TTL.
@@ -152,11 +171,13 @@ impl Tree {
     pub(super) fn enroll(&mut self, slot: Slot) {
         let node = &self.slab[slot];
         let Some(ttl) = &node.ttl else { return };
-        self.ttls.renewed = None;
         self.ttls.deadlines.insert((ttl.deadline_ms(), slot));
         self.ttls.owned.entry(ttl.owner).or_default().insert(Arc::clone(&node.key), slot);
         if let Some(entry) = node.lock_entry() {
             self.ttls.queues.insert((node.parent, entry.ticket, slot));
+            if entry.token == 0 {
+                self.ttls.waiting.entry(ttl.owner).or_default().insert(slot);
+            }
         }
     }
 
@@ -164,7 +185,6 @@ impl Tree {
     pub(super) fn withdraw(&mut self, slot: Slot) {
         let node = &self.slab[slot];
         let Some(ttl) = &node.ttl else { return };
-        self.ttls.renewed = None;
         self.ttls.deadlines.remove(&(ttl.deadline_ms(), slot));
         if let Some(owned) = self.ttls.owned.get_mut(&ttl.owner) {
             owned.remove(&node.key);
@@ -174,6 +194,7 @@ impl Tree {
         }
         if let Some(entry) = node.lock_entry() {
             self.ttls.queues.remove(&(node.parent, entry.ticket, slot));
+            self.ttls.end_wait(&ttl.owner, slot);
         }
     }
 
@@ -181,7 +202,6 @@ impl Tree {
     /// neither the update index nor the update time of the node.
     pub(super) fn set_ttl(&mut self, slot: Slot, ttl: Ttl) {
         work::add(1);
-        self.ttls.renewed = None;
         let deadline = ttl.deadline_ms();
         if let Some(current) = &mut self.change(slot).ttl {
             let before = current.deadline_ms();

@@ -34,6 +34,7 @@ impl Tree {
                 TxnResult { code, succeeded, failed_op: Some(failed_op), results: &[] }
             }
         };
+        self.allowance.settle(result.failed_op.is_some());
         result.pack(results);
     }
 
@@ -64,12 +65,17 @@ impl Tree {
         results: &mut Vec<u8>,
     ) -> Result<(), Code> {
         if op.kind == Kind::Get {
-            self.get(op.key)
-                .map(drop)
-                .or_else(|code| if code == Code::NotFound { Ok(()) } else { Err(code) })?;
-            self.pack_get(op.key, at.clock_ms, results);
+            let bytes = match self.get(op.key) {
+                Ok(node) => node.packed_len(),
+                Err(Code::NotFound) => 1,
+                Err(code) => return Err(code),
+            };
             // A transaction that reads too much fails, because its results would not fit into a message.
-            return if results.len() > BATCH_BYTES_MAX { Err(Code::ValueTooLong) } else { Ok(()) };
+            if results.len() + bytes > BATCH_BYTES_MAX || !self.allowance.read(bytes) {
+                return Err(Code::ValueTooLong);
+            }
+            self.pack_get(op.key, at.clock_ms, results);
+            return Ok(());
         }
         // Session and guard belong to the whole transaction, not to its operations.
         if !op.kind.operation().in_txn || op.options() & (SESSION | GUARD) != 0 {

@@ -49,6 +49,7 @@ pub(super) struct Savepoint {
     bytes: u64,
     events: usize,
     has_event_gap: bool,
+    removed_below: usize,
     changes: ChangesLen,
 }
 
@@ -119,6 +120,7 @@ impl Tree {
             bytes: self.bytes,
             events: self.event_count(),
             has_event_gap: self.events.has_gap,
+            removed_below: self.events.removed_below,
             changes,
         }
     }
@@ -140,6 +142,7 @@ impl Tree {
         self.bytes = savepoint.bytes;
         self.truncate_events(savepoint.events);
         self.events.has_gap = savepoint.has_event_gap;
+        self.events.removed_below = savepoint.removed_below;
         self.changes.truncate(savepoint.changes);
     }
 

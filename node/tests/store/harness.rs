@@ -222,6 +222,11 @@ impl Cluster {
         drop(node.engine);
     }
 
+    /// Changes the data format that the directory of a killed node names.
+    pub fn set_format(&self, id: u64, format: u32) {
+        std::fs::write(self.dirs[&id].path().join("FORMAT"), format!("dtkv data format {format}\n")).unwrap();
+    }
+
     /// Starts a killed node again on its directory.
     pub async fn revive(&mut self, id: u64) {
         let listener = TcpListener::bind(("127.0.0.1", self.ports[&id])).await.unwrap();

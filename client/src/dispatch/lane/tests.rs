@@ -4,6 +4,7 @@ use crate::dispatch::limiter::units;
 use crate::packed::{Op, ops};
 use crate::v1::failure::Reason;
 use crate::v1::{Code, FrameReply};
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,11 +22,16 @@ fn lane_of(small_frames_max: usize, identity: Option<Identity>) -> (Arc<Lane>, A
 }
 
 fn put(lane: &Lane, timeout: Duration) -> (bool, oneshot::Receiver<Result<OpResult, Error>>) {
+    static KEYS: AtomicU64 = AtomicU64::new(0);
+    let key = format!("k{}", KEYS.fetch_add(1, Ordering::Relaxed));
+    push(lane, timeout, Op::new(Kind::Put, key.as_bytes(), b"v"))
+}
+
+fn push(lane: &Lane, timeout: Duration, op: Op<'_>) -> (bool, oneshot::Receiver<Result<OpResult, Error>>) {
     let (caller, answer) = oneshot::channel();
-    let op = Op::new(Kind::Put, b"k", b"v");
     let bytes = op.packed_len();
     let size = Size { ops: 1, bytes, units: units(bytes) };
-    let destination = lane.push(Kind::Put, Waiter::Call(caller), size, timeout, |out| op.pack(out));
+    let destination = lane.push(op.kind, Waiter::Call(caller), size, timeout, || std::iter::once(op));
     (destination.is_some(), answer)
 }
 
@@ -105,6 +111,16 @@ fn operations_with_different_timeouts_do_not_share_a_frame() {
     let (lane, pipe) = lane_and_pipe(4);
     let _answers = [put(&lane, TIMEOUT), put(&lane, TIMEOUT / 2), put(&lane, TIMEOUT / 2)];
     assert_eq!(counts(&lane, &pipe), [1, 2]);
+}
+
+#[test]
+fn writes_of_one_key_do_not_share_a_frame_and_keep_their_order() {
+    let (lane, pipe) = lane_and_pipe(4);
+    let keys = ["a", "b", "a", "b", "c", "d", "a", "a.x"];
+    let _answers = keys.map(|key| push(&lane, TIMEOUT, Op::new(Kind::Put, key.as_bytes(), b"v")));
+    let keys_of = |frame: Frame| ops(&frame.ops()).flat_map(|op| op.unwrap().key.to_vec()).collect();
+    let frames: Vec<Vec<u8>> = std::iter::from_fn(|| cut(&lane, &pipe)).map(keys_of).collect();
+    assert_eq!(frames, ["ab", "abcd", "a", "a.x"].map(str::as_bytes));
 }
 
 #[test]

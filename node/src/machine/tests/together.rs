@@ -66,8 +66,8 @@ fn once_whatever_happens(course: Vec<(Step, Then)>) -> Result<(), TestCaseError>
                 index += 1;
                 let (first, mut outcome) = (which.get(&sent), Outcome::default());
                 machine.apply(step.context(index), &first.entry(true), &mut outcome).unwrap();
-                let at = outcome.repeats.first().map(|repeat| repeat.index);
-                prop_assert_eq!((at, &outcome.results), (Some(first.answer.0), &first.answer.1));
+                let again = outcome.repeats.first().map(|repeat| (repeat.index, repeat.results.to_vec()));
+                prop_assert_eq!(again.as_ref(), Some(&first.answer));
             }
             Then::Restart => restart(&mut machine, &mut disk),
             _ => {}

@@ -19,7 +19,7 @@ use serde::Serialize;
 #[derive(Serialize, JsonSchema)]
 pub struct Written {
     code: &'static str,
-    /// Other writes of the same key may share this index, so it is no ETag.
+    /// No other request writes the same key at this index.
     index: u64,
     /// Of a temporary node.
     #[serde(skip_serializing_if = "Option::is_none")]

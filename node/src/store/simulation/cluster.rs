@@ -74,6 +74,7 @@ impl Setup {
     /// Short timeouts and a small log, so that much happens soon.
     pub fn new(seed: u64, nodes: u64) -> Setup {
         let group = GroupOptions {
+            memory: Arc::default(),
             election_timeout_min_ms: 200,
             election_timeout_max_ms: 400,
             heartbeat_interval_ms: 50,

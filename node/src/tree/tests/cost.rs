@@ -33,10 +33,10 @@ fn many_renewals_in_one_entry_cost_no_more_than_one() {
     let renewal = by(ME, op(Kind::KeepAlive, "", ""));
     let another = by(ME, with_ttl(9_000, op(Kind::Put, "k0", "v")));
     let mut results = Vec::new();
-    let work = work::of(|| results = fixture.apply_all(&[&[renewal; 100][..], &[another, renewal]].concat()));
+    let work = work::of(|| results = fixture.apply_all(&[renewal, another].repeat(100)));
     assert!(work < 4 * NODES, "{work} for {NODES} nodes");
     let answer = [&[Code::Success as u8][..], &(NODES as u32).to_le_bytes()].concat();
-    let expected = [&answer.repeat(100)[..], &[Code::SuccessOverwrite as u8], &answer].concat();
+    let expected = [&answer[..], &[Code::SuccessOverwrite as u8]].concat().repeat(100);
     assert_eq!(results, expected);
     assert_eq!((fixture.ttl("k0").ttl_ms, fixture.ttl("k1").start_ms), (9_000, fixture.clock_ms));
 }

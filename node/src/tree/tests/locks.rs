@@ -107,6 +107,20 @@ fn trying_again_as_the_holder_begins_the_hold_anew() {
 }
 
 #[test]
+fn a_late_request_to_wait_does_not_shorten_the_hold() {
+    let mut f = Fixture::new();
+    try_lock(&mut f, ME, "l", 60_000, 0);
+    assert_eq!(try_lock(&mut f, ME, "l", 6_000, 6_000), (LockBySelf, 101));
+    let (held, ttl) = entry(&f, ME, "l").unwrap();
+    assert_eq!((held.hold_ms, ttl.ttl_ms), (60_000, 60_000));
+    // An entry of an earlier format keeps its result.
+    let wait = 6_000_u64.to_le_bytes();
+    let late = super::txn::pack(&[by(ME, with_ttl(6_000, Op::new(Kind::TryLock, b"l", &wait)))]);
+    f.tree.apply(ApplyContext { format: 0, ..context(200) }, &late, &mut Vec::new()).unwrap();
+    assert_eq!(entry(&f, ME, "l").unwrap().1.ttl_ms, 6_000);
+}
+
+#[test]
 fn without_waiting_a_lock_that_is_taken_stores_nothing() {
     let mut f = contended();
     assert_eq!(unchanged(&mut f, |f| try_lock(f, [4; 16], "l", 10, 0)), (LockByOther, 0));

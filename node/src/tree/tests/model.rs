@@ -314,7 +314,9 @@ impl Model {
         let place = queue.iter().position(|(name, _)| *name == own);
         if place == Some(0) {
             let entry = queue[0].1;
-            self.write_entry(at, &own, LockEntry { hold_ms, ..entry }, held);
+            let current_ms = self.nodes[&own].ttl.as_ref().unwrap().ttl_ms;
+            let hold_ms = if wait_ms > 0 { hold_ms.max(current_ms) } else { hold_ms };
+            self.write_entry(at, &own, LockEntry { hold_ms, ..entry }, Ttl { ttl_ms: hold_ms, ..held });
             return Ok((LockBySelf, entry.token));
         }
         if !queue.is_empty() && wait_ms == 0 {

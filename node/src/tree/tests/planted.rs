@@ -57,3 +57,8 @@ fn a_write_on_another_update_index_is_found() {
 fn a_transaction_that_is_half_applied_is_found() {
     assert_found(Fault::TxnNotUndone, &txn::course(), txn::compare);
 }
+
+#[test]
+fn a_hold_that_a_request_to_wait_shortens_is_found() {
+    model_finds(Fault::HoldShortened);
+}

@@ -94,7 +94,7 @@ impl StoreBuilder<TypeConfig, LogStore, Receiving, TempDir> for Builder {
         let replica = Replica::open(engine.clone(), GROUP, 0, &WatchOptions::default(), metrics).unwrap();
         let replica = Arc::new(replica);
         replica.note_loaded();
-        let (inner, _) = StateMachine::new(replica.clone());
+        let (inner, _) = StateMachine::new(replica.clone(), Arc::default());
         Ok((dir, store, Receiving { inner, replica, engine }))
     }
 }

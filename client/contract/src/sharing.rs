@@ -1,0 +1,208 @@
+//! Decides which calls may share a log entry, and so an index.
+//!
+//! Two calls may not if one writes a key that the other writes too, or a key below it. That also covers the keys that a
+//! call changes without naming them: parents, the contents of a directory, and the entries of a lock. Their
+//! [costs](crate::cost) together must be bounded as well.
+
+use crate::cost::Cost;
+use crate::packed::txn::Txn;
+use crate::packed::{self, Kind, Op};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
+
+/// The calls of one entry.
+#[derive(Debug)]
+pub struct Company {
+    /// By the hash of the key. A collision only keeps two calls apart.
+    keys: HashMap<u64, Use, BuildHasherDefault<Unchanged>>,
+    seed: u64,
+    calls: u32,
+    /// A call can write any key.
+    is_everywhere: bool,
+    cost: Cost,
+}
+
+/// How a key is used, and by which call first.
+#[derive(Clone, Copy, Debug)]
+struct Use {
+    call: u32,
+    /// If not, only keys below it are.
+    is_written: bool,
+}
+
+/// For keys that are hashes already.
+#[derive(Default)]
+struct Unchanged(u64);
+
+impl Hasher for Unchanged {
+    fn write(&mut self, _: &[u8]) {
+        unreachable!("the keys are numbers");
+    }
+
+    #[inline]
+    fn write_u64(&mut self, hash: u64) {
+        self.0 = hash;
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+/// The table keeps room for this many keys between entries.
+const KEYS_KEPT_MAX: usize = 1024;
+
+impl Default for Company {
+    fn default() -> Company {
+        let seed = RandomState::new().hash_one(0_u8);
+        Company { keys: HashMap::default(), seed, calls: 0, is_everywhere: false, cost: Cost::default() }
+    }
+}
+
+impl Company {
+    /// Adds the operations of one call. False if they need another entry than the earlier calls; they begin it then.
+    #[inline]
+    pub fn join<'a, I: Iterator<Item = Op<'a>>>(&mut self, ops: impl Fn() -> I) -> bool {
+        let is_first = self.calls == 0;
+        if self.add(ops()) || is_first {
+            return true;
+        }
+        self.clear();
+        self.add(ops());
+        false
+    }
+
+    /// Begins another entry.
+    pub fn clear(&mut self) {
+        self.keys.clear();
+        self.keys.shrink_to(KEYS_KEPT_MAX);
+        (self.calls, self.is_everywhere, self.cost) = (0, false, Cost::default());
+    }
+
+    #[inline]
+    fn add<'a>(&mut self, ops: impl Iterator<Item = Op<'a>>) -> bool {
+        self.calls += 1;
+        let mut is_apart = true;
+        for op in ops {
+            self.cost = self.cost + Cost::of(&op);
+            is_apart &= match op.kind {
+                Kind::Batch => self.note_all(op.value),
+                Kind::Txn => Txn::read(op.value)
+                    .is_ok_and(|txn| self.note_all(txn.then_ops) & self.note_all(txn.else_ops)),
+                _ => self.note(&op),
+            };
+        }
+        is_apart && !self.is_everywhere && self.cost.is_bounded()
+    }
+
+    fn note_all(&mut self, ops: &[u8]) -> bool {
+        packed::ops(ops).flatten().fold(true, |is_apart, op| self.note(&op) & is_apart)
+    }
+
+    /// Notes the keys whose index an operation can change. False if an earlier call is in the way.
+    #[inline]
+    fn note(&mut self, op: &Op<'_>) -> bool {
+        match op.kind {
+            Kind::Get | Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Scope => true,
+            Kind::Put | Kind::Remove | Kind::Mkdir | Kind::CompareAndSet | Kind::TryLock | Kind::Unlock => {
+                self.note_key(op.key)
+            }
+            // An expired holder passes its lock to a client that the operation does not name.
+            Kind::DropOwner | Kind::Expire | Kind::Batch | Kind::Txn => {
+                self.is_everywhere = true;
+                false
+            }
+        }
+    }
+
+    #[inline]
+    fn note_key(&mut self, key: &[u8]) -> bool {
+        let (mut hash, mut is_apart) = (self.seed, true);
+        let mut segments = key.split(|byte| *byte == b'.').peekable();
+        while let Some(segment) = segments.next() {
+            hash = hash_segment(hash, segment);
+            let (call, is_written) = (self.calls, segments.peek().is_none());
+            let known = self.keys.entry(hash).or_insert(Use { call, is_written });
+            known.is_written |= is_written;
+            is_apart &= known.call == call || !known.is_written;
+        }
+        is_apart
+    }
+}
+
+/// The hash of a key, from that of its parent and its last segment.
+#[inline]
+fn hash_segment(parent: u64, segment: &[u8]) -> u64 {
+    let mix = |hash: u64, word: u64| {
+        let product = u128::from(hash ^ word) * 0x9E37_79B9_7F4A_7C15;
+        product as u64 ^ (product >> 64) as u64
+    };
+    let word = |bytes: &[u8]| bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    segment.chunks(8).map(word).fold(mix(parent, segment.len() as u64), mix)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn op(kind: Kind, key: &str) -> Op<'_> {
+        Op::new(kind, key.as_bytes(), b"")
+    }
+
+    /// The number of calls in each entry.
+    fn entries(calls: &[&[Op<'_>]]) -> Vec<usize> {
+        let (mut company, mut entries) = (Company::default(), vec![0]);
+        for call in calls {
+            if !company.join(|| call.iter().copied()) {
+                entries.push(0);
+            }
+            *entries.last_mut().unwrap() += 1;
+        }
+        entries
+    }
+
+    #[test]
+    fn calls_share_an_entry_unless_one_writes_at_or_below_a_key_of_the_other() {
+        let put = |key| op(Kind::Put, key);
+        for (one, other, expected) in
+            [("a.x", "a.y", &[2][..]), ("a", "ab", &[2]), ("a.b", "b.a", &[2]), ("a.x", "a.x", &[1, 1])]
+        {
+            assert_eq!(entries(&[&[put(one)], &[put(other)]]), expected, "{one}, {other}");
+        }
+        let (remove, below) = (op(Kind::Remove, "a"), put("a.b.c"));
+        assert_eq!(entries(&[&[remove], &[below], &[put("b")], &[remove], &[put("b")]]), [1, 2, 2]);
+    }
+
+    #[test]
+    fn one_call_may_write_a_key_twice_and_renewals_write_none() {
+        let twice = [op(Kind::Mkdir, "a"), op(Kind::Put, "a.x"), op(Kind::Put, "a.x")];
+        let renewals = [op(Kind::UpdateTtl, "a"), op(Kind::KeepAlive, "")];
+        assert_eq!(entries(&[&renewals, &twice, &renewals, &[op(Kind::Put, "a.y")]]), [3, 1]);
+    }
+
+    #[test]
+    fn batches_and_both_branches_of_transactions_count() {
+        let (put, mut items, mut txn) = (op(Kind::Put, "k"), Vec::new(), Vec::new());
+        put.pack(&mut items);
+        Txn { compares: Vec::new(), then_ops: b"", else_ops: &items }.pack(&mut txn);
+        let (batch, txn) = (Op::new(Kind::Batch, b"", &items), Op::new(Kind::Txn, b"", &txn));
+        assert_eq!(entries(&[&[batch], &[txn], &[op(Kind::Put, "other")], &[put]]), [1, 2, 1]);
+    }
+
+    #[test]
+    fn calls_that_do_not_name_their_keys_or_cost_too_much_stay_alone() {
+        let (a, b) = (op(Kind::Put, "a"), op(Kind::Put, "b"));
+        let removes = [Op { recursive: true, ..op(Kind::Remove, "c") }; 17];
+        for alone in [&[op(Kind::DropOwner, "")][..], &[op(Kind::Expire, "")], &removes] {
+            assert_eq!(entries(&[alone, &[a], &[b], alone, &[a]]), [1, 2, 1, 1]);
+        }
+    }
+
+    #[test]
+    fn different_keys_are_not_kept_apart() {
+        let keys: Vec<String> = (0..20_000).map(|number| format!("bench.key{number}")).collect();
+        let mut company = Company::default();
+        assert!(keys.iter().all(|key| company.join(|| std::iter::once(op(Kind::Put, key)))));
+    }
+}

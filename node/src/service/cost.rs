@@ -1,0 +1,62 @@
+//! Refuses writes that would cost every replica far more than their size.
+
+use crate::failure::Failure;
+use crate::group::Group;
+use crate::keyspace::RULES_IN_ENTRY;
+use dtkv_contract::cost::Cost;
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
+
+/// Checks well-formed writes on a node that writes this data format. Returns the expected size of what they read.
+pub(super) fn check(ops: &[u8], group: &Group, format: u32) -> Result<usize, Failure> {
+    let cost = Cost::of_all(ops);
+    let read_bytes = if cost.read_bytes == 0 { 0 } else { group.bytes_read_by(ops)? };
+    judge(Cost { read_bytes, ..cost }, format).map_err(Failure::invalid)?;
+    Ok(read_bytes.min(ANSWER_BYTES_MAX))
+}
+
+fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Result<(), String> {
+    if created_bytes > CREATED_BYTES_MAX {
+        return Err(format!(
+            "the request can create {created_bytes} bytes of nodes, the limit is {CREATED_BYTES_MAX}; split it, or \
+             leave out create_parents. Each node counts {CREATED_NODE_BYTES} bytes, and each parent also its key"
+        ));
+    }
+    // From this format on, the tree refuses only the operations that go too far.
+    if format >= RULES_IN_ENTRY {
+        return Ok(());
+    }
+    if read_bytes > ANSWER_BYTES_MAX {
+        return Err(format!(
+            "the transactions of the frame read {read_bytes} bytes, the limit is {ANSWER_BYTES_MAX}; send fewer at a \
+             time"
+        ));
+    }
+    if removes > BATCH_ITEMS_MAX {
+        return Err(format!(
+            "the frame has {removes} recursive removes, the limit is {BATCH_ITEMS_MAX}; split it"
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_tree_cannot_refuse_in_a_format_is_refused_here() {
+        let none = Cost::default();
+        let cases = [
+            (Cost { created_bytes: CREATED_BYTES_MAX + 1, ..none }, "create_parents", true),
+            (Cost { read_bytes: ANSWER_BYTES_MAX + 1, ..none }, "send fewer", false),
+            (Cost { removes: BATCH_ITEMS_MAX + 1, ..none }, "recursive removes", false),
+        ];
+        for (cost, text, is_always_refused) in cases {
+            assert!(judge(cost, 3).unwrap_err().contains(text), "{cost:?}");
+            assert_eq!(judge(cost, RULES_IN_ENTRY).is_err(), is_always_refused, "{cost:?}");
+        }
+        let most =
+            Cost { created_bytes: CREATED_BYTES_MAX, read_bytes: ANSWER_BYTES_MAX, removes: BATCH_ITEMS_MAX };
+        assert_eq!(judge(most, 3), Ok(()));
+    }
+}

@@ -1,0 +1,28 @@
+//! Nodes that change to a new data format at different times.
+
+use crate::harness::{Cluster, Options, eventually};
+use dtkv_contract::v1;
+use dtkv_node::keyspace::{FORMAT_VERSION, OWNER_APART};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {
+    let mut cluster = Cluster::start(2, Options::no_elections()).await;
+    // n2 waits for a node that never says which formats it knows.
+    let silent = v1::NodeAddress { node_id: 9, ..cluster.address(2) };
+    let nodes = vec![cluster.address(1), cluster.address(2), silent];
+    cluster
+        .store(2)
+        .join_cluster(v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes })
+        .await
+        .unwrap();
+    let format = |cluster: &Cluster, id| cluster.store(id).identity().disk_format_version;
+    eventually("n1 has the newest format", || async { format(&cluster, 1) == FORMAT_VERSION }).await;
+    cluster.kill(2).await;
+    cluster.set_format(2, OWNER_APART);
+    cluster.revive(2).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    assert_eq!((cluster.leader(1).await, format(&cluster, 2)), (1, OWNER_APART));
+    cluster.put(1, 1, "k", "v").await.unwrap();
+    assert_eq!(format(&cluster, 2), FORMAT_VERSION);
+    cluster.stop().await;
+}
