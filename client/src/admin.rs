@@ -10,6 +10,7 @@
 //! lists its own reasons.
 
 mod init;
+mod integrity;
 mod node;
 mod round;
 mod survey;

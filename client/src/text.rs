@@ -1,5 +1,6 @@
 //! Tables, sizes and times as people read and write them.
 
+use crate::v1::Integrity;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
 
@@ -108,6 +109,16 @@ pub fn nodes(ids: &[u64]) -> String {
         return "-".into();
     }
     ids.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ")
+}
+
+/// `sound`, `damaged` or `disputed`; `unchecked` while a comparison is due, and for nodes before version 0.10.0.
+pub fn integrity(integrity: Integrity) -> &'static str {
+    match integrity {
+        Integrity::Unspecified => "unchecked",
+        Integrity::Sound => "sound",
+        Integrity::Damaged => "damaged",
+        Integrity::Disputed => "disputed",
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::{self, NodeAddress};
+use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
@@ -108,6 +109,45 @@ impl NodeAdmin {
     pub async fn tree_digest(&self, group_id: u32) -> Result<v1::TreeDigestResponse, Error> {
         let request = v1::TreeDigestRequest { group_id };
         self.read(request, async |mut admin, request| admin.tree_digest(request).await).await
+    }
+
+    /// Decides that the state of `source` is right. Call it on the source first, and then on every other member, which
+    /// sets its state aside and copies that one. It returns before the copy is done; each repetition copies again.
+    ///
+    /// # Errors
+    /// `GroupNotFound`, or `Precondition` if the source is no member or cannot load its own records.
+    pub async fn repair_replica(&self, group_id: u32, source: u64) -> Result<(), Error> {
+        let request = v1::RepairReplicaRequest { group_id, source_node_id: source };
+        self.change(request, async |mut admin, request| admin.repair_replica(request).await).await.map(drop)
+    }
+
+    /// Returns the states that the node has set aside before it replaced them.
+    ///
+    /// # Errors
+    /// Nodes before version 0.10.0 do not support this request.
+    pub async fn list_set_aside(&self) -> Result<Vec<v1::SetAside>, Error> {
+        let request = v1::ListSetAsideRequest {};
+        Ok(self.read(request, async |mut admin, request| admin.list_set_aside(request).await).await?.states)
+    }
+
+    /// Returns up to 1 MiB of a state that was set aside, from a byte offset; nothing at its end.
+    ///
+    /// # Errors
+    /// `Precondition` if there is none of this name, `Forbidden` without the right to read all keys of its group.
+    pub async fn read_set_aside(&self, name: &str, offset: u64) -> Result<Bytes, Error> {
+        let request = v1::ReadSetAsideRequest { name: name.to_string(), offset };
+        Ok(self.read(request, async |mut admin, request| admin.read_set_aside(request).await).await?.data)
+    }
+
+    /// Deletes a state that was set aside. Returns false if there is none of this name.
+    ///
+    /// # Errors
+    /// See [`admin`](crate::admin#errors).
+    pub async fn remove_set_aside(&self, name: &str) -> Result<bool, Error> {
+        let request = v1::RemoveSetAsideRequest { name: name.to_string() };
+        let answer =
+            self.change(request, async |mut admin, request| admin.remove_set_aside(request).await).await?;
+        Ok(answer.removed)
     }
 
     /// Adds the addresses of other nodes.

@@ -1,10 +1,10 @@
 //! Nodes and groups in the form that the command lines print, with warnings.
 
 use super::survey::newest_config;
-use super::{GroupInfo, NodeInfo};
+use super::{GroupInfo, NodeInfo, integrity};
 use crate::error::Error;
 use crate::text::{age, size};
-use crate::v1::{GroupStatus, IdentityResponse, Role};
+use crate::v1::{GroupStatus, IdentityResponse, Integrity, Role};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -103,7 +103,8 @@ fn node_warnings(identity: Result<&IdentityResponse, &Error>) -> Vec<String> {
             size(identity.memory_limit_bytes)
         )
     });
-    low.into_iter().chain(full).chain(identity.problems.iter().cloned()).collect()
+    let set_aside = integrity::of_node(identity);
+    low.into_iter().chain(full).chain(identity.problems.iter().cloned()).chain(set_aside).collect()
 }
 
 /// A group with its state and warnings, for output. Convert it from a [`GroupInfo`].
@@ -180,6 +181,7 @@ impl From<GroupInfo> for GroupView {
         let replicas = replicas(&info, &outgoing_voters, commit_index);
         let gone_back: Vec<u64> =
             info.replicas.iter().filter(|status| status.gone_back).map(|status| status.node_id).collect();
+        let of_states = integrity::of_group(&info, &outgoing_voters);
         let mut view = GroupView {
             group_id: info.group_id,
             leader: info.leader,
@@ -199,7 +201,8 @@ impl From<GroupInfo> for GroupView {
         };
         let missing = missing_quorums(&view, &gone_back);
         view.has_quorum = missing.is_empty();
-        view.warnings = warnings(&view, missing, &gone_back);
+        view.warnings = warnings(&view, &info.replicas, missing);
+        view.warnings.extend(of_states);
         view
     }
 }
@@ -274,7 +277,8 @@ fn missing_quorums(group: &GroupView, gone_back: &[u64]) -> Vec<String> {
     missing.collect()
 }
 
-fn warnings(group: &GroupView, missing_quorums: Vec<String>, gone_back: &[u64]) -> Vec<String> {
+fn warnings(group: &GroupView, statuses: &[GroupStatus], missing_quorums: Vec<String>) -> Vec<String> {
+    let is_damaged = |id| statuses.iter().any(|s| s.node_id == id && s.integrity() == Integrity::Damaged);
     let mut warnings = missing_quorums;
     if group.leader.is_none() {
         warnings.push("no leader".into());
@@ -286,9 +290,11 @@ fn warnings(group: &GroupView, missing_quorums: Vec<String>, gone_back: &[u64]) 
             r if r.role == "missing" => warnings.push(format!("n{id} is a member but has no replica")),
             r if !r.failure.is_empty() => warnings.push(format!("n{id} stopped: {}", r.failure)),
             r if r.member == "none" => warnings.push(format!("n{id} has a replica but is not a member")),
-            _ if gone_back.contains(&id) => {
+            _ if statuses.iter().any(|s| s.node_id == id && s.gone_back) => {
                 warnings.push(format!("n{id} went back in time, and does not vote until it has caught up"));
             }
+            // It is not ready and falls behind, but the cause has a warning of its own.
+            _ if is_damaged(id) => {}
             r if !r.ready => warnings.push(format!("n{id} is not ready and {}", contact(r))),
             r if r.lag_entries > LAG_ENTRIES_MAX => {
                 warnings.push(format!("n{id} is {} entries behind", r.lag_entries));
@@ -440,6 +446,24 @@ mod tests {
         );
         let silent = node(Err(Error::did_not_happen(Reason::Timeout, "no answer"))).warnings;
         assert_eq!(silent, ["does not answer: no answer"]);
+    }
+
+    #[test]
+    fn damage_and_disputes_are_warnings_that_say_what_happens_next() {
+        let warnings = |found: [Integrity; 3]| {
+            let mut replicas = healthy();
+            for (replica, integrity) in replicas.iter_mut().zip(found) {
+                replica.set_integrity(integrity);
+                (replica.ready, replica.integrity_detail) = (integrity != Integrity::Damaged, "why".into());
+            }
+            group_of(replicas).warnings
+        };
+        let one = warnings([Integrity::Sound, Integrity::Damaged, Integrity::Unspecified]);
+        assert_eq!(one, ["n2 is damaged: why; it copies the state of a sound replica by itself"]);
+        let all = warnings([Integrity::Damaged; 3]);
+        assert!(all[0] == "n1 is damaged: why" && all[3].starts_with("no sound replica answers"), "{all:?}");
+        let disputed = warnings([Integrity::Disputed; 3]);
+        assert!(disputed.len() == 1 && disputed[0].ends_with("dtkv group repair"), "{disputed:?}");
     }
 
     #[test]

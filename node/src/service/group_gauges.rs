@@ -3,7 +3,7 @@
 
 use crate::ids::GroupId;
 use crate::telemetry::register;
-use dtkv_contract::v1::{GroupStatus, IdentityResponse, Role};
+use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, Role};
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
@@ -44,6 +44,9 @@ pub struct GroupGauges {
     leaders: IntGauge,
     not_ready: IntGauge,
     gone_back: IntGauge,
+    damaged: IntGauge,
+    disputed: IntGauge,
+    set_aside: IntGauge,
     info: IntGaugeVec,
     columns: Vec<IntGaugeVec>,
     /// Two concurrent scrapes would see each other's half-filled columns.
@@ -73,6 +76,15 @@ impl GroupGauges {
                 "dtkv_node_groups_gone_back",
                 "Replicas on this node that do not vote, because its disk went back in time.",
             ),
+            damaged: gauge("dtkv_node_groups_damaged", "Replicas on this node whose state is damaged."),
+            disputed: gauge(
+                "dtkv_node_groups_disputed",
+                "Groups on this node whose replicas differ without a majority that agrees.",
+            ),
+            set_aside: gauge(
+                "dtkv_node_states_set_aside",
+                "States of replicas that this node has replaced, and keeps until a person removes them.",
+            ),
             info: vector("dtkv_node_info", "Always 1.", &["node", "cluster", "version", "durability"]),
             columns: columns.iter().map(|(name, help, _)| vector(name, help, &["group"])).collect(),
             scraping: Mutex::new(()),
@@ -92,6 +104,9 @@ impl GroupGauges {
         self.leaders.set(count(|status| status.role() == Role::Leader));
         self.not_ready.set(count(|status| !status.ready));
         self.gone_back.set(count(|status| status.gone_back));
+        self.damaged.set(count(|status| status.integrity() == Integrity::Damaged));
+        self.disputed.set(count(|status| status.integrity() == Integrity::Disputed));
+        self.set_aside.set(identity.states_set_aside.into());
         self.info.reset();
         let node = identity.node_id.to_string();
         let labels = [&*node, &identity.cluster_id, &identity.version, &identity.durability];
@@ -147,6 +162,15 @@ mod tests {
             assert!(text.contains(line), "no {line:?} in\n{text}");
         }
         assert!(!text.contains("group=\"1\""), "{text}");
+    }
+
+    #[test]
+    fn damage_shows_without_metrics_of_single_groups() {
+        let with = |integrity: Integrity| GroupStatus { integrity: integrity.into(), ..leader(1) };
+        let groups =
+            [Integrity::Sound, Integrity::Damaged, Integrity::Disputed, Integrity::Disputed].map(with);
+        let text = look(false, &[groups.into()]);
+        assert!(text.contains("groups_damaged 1") && text.contains("groups_disputed 2"), "{text}");
     }
 
     #[test]

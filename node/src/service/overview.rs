@@ -2,6 +2,7 @@
 //! `problems`.
 
 mod groups;
+mod integrity;
 mod problems;
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,8 @@ struct Details {
     memory_bytes: u64,
     /// 0 without a limit.
     memory_limit_bytes: u64,
+    /// Number of states that it has replaced, and keeps until a person removes them.
+    states_set_aside: u32,
 }
 
 impl Answer {
@@ -127,6 +130,7 @@ impl NodeStatus {
             disk_free_bytes: identity.disk_free_bytes,
             memory_bytes: identity.memory_bytes,
             memory_limit_bytes: identity.memory_limit_bytes,
+            states_set_aside: identity.states_set_aside,
         });
         NodeStatus { id: address.node_id, state, address: address.client_address, details }
     }

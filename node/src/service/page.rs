@@ -1,6 +1,7 @@
 //! The status page: the state of this node at a glance, as JSON and as HTML.
 
 use crate::service::group_gauges;
+use dtkv_client::text::integrity;
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, NodeStatus, Role};
 use serde::Serialize;
 
@@ -18,6 +19,7 @@ pub struct Page {
     is_ready: bool,
     is_draining: bool,
     is_evicting_leaders: bool,
+    states_set_aside: u32,
     /// Warnings for the operator.
     notices: Vec<String>,
     nodes: Vec<NodeRow>,
@@ -56,6 +58,10 @@ struct GroupRow {
     log_bytes: u64,
     tree_bytes: u64,
     tree_nodes: u64,
+    integrity: &'static str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    integrity_detail: String,
+    compared_index: u64,
     #[serde(skip_serializing_if = "String::is_empty")]
     failure: String,
 }
@@ -79,6 +85,7 @@ impl Page {
             is_ready,
             is_draining: identity.draining,
             is_evicting_leaders: identity.evicting_leaders,
+            states_set_aside: identity.states_set_aside,
             notices,
             nodes: nodes.iter().map(node_row).collect(),
             groups: groups.iter().map(group_row).collect(),
@@ -113,12 +120,27 @@ impl Page {
         ];
         let facts: String =
             facts.iter().map(|(name, value)| format!("<span>{name} <b>{value}</b></span>")).collect();
+        let notices = self.notices.iter().cloned().chain(self.integrity_notices());
         let notices: String =
-            self.notices.iter().map(|notice| format!("<p class=notice>{}</p>", escape(notice))).collect();
+            notices.map(|notice| format!("<p class=notice>{}</p>", escape(&notice))).collect();
         format!(
             "<h1>DtKV node n{} {state}{draining}{evicting}</h1><p class=facts>{facts}</p>{notices}",
             self.node_id
         )
+    }
+
+    fn integrity_notices(&self) -> impl Iterator<Item = String> {
+        let found = self.groups.iter().filter(|group| group.is_in_doubt()).map(|group| {
+            let GroupRow { group_id, integrity, integrity_detail, .. } = group;
+            format!("g{group_id} is {integrity}: {integrity_detail}; dtkv status shows what to do")
+        });
+        let set_aside = (self.states_set_aside > 0).then(|| {
+            format!(
+                "states set aside: {}; dtkv set-aside ls shows why they were replaced",
+                self.states_set_aside
+            )
+        });
+        found.chain(set_aside)
     }
 
     fn groups_summary(&self) -> String {
@@ -175,6 +197,9 @@ fn group_row(status: &GroupStatus) -> GroupRow {
         log_bytes: status.log_bytes,
         tree_bytes: status.tree_bytes,
         tree_nodes: status.tree_nodes,
+        integrity: integrity(status.integrity()),
+        integrity_detail: status.integrity_detail.clone(),
+        compared_index: status.compared_index,
         failure: status.failure.clone(),
     }
 }
@@ -199,6 +224,7 @@ impl GroupRow {
             id => format!("n{id}"),
         };
         let state = match (&*self.failure, self.is_ready, self.is_parked) {
+            ("", ..) if self.is_in_doubt() => badge("bad", self.integrity),
             ("", true, true) => badge("dim", "parked"),
             ("", true, false) => badge("good", "serving"),
             ("", false, _) => badge("bad", "not ready"),
@@ -217,6 +243,10 @@ impl GroupRow {
             size(self.tree_bytes),
             size(self.log_bytes),
         ])
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        matches!(self.integrity, "damaged" | "disputed")
     }
 
     fn members(&self) -> String {
@@ -338,6 +368,17 @@ mod tests {
         }
         assert!(!html.contains("<b><b>") && !html.contains("{{"), "{html}");
         assert_eq!(html.matches("<td>g7</td>").count(), 1, "an address is no place holder");
+    }
+
+    #[test]
+    fn damage_and_states_set_aside_are_notices() {
+        let identity = IdentityResponse { states_set_aside: 2, ..Default::default() };
+        let mut group = GroupStatus { group_id: 7, integrity_detail: "1 < 2".into(), ..Default::default() };
+        group.set_integrity(dtkv_contract::v1::Integrity::Damaged);
+        let html = Page::new(&identity, &[], &[group], true, Vec::new()).html();
+        for part in ["g7 is damaged: 1 &lt; 2", "bad\">damaged<", "states set aside: 2"] {
+            assert!(html.contains(part), "no {part:?} in\n{html}");
+        }
     }
 
     #[test]

@@ -24,11 +24,12 @@ const ROWS: &[(&str, Row, &[&str])] = &[
     ]),
     ("dtkv.v1.Admin", Row::AnyRule, &[
         "Identity", "WhoAmI", "Limits", "ListGroups", "GroupStatus", "ListNodes", "ListExternalAddresses", "TreeDigest",
+        "ListSetAside", "ReadSetAside",
     ]),
     ("dtkv.v1.Admin", Row::Operate, &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
-        "AcceptLoss",
+        "AcceptLoss", "RepairReplica", "RemoveSetAside",
     ]),
     ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
     ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
@@ -123,7 +124,7 @@ mod tests {
     use prost::Message;
 
     #[test]
-    fn every_call_of_the_contract_has_a_row_and_those_with_an_epoch_operate() {
+    fn every_call_of_the_contract_has_a_row_and_changes_operate() {
         let files = prost_types::FileDescriptorSet::decode(v1::DESCRIPTOR).unwrap().file;
         let mut calls = 0;
         for file in &files {
@@ -131,7 +132,8 @@ mod tests {
                 let input = method.input_type().rsplit('.').next().unwrap();
                 let request = file.message_type.iter().find(|message| message.name() == input).unwrap();
                 let has_epoch = request.field.iter().any(|field| field.name() == "epoch");
-                let expected = if has_epoch { Row::Operate } else { Row::AnyRule };
+                let is_for_people = ["RepairReplica", "RemoveSetAside"].contains(&method.name());
+                let expected = if has_epoch || is_for_people { Row::Operate } else { Row::AnyRule };
                 let path = format!("/dtkv.v1.{}/{}", service.name(), method.name());
                 assert_eq!(row(&path), Some((method.name(), expected)), "{path}");
                 calls += 1;

@@ -71,7 +71,7 @@ async fn forbidden(
     Ok([forbidden, all])
 }
 
-/// The path of every call of the contract, and whether it has an epoch, as all changes through `Admin` have.
+/// The path of every call of the contract, and whether it is a change through `Admin`. Nearly all of those have an epoch.
 fn paths() -> Result<Vec<(String, bool)>> {
     let mut paths = Vec::new();
     for file in FileDescriptorSet::decode(DESCRIPTOR)?.file {
@@ -79,7 +79,9 @@ fn paths() -> Result<Vec<(String, bool)>> {
             let request =
                 file.message_type.iter().find(|m| method.input_type() == format!(".dtkv.v1.{}", m.name()));
             let has_epoch = request.context("a request")?.field.iter().any(|field| field.name() == "epoch");
-            paths.push((format!("/dtkv.v1.{}/{}", service.name(), method.name()), has_epoch));
+            let is_for_people = ["RepairReplica", "RemoveSetAside"].contains(&method.name());
+            paths
+                .push((format!("/dtkv.v1.{}/{}", service.name(), method.name()), has_epoch || is_for_people));
         }
     }
     Ok(paths)

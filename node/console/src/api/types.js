@@ -68,6 +68,7 @@
  * @property {"leader" | "follower" | "learner"} role
  * @property {"ok" | "lagging" | "away" | "stopped"} state
  * @property {number} [lag]
+ * @property {"unchecked" | "sound" | "damaged" | "disputed"} [integrity]
  */
 
 /**

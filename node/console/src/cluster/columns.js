@@ -13,7 +13,16 @@ import { range, roundUp } from "../lib/numbers.js";
  */
 
 /** From the least to the most important. */
-export const MARKS = /** @type {const} */ (["follower", "learner", "leader", "lagging", "away", "stopped"]);
+export const MARKS = /** @type {const} */ ([
+  "follower",
+  "learner",
+  "leader",
+  "lagging",
+  "away",
+  "stopped",
+  "disputed",
+  "damaged",
+]);
 const URGENCY = { ok: 0, degraded: 1, unavailable: 2 };
 
 /** @param {Group[]} groups */
@@ -44,9 +53,15 @@ function toColumn(groups) {
   return { first: Math.min(...ids), last: Math.max(...ids), state: worstFirst(groups)[0]?.state ?? "ok", replicas };
 }
 
+/** @param {Replica} replica @returns {Mark} */
+export function markOf({ state, role, integrity }) {
+  if (integrity === "damaged" || integrity === "disputed") return integrity;
+  return state === "ok" ? role : state;
+}
+
 /** How many replicas have each mark, the most important first. @param {Replica[]} replicas */
 export function tally(replicas) {
-  const marks = replicas.map(({ state, role }) => (state === "ok" ? role : state));
+  const marks = replicas.map(markOf);
   return MARKS.map((mark) => ({ mark, count: marks.filter((other) => other === mark).length }))
     .filter(({ count }) => count > 0)
     .reverse();

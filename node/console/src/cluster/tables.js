@@ -8,7 +8,7 @@ import { href } from "../route.js";
 import { h } from "../ui/dom.js";
 import { labelled } from "../ui/icons.js";
 import { card, muted, table } from "../ui/layout.js";
-import { worstFirst } from "./columns.js";
+import { markOf, worstFirst } from "./columns.js";
 import { severityOf } from "./health.js";
 
 const GROUPS_MAX = 25;
@@ -69,8 +69,9 @@ function groupLink(group, { rights }) {
 }
 
 /** @param {Replica} replica */
-function describeReplica({ node, role, state, lag }) {
-  if (state === "lagging" && lag) return `n${node} (${plural(lag, "entry", "entries")} behind)`;
-  if (state !== "ok") return `n${node} (${state})`;
-  return role === "learner" ? `n${node} (learner)` : `n${node}`;
+function describeReplica(replica) {
+  const { node, lag } = replica;
+  const mark = markOf(replica);
+  if (mark === "lagging" && lag) return `n${node} (${plural(lag, "entry", "entries")} behind)`;
+  return mark === "leader" || mark === "follower" ? `n${node}` : `n${node} (${mark})`;
 }

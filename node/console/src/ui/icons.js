@@ -14,6 +14,8 @@ const PATHS = {
   lagging: "M3.5 4.5h9L8 12.5z",
   away: "M4 4l8 8 M12 4l-8 8",
   stopped: "M4.5 4.5h7v7h-7z",
+  disputed: "M3.5 6h9 M3.5 10h9 M10.5 3l-5 10",
+  damaged: "M9.5 2L4.5 8.5h7L6.5 14",
   dir: "M2 3.5h4l1.5 1.75H14v7.5H2z",
   value: "M3.5 4.5h9 M3.5 8h9 M3.5 11.5h5",
   lock: "M3.5 7h9v6.5h-9z M5.5 7V5a2.5 2.5 0 0 1 5 0v2",

@@ -36,3 +36,15 @@ test("queues follow the tickets, the longest first", () => {
     ["job.b 0", "job.c 1", "job.a 2", "job.z 0"],
   );
 });
+
+test("damage shows before a replica's role and lag", () => {
+  const found = tally([
+    { node: 1, role: "leader", state: "ok", integrity: "sound" },
+    { node: 1, role: "leader", state: "ok", integrity: "disputed" },
+    { node: 1, role: "follower", state: "lagging", integrity: "damaged" },
+  ]);
+  assert.deepEqual(
+    found.map(({ mark }) => mark),
+    ["damaged", "disputed", "leader"],
+  );
+});

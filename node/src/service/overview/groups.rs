@@ -1,5 +1,6 @@
 //! Merges what the replicas of each group report.
 
+use super::integrity::Integrity;
 use super::{Answer, Answers};
 use dtkv_contract::v1;
 use schemars::JsonSchema;
@@ -29,7 +30,7 @@ pub struct GroupStatus {
     pub has_gone_back: bool,
 }
 
-/// A `degraded` group serves, but one of its voters is not `ok`.
+/// A `degraded` group serves, but one of its voters is not `ok`, or is `disputed`.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GroupState {
@@ -45,6 +46,13 @@ pub struct ReplicaStatus {
     pub state: ReplicaState,
     /// Number of committed entries that it lacks.
     pub lag: u64,
+    pub integrity: Integrity,
+    /// What was found in a `damaged` or `disputed` replica.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(default)]
+    pub integrity_detail: String,
+    /// The index at which its state last agreed with that of a majority; 0 = never.
+    compared_index: u64,
 }
 
 #[derive(PartialEq, Serialize, JsonSchema)]
@@ -55,7 +63,8 @@ enum Role {
     Learner,
 }
 
-/// A replica is `away` if its node does not respond, and `stopped` if it has failed or is missing there.
+/// A replica is `away` if its node does not respond, and `stopped` if it has failed or is missing there. A
+/// `damaged` one is `lagging`: it votes, but applies nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ReplicaState {
@@ -94,8 +103,10 @@ fn group(answers: &Answers, reported: &[&v1::GroupStatus]) -> Option<GroupStatus
     let has_gone_back =
         has_quorum && !is_quorum(&|node| runs(node) && own(**node).is_none_or(|own| !own.gone_back));
     let leader = replicas.iter().find(|replica| replica.role == Role::Leader).map(|replica| replica.node);
-    let is_well =
-        |replica: &ReplicaStatus| replica.state == ReplicaState::Ok || replica.role == Role::Learner;
+    let is_well = |replica: &ReplicaStatus| {
+        replica.state == ReplicaState::Ok && replica.integrity != Integrity::Disputed
+            || replica.role == Role::Learner
+    };
     let state = match has_quorum && !has_gone_back && leader.is_some() {
         true if replicas.iter().all(is_well) => GroupState::Ok,
         true => GroupState::Degraded,
@@ -116,9 +127,11 @@ fn replica(
     let progress = best.peers.iter().find(|peer| peer.node_id == node);
     let lag = progress.map_or(0, |peer| best.commit_index.saturating_sub(peer.match_index));
     let is_behind = lag > LAG_ENTRIES_MAX || progress.is_some_and(|peer| peer.snapshot_in_flight);
+    let integrity = Integrity::of(own);
     let state = match answer {
         None | Some(Answer::Silent) => ReplicaState::Away,
         Some(Answer::Report(_)) if own.is_none_or(|own| !own.failure.is_empty()) => ReplicaState::Stopped,
+        _ if integrity == Integrity::Damaged => ReplicaState::Lagging,
         _ if is_behind || best.ready && own.is_some_and(|own| !own.ready) => ReplicaState::Lagging,
         _ if own.is_some_and(|own| own.gone_back) => ReplicaState::Lagging,
         _ => ReplicaState::Ok,
@@ -128,11 +141,13 @@ fn replica(
         false if node == best.leader_id && best.ready && state.runs() => Role::Leader,
         false => Role::Follower,
     };
-    ReplicaStatus { node, role, state, lag }
+    let (integrity_detail, compared_index) =
+        own.map(|own| (own.integrity_detail.clone(), own.compared_index)).unwrap_or_default();
+    ReplicaStatus { node, role, state, lag, integrity, integrity_detail, compared_index }
 }
 
 impl ReplicaState {
-    fn runs(self) -> bool {
+    pub fn runs(self) -> bool {
         matches!(self, ReplicaState::Ok | ReplicaState::Lagging)
     }
 }

@@ -1,6 +1,7 @@
 //! What is wrong with the cluster, and what to do. One cause makes one finding, however many groups it affects.
 
 use super::groups::{GroupStatus, ReplicaState};
+use super::integrity::{self, Integrity};
 use super::{Answer, Answers, Report};
 use dtkv_client::text::size;
 use dtkv_contract::v1;
@@ -25,7 +26,7 @@ enum Severity {
     Warning,
 }
 
-fn error(text: impl Into<String>, advice: impl Into<String>) -> Finding {
+pub(super) fn error(text: impl Into<String>, advice: impl Into<String>) -> Finding {
     Finding {
         severity: Severity::Error,
         text: text.into(),
@@ -35,7 +36,7 @@ fn error(text: impl Into<String>, advice: impl Into<String>) -> Finding {
     }
 }
 
-fn warning(text: impl Into<String>, advice: impl Into<String>) -> Finding {
+pub(super) fn warning(text: impl Into<String>, advice: impl Into<String>) -> Finding {
     Finding { severity: Severity::Warning, ..error(text, advice) }
 }
 
@@ -65,7 +66,7 @@ pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
     );
     let no_leader = among(
         groups,
-        |group| group.has_quorum && !group.has_gone_back && group.leader.is_none(),
+        |group| group.has_quorum && !group.has_gone_back && group.leader.is_none() && !integrity::has_only_damage(group),
         |named| {
             error(
                 format!("{named} cannot serve until a leader is elected."),
@@ -74,6 +75,7 @@ pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
         },
     );
     let mut all: Vec<Finding> = no_quorum.into_iter().chain(gone_back).chain(no_leader).collect();
+    all.extend(integrity::of_groups(groups));
     for (node, answer) in answers {
         all.extend(
             of_node(*node, answer, groups)
@@ -89,7 +91,7 @@ pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
 }
 
 /// One finding for all affected groups, if there are any. `finding` gets their name or number.
-fn among(
+pub(super) fn among(
     groups: &[GroupStatus],
     is_affected: impl Fn(&GroupStatus) -> bool,
     finding: impl FnOnce(String) -> Finding,
@@ -104,13 +106,21 @@ fn among(
 }
 
 fn has_replica(node: u64, state: ReplicaState) -> impl Fn(&GroupStatus) -> bool {
-    move |group| group.replicas.iter().any(|replica| replica.node == node && replica.state == state)
+    move |group| {
+        // Damage has a finding of its own.
+        let mut others = group.replicas.iter().filter(|replica| replica.integrity != Integrity::Damaged);
+        others.any(|replica| replica.node == node && replica.state == state)
+    }
 }
 
 fn of_node(node: u64, answer: &Answer, groups: &[GroupStatus]) -> Vec<Finding> {
     match answer {
         Answer::Report(report) => {
-            of_identity(node, &report.identity).chain(of_replicas(node, report, groups)).collect()
+            let of_states = integrity::of_node(node, &report.identity, groups);
+            of_identity(node, &report.identity)
+                .chain(of_replicas(node, report, groups))
+                .chain(of_states)
+                .collect()
         }
         Answer::Outdated => {
             vec![warning(

@@ -88,3 +88,33 @@ fn replicas_that_went_back_make_no_quorum() {
         &["100 groups cannot serve, because disks went back", "n2", "n3"],
     );
 }
+
+#[test]
+fn a_damaged_replica_is_one_finding_and_still_counts_for_the_quorum() {
+    let mut answers = cluster(|status| {
+        if (status.group_id, status.node_id) == (1, 2) {
+            status.set_integrity(v1::Integrity::Damaged);
+            (status.ready, status.integrity_detail) = (false, "it lacks keys".into());
+        }
+    });
+    check(&answers, GroupState::Degraded, &["n2 is damaged in g1: it lacks keys."]);
+    answers.insert(3, Answer::Silent);
+    check(&answers, GroupState::Degraded, &["n2 is damaged", "n3 does not respond"]);
+    answers.insert(1, Answer::Silent);
+    let expected =
+        ["100 groups cannot", "g1 cannot serve, because every running", "n2 is damaged", "n1", "n3"];
+    check(&answers, GroupState::Unavailable, &expected);
+}
+
+#[test]
+fn disputes_and_states_set_aside_are_findings() {
+    let mut answers = cluster(|status| status.set_integrity(v1::Integrity::Disputed));
+    if let Some(Answer::Report(report)) = answers.get_mut(&3) {
+        report.identity.states_set_aside = 2;
+    }
+    check(
+        &answers,
+        GroupState::Degraded,
+        &["The replicas of 100 groups differ", "n3 keeps 2 states set aside"],
+    );
+}
