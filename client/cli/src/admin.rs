@@ -1,13 +1,17 @@
 //! The commands for groups, nodes and the cluster, and `limits`.
 
 mod cluster;
+mod confirm;
 mod digest;
 mod external;
 mod loss;
+mod repair;
 mod report;
+mod set_aside;
 
 pub use cluster::cluster;
 pub use digest::digest;
+pub use set_aside::set_aside;
 
 use crate::args::{GroupCommand, NodeCommand};
 use crate::context::Context;
@@ -52,6 +56,7 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Fau
             change(context, id, voters, learners, config_index).await
         }
         GroupCommand::Transfer { id, to } => transfer(context, id, to).await,
+        GroupCommand::Repair(args) => repair::repair(context, args).await,
         GroupCommand::Destroy { id, confirm } => destroy(context, id, &confirm).await,
     }
 }

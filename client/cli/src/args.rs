@@ -3,6 +3,7 @@
 mod admin;
 mod bench;
 mod credentials;
+mod integrity;
 mod keys;
 mod owners;
 mod suite;
@@ -12,6 +13,7 @@ mod variables;
 pub use admin::{ClusterCommand, GroupCommand, NodeCommand};
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};
+pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, TtlArgs, TxnArgs};
 pub use suite::{Load, SuiteArgs};
@@ -347,10 +349,15 @@ code 1 means that they differ. While clients write, it retries for a few seconds
 replicas are at the same index. Exit code 3 means that some replicas could not be compared,
 because they were at another index or did not answer.
 
+Replicas also compare their states by themselves, and dtkv status shows what they find.
+
 Examples:
   dtkv digest
   dtkv digest 1 2 3")]
     Digest(DigestArgs),
+    /// List, read and remove the states that replicas had before a repair
+    #[command(subcommand)]
+    SetAside(SetAsideCommand),
     /// Show the limits for requests; if nodes differ, the lowest
     #[command(after_help = "Examples:\n  dtkv limits")]
     Limits,

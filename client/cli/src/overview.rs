@@ -1,14 +1,16 @@
 //! `groups`, `nodes`, `status` and `group members`: the state of the cluster, with warnings.
 
+mod members;
 mod node;
 mod report;
 mod warnings;
 
 use crate::context::Context;
 use crate::fault::{Exit, Fault};
-use dtkv_client::admin::{GroupView, GroupsReport, NodeInfo};
+use dtkv_client::admin::{GroupInfo, GroupView, GroupsReport, NodeInfo};
+pub use members::MembersTable;
 use node::NodeReport;
-use report::{GroupsTable, MembersTable, NodesPage, StatusPage};
+use report::{GroupsTable, NodesPage, StatusPage};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -62,12 +64,13 @@ pub async fn nodes(context: &Context) -> Result<Exit, Fault> {
 }
 
 pub async fn members(context: &Context, id: u32) -> Result<Exit, Fault> {
-    let report = context.admin().groups().await?;
-    let Some(group) = report.groups.iter().find(|group| group.group_id == id) else {
-        return Err(no_group(id, &report));
-    };
-    context.print(&MembersTable(&group.clone().into()))?;
+    context.print(&MembersTable::from(find_group(context, id).await?))?;
     Ok(Exit::Done)
+}
+
+pub async fn find_group(context: &Context, id: u32) -> Result<GroupInfo, Fault> {
+    let report = context.admin().groups().await?;
+    report.groups.iter().find(|group| group.group_id == id).cloned().ok_or_else(|| no_group(id, &report))
 }
 
 /// The failure of a command for a group that is not in the report.
@@ -101,7 +104,6 @@ pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, Fault> 
 pub mod tests {
     use super::*;
     use dtkv_client::Error;
-    use dtkv_client::admin::GroupInfo;
     use dtkv_client::v1::failure::Reason;
     use dtkv_client::v1::{GroupStatus, IdentityResponse, NodeAddress, Role};
 
@@ -127,10 +129,14 @@ pub mod tests {
 
     /// A group of n1, n2 and n3 with these replicas.
     pub fn group_of(replicas: Vec<GroupStatus>) -> GroupView {
+        info_of(replicas).into()
+    }
+
+    pub fn info_of(replicas: Vec<GroupStatus>) -> GroupInfo {
         let leader =
             replicas.iter().find(|status| status.role() == Role::Leader).map(|status| status.node_id);
         let (term, voters, learners) = (3, vec![1, 2, 3], Vec::new());
-        GroupInfo { group_id: 1, leader, term, voters, learners, replicas, missing: Vec::new() }.into()
+        GroupInfo { group_id: 1, leader, term, voters, learners, replicas, missing: Vec::new() }
     }
 
     pub fn node_of(node_id: u64, answers: bool) -> NodeInfo {

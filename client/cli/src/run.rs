@@ -93,6 +93,7 @@ pub fn dispatch(context: &Context, command: Command) -> Answer<'_> {
         Command::Nodes => Box::pin(overview::nodes(context)),
         Command::Status { all_groups } => Box::pin(overview::status(context, all_groups)),
         Command::Digest(args) => Box::pin(admin::digest(context, args)),
+        Command::SetAside(command) => Box::pin(admin::set_aside(context, command)),
         Command::Console(args) => {
             Box::pin(
                 async move { open_console::run_with(context.client.clone(), &context.settings, &args).await },

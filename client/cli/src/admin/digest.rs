@@ -19,6 +19,12 @@ const MEETING_TIME: Duration = Duration::from_secs(3);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const GROUPS_AT_ONCE: usize = 32;
 
+const ADVICE: &str = "\
+A replica that differs from a majority repairs itself at the next comparison; see dtkv status.
+Without a majority, choose the state to keep with dtkv group repair.
+Please report this, with the logs of all nodes.
+";
+
 pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Fault> {
     let report = context.admin().groups().await?;
     if let Some(&id) = args.groups.iter().find(|id| !report.groups.iter().any(|g| g.group_id == **id)) {
@@ -55,8 +61,8 @@ async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Samples {
                 Err(error) => drop(samples.silent.insert(node, error.message().to_string())),
             }
         }
-        // A replica applies nothing while it computes a digest, so it gets as much time for entries in
-        // between.
+        // A digest reads all records, and replicas before 0.10.0 apply nothing meanwhile, so they get as much time
+        // in between.
         let pause = began.elapsed().max(PAUSE_MIN);
         if samples.have_met() || Instant::now() + pause >= until {
             return samples;
@@ -218,7 +224,7 @@ impl Report for Digests {
         let ids: Vec<String> = at_fault.map(|(id, _)| format!("g{id}")).collect();
         if !ids.is_empty() {
             let ids = ids.join(", ");
-            text += &format!("\nreplicas differ in {ids}: please report this, with the logs of all nodes\n");
+            text += &format!("\nreplicas differ in {ids}\n{ADVICE}");
         }
         text
     }
@@ -280,8 +286,8 @@ GROUP  NODE  APPLIED  KEYS  DIGEST     VERDICT
     2  n2          9     4  bb         different
     2  n3          -     -  no answer  unknown
 
-replicas differ in g2: please report this, with the logs of all nodes
+replicas differ in g2
 ";
-        assert_eq!(Digests::of(&groups).text(), wanted);
+        assert_eq!(Digests::of(&groups).text(), format!("{wanted}{ADVICE}"));
     }
 }

@@ -1,7 +1,7 @@
 //! Arguments of the commands for groups, nodes and the cluster.
 
-use super::parse_duration;
 use super::values::parse_external;
+use super::{RepairArgs, parse_duration};
 use clap::Subcommand;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ Examples:
         #[arg(short, long, requires = "members", value_name = "NODE")]
         leader: Option<u64>,
     },
-    /// Show the members of a group and the progress of each
+    /// Show the members of a group, with the progress and integrity of each
     #[command(after_help = "Examples:\n  dtkv group members 1")]
     Members {
         /// Id of the group
@@ -82,6 +82,8 @@ Examples:
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
     },
+    /// Choose the replica whose state is right, and copy it to the others
+    Repair(RepairArgs),
     /// Destroy a group with all its data, on every node
     #[command(after_help = "\
 This cannot be undone. Confirm it with the id of the cluster, which dtkv status shows.

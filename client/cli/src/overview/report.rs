@@ -1,9 +1,9 @@
-//! The output of `groups`, `nodes`, `status` and `group members`.
+//! The output of `groups`, `nodes` and `status`.
 
 use super::Overview;
 use super::node::NodeReport;
 use crate::output::{Report, age, count, nodes, size, table};
-use dtkv_client::admin::{GroupView, ReplicaView};
+use dtkv_client::admin::GroupView;
 use serde::Serialize;
 
 /// `status` shows this number of groups with the same state, and sums up the others.
@@ -104,45 +104,6 @@ fn nodes_table(nodes: &[NodeReport]) -> String {
     table(&header, &[4, 5], nodes.iter().map(row))
 }
 
-/// The output of `group members`.
-#[derive(Serialize)]
-#[serde(transparent)]
-pub struct MembersTable<'a>(pub &'a GroupView);
-
-impl Report for MembersTable<'_> {
-    fn text(&self) -> String {
-        let row = |replica: &ReplicaView| {
-            let is_there = !matches!(replica.role, "unreachable" | "missing");
-            let known = |text: String| if is_there { text } else { "-".to_string() };
-            [
-                format!("n{}", replica.node_id),
-                replica.member.to_string(),
-                replica.role.to_string(),
-                known(replica.applied_index.to_string()),
-                known(replica.lag_entries.to_string()),
-                last_contact(replica),
-                known(size(replica.log_bytes)),
-                known(size(replica.history_bytes)),
-                known(if replica.ready { "yes" } else { "no" }.to_string()),
-            ]
-        };
-        let header = ["NODE", "MEMBER", "ROLE", "APPLIED", "LAG", "LAST CONTACT", "LOG", "HISTORY", "READY"];
-        let rows = table(&header, &[3, 4, 5, 6, 7], self.0.replicas.iter().map(row));
-        let group = self.0;
-        let line =
-            format!("group {}, term {}, config index {}\n", group.group_id, group.term, group.config_index);
-        line + &rows + &warning_lines(&group.warnings)
-    }
-}
-
-fn last_contact(replica: &ReplicaView) -> String {
-    match replica.last_contact_ms {
-        Some(_) if replica.parked => "parked".into(),
-        Some(ms) => age(ms),
-        None => "-".into(),
-    }
-}
-
 /// The output of `status`.
 #[derive(Serialize)]
 #[serde(transparent)]
@@ -177,7 +138,7 @@ impl Report for StatusPage<'_> {
     }
 }
 
-fn warning_lines(warnings: &[String]) -> String {
+pub fn warning_lines(warnings: &[String]) -> String {
     if warnings.is_empty() {
         return String::new();
     }
@@ -199,25 +160,6 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
     1  n1         3  n1 n2 n3  -            120    0     9  2.0 KiB  4.0 KiB  ok
 ";
         assert_eq!(GroupsTable(&[group_of(healthy())]).text(), wanted);
-    }
-
-    #[test]
-    fn members_show_their_progress() {
-        let mut replicas = healthy();
-        replicas[1].applied_index = 100;
-        replicas[1].parked = true;
-        replicas.pop();
-        let wanted = "\
-group 1, term 3, config index 5
-NODE  MEMBER  ROLE         APPLIED  LAG  LAST CONTACT      LOG  HISTORY  READY
-n1    voter   leader           120    0          0 ms  4.0 KiB  1.0 KiB  yes
-n2    voter   follower         100   20        parked  4.0 KiB  1.0 KiB  yes
-n3    voter   unreachable        -    -             -        -        -  -
-
-1 warning:
-  n3 does not answer
-";
-        assert_eq!(MembersTable(&group_of(replicas)).text(), wanted);
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod tree;
 use dtkv_client::v1::admin_server::AdminServer;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_server::KvServer;
-use dtkv_client::v1::{ExternalAddress, Failure, IdentityResponse, NodeAddress, NodeStatus};
+use dtkv_client::v1::{ExternalAddress, Failure, IdentityResponse, Integrity, NodeAddress, NodeStatus};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -32,6 +32,10 @@ struct State {
     identity: Mutex<IdentityResponse>,
     /// Number of next digests for an index that no other replica has.
     lone_digests: AtomicUsize,
+    /// Of every replica. A repair makes disputed ones sound, and leaves damaged ones as they are.
+    integrity: Mutex<Integrity>,
+    /// States that were set aside, by name.
+    set_aside: Mutex<BTreeMap<String, String>>,
     trees: Mutex<BTreeMap<u32, Tree>>,
     /// If set, the answer to every write.
     failure: Mutex<Option<Failure>>,
@@ -125,6 +129,14 @@ impl Fake {
     /// Computes the next digests for an index that no other replica has.
     pub fn digest_alone(&self, times: usize) {
         self.state.lone_digests.store(times, Ordering::Relaxed);
+    }
+
+    pub fn set_integrity(&self, integrity: Integrity) {
+        *self.state.integrity.lock() = integrity;
+    }
+
+    pub fn set_aside(&self, name: &str, lines: &str) {
+        self.state.set_aside.lock().insert(name.into(), lines.into());
     }
 
     /// Answers every write with this failure from now on.

@@ -7,6 +7,7 @@ mod bench;
 mod certificates;
 mod credentials;
 mod fake;
+mod integrity;
 mod keys;
 mod lock;
 mod owners;

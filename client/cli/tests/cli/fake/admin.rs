@@ -31,6 +31,7 @@ fn group_status(state: &State, group_id: u32, tree: &Tree) -> GroupStatus {
         confirmed: true,
         config_committed: true,
         ready: true,
+        integrity: (*state.integrity.lock()).into(),
         ..GroupStatus::default()
     }
 }
@@ -48,6 +49,7 @@ impl Admin for Service {
             uptime_ms: 61_000,
             groups,
             leaders: groups,
+            states_set_aside: self.0.set_aside.lock().len() as u32,
             ..self.0.identity.lock().clone()
         }))
     }
@@ -176,6 +178,42 @@ impl Admin for Service {
     async fn tombstone(&self, request: Request<TombstoneRequest>) -> Answer<TombstoneResponse> {
         self.0.note(format!("tombstone {}", request.into_inner().node_id));
         Ok(Response::new(TombstoneResponse {}))
+    }
+
+    async fn repair_replica(&self, request: Request<RepairReplicaRequest>) -> Answer<RepairReplicaResponse> {
+        let RepairReplicaRequest { group_id, source_node_id } = request.into_inner();
+        self.0.note(format!("repair_replica {group_id} from n{source_node_id}"));
+        let mut integrity = self.0.integrity.lock();
+        if *integrity == Integrity::Disputed {
+            *integrity = Integrity::Sound;
+        }
+        Ok(Response::new(RepairReplicaResponse {}))
+    }
+
+    async fn list_set_aside(&self, _: Request<ListSetAsideRequest>) -> Answer<ListSetAsideResponse> {
+        let state = |name: &String| SetAside {
+            name: name.clone(),
+            reason: "it differs".into(),
+            ..SetAside::default()
+        };
+        Ok(Response::new(ListSetAsideResponse {
+            states: self.0.set_aside.lock().keys().map(state).collect(),
+        }))
+    }
+
+    /// Three bytes at a time.
+    async fn read_set_aside(&self, request: Request<ReadSetAsideRequest>) -> Answer<ReadSetAsideResponse> {
+        let ReadSetAsideRequest { name, offset } = request.into_inner();
+        let data = self.0.set_aside.lock()[&name].bytes().skip(offset as usize).take(3).collect();
+        Ok(Response::new(ReadSetAsideResponse { data }))
+    }
+
+    async fn remove_set_aside(
+        &self,
+        request: Request<RemoveSetAsideRequest>,
+    ) -> Answer<RemoveSetAsideResponse> {
+        let removed = self.0.set_aside.lock().remove(&request.into_inner().name).is_some();
+        Ok(Response::new(RemoveSetAsideResponse { removed }))
     }
 
     async fn tree_digest(&self, request: Request<TreeDigestRequest>) -> Answer<TreeDigestResponse> {
