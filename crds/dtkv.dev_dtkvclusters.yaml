@@ -1535,7 +1535,7 @@ spec:
                 maxLength: 64
                 type: string
               conditions:
-                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, Valid, TlsReady, AccessReady."
+                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, Intact, Valid, TlsReady, AccessReady."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -19,6 +19,8 @@ pub const PLACEMENT_SATISFIED: &str = "PlacementSatisfied";
 pub const SCALE_IN_BLOCKED: &str = "ScaleInBlocked";
 /// The first groups were created. Never becomes false again.
 pub const BOOTSTRAPPED: &str = "Bootstrapped";
+/// No replica is damaged or disputed, and no node keeps a state set aside.
+pub const INTACT: &str = "Intact";
 /// The specification has no mistakes.
 pub const VALID: &str = "Valid";
 /// Nodes encrypt as specified, and their certificates can be renewed.

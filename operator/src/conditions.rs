@@ -1,5 +1,6 @@
 //! The conditions of a cluster. If the store does not answer, they are `Unknown`, never `False`.
 
+mod intact;
 mod ready;
 
 use crate::decision::{Condition, GroupCounts, Operation, OperationKind, Problem, Truth};
@@ -23,6 +24,7 @@ pub fn all(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -
         placement(draft, counts),
         scale_in_blocked(draft),
         bootstrapped(draft),
+        intact::intact(draft),
     ]
 }
 
@@ -105,6 +107,9 @@ fn degraded(draft: &Draft, counts: &GroupCounts) -> Condition {
     }
     if draft.cluster().identity.bootstrapped && is_silent(draft) {
         return says(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
+    }
+    if let Some((reason, message)) = intact::fault(draft) {
+        return says(Truth::True, reason, message);
     }
     let sick = counts.under_replicated + counts.without_quorum;
     let first = [

@@ -142,8 +142,8 @@ impl Problem {
 /// A condition without its times. `lastTransitionTime` changes only with the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// `Ready`, `Available`, `Progressing`, `Degraded`, `Balanced`, `PlacementSatisfied`, `ScaleInBlocked`
-    /// or `Bootstrapped`.
+    /// `Ready`, `Available`, `Progressing`, `Degraded`, `Balanced`, `PlacementSatisfied`, `ScaleInBlocked`,
+    /// `Bootstrapped` or `Intact`.
     pub kind: &'static str,
     /// `Unknown` when the store could not be asked.
     pub status: Truth,

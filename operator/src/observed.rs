@@ -293,6 +293,8 @@ pub struct Store {
     pub memory_free: Option<u64>,
     /// Its memory is nearly full, so it refuses writes that need more.
     pub memory_low: bool,
+    /// States of replicas that it has replaced, and keeps until a person removes them.
+    pub states_set_aside: u32,
     /// Other nodes whose addresses it knows.
     pub knows: BTreeSet<NodeId>,
     /// Removed nodes that it never talks to again.
@@ -317,6 +319,24 @@ impl Group {
         let reported = self.replicas.values().map(|replica| &replica.config);
         let newest = || reported.max_by_key(|config| (!config.voters.is_empty(), config.index));
         self.leader.as_ref().map(|leader| &leader.config).or_else(newest)
+    }
+
+    /// The replicas of its members.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, &Replica)> {
+        let config = self.config();
+        let all = self.replicas.iter().map(|(node, replica)| (*node, replica));
+        all.filter(move |(node, _)| config.is_some_and(|config| config.names(*node)))
+    }
+
+    /// Whether its members differ without a majority that agrees.
+    pub fn is_disputed(&self) -> bool {
+        self.members().any(|(_, replica)| replica.doubt == Some(Doubt::Disputed))
+    }
+
+    /// Whether the state on a node may be wrong. In a dispute that is true of all: a move would copy one of the states
+    /// and give it a majority, or destroy the right one.
+    pub fn doubts(&self, node: NodeId) -> bool {
+        self.is_disputed() || self.replicas.get(&node).is_some_and(|replica| replica.doubt.is_some())
     }
 }
 
@@ -377,8 +397,19 @@ pub struct Replica {
     pub ready: bool,
     /// Why it counts in no quorum: it has stopped, or its disk went back in time.
     pub failure: Option<String>,
+    /// Why its state may be wrong, if anything was found.
+    pub doubt: Option<Doubt>,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
+}
+
+/// What a check of a replica's state has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// It is wrong, for this reason. The replica votes, and copies the state of another by itself.
+    Damaged(String),
+    /// The replicas differ, and only a person can say which one is right.
+    Disputed,
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod evictions;
 mod execute;
 mod faults;
+mod integrity;
 mod machines;
 mod mistakes;
 mod operator;

@@ -56,6 +56,22 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{group="2"}', value: 1}, {labels: '{group="3"}', value: 1}]
 
+  - name: a replica that repairs itself raises only the alert about its old state, and a dispute raises one alert
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_node_groups_damaged{pod="repaired"}', values: 1 0x20}
+      - {series: 'dtkv_node_states_set_aside{pod="repaired"}', values: 0 1x20}
+      - {series: 'dtkv_node_groups_damaged{pod="stuck"}', values: 1x20}
+      - {series: 'dtkv_node_groups_disputed{namespace="n", cluster="c", pod="c-1"}', values: 1x20}
+      - {series: 'dtkv_node_groups_disputed{namespace="n", cluster="c", pod="c-2"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (alertname, pod) (ALERTS{alertname=~"Dtkv.*(Damaged|Disputed|SetAside)", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="DtkvStateSetAside", pod="repaired"}', value: 1}
+          - {labels: '{alertname="DtkvReplicaDamaged", pod="stuck"}', value: 1}
+          - {labels: '{alertname="DtkvReplicasDisputed"}', value: 1}
+
   - name: certificates raise alerts by the days that are left, and a node without TLS raises none
     interval: 30s
     input_series:

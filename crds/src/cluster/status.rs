@@ -111,7 +111,7 @@ pub struct DtKvClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
     /// Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped,
-    /// Valid, TlsReady, AccessReady.
+    /// Intact, Valid, TlsReady, AccessReady.
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

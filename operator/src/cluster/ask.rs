@@ -2,11 +2,11 @@
 //! silent, which is distinct from absent.
 
 use crate::observed::{
-    CONTACT_MS, Clients, Config, Group, GroupId, Leader, Loaded, NodeId, Peer, Reach, Replica, Store,
+    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, NodeId, Peer, Reach, Replica, Store,
 };
 use crate::store::Stores;
 use dtkv_client::admin::NodeAdmin;
-use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, ListNodesResponse, Role};
+use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrity, ListNodesResponse, Role};
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,6 +121,7 @@ fn store(answer: &NodeAnswer) -> Store {
         memory_free: (identity.memory_limit_bytes > 0)
             .then(|| identity.memory_limit_bytes.saturating_sub(identity.memory_bytes)),
         memory_low: identity.memory_low,
+        states_set_aside: identity.states_set_aside,
         knows: ids(others),
         tombstones: ids(dead),
         loaded: Box::new(loaded(identity)),
@@ -161,6 +162,11 @@ fn replica(status: &GroupStatus) -> Replica {
         failure: Some(status.failure.clone())
             .filter(|failure| !failure.is_empty())
             .or_else(|| status.gone_back.then(|| "its disk went back in time".to_owned())),
+        doubt: match status.integrity() {
+            Integrity::Unspecified | Integrity::Sound => None,
+            Integrity::Damaged => Some(Doubt::Damaged(status.integrity_detail.clone())),
+            Integrity::Disputed => Some(Doubt::Disputed),
+        },
         bytes: status.tree_bytes.saturating_add(status.log_bytes),
     }
 }

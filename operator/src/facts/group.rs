@@ -13,7 +13,7 @@ pub struct GroupFacts<'a> {
     pub leader: Option<&'a Leader>,
     /// Its health.
     pub health: Health,
-    /// Voters that are in contact with the leader and have nearly all of its log.
+    /// Voters that are in contact with the leader, have nearly all of its log, and whose state is not in doubt.
     pub healthy: BTreeSet<NodeId>,
 }
 
@@ -62,6 +62,16 @@ impl<'a> GroupFacts<'a> {
         })
     }
 
+    /// Whether its replicas differ without a majority that agrees.
+    pub fn is_disputed(&self) -> bool {
+        self.group.is_some_and(Group::is_disputed)
+    }
+
+    /// Whether the state on a node may be wrong.
+    pub fn doubts(&self, node: NodeId) -> bool {
+        self.group.is_some_and(|group| group.doubts(node))
+    }
+
     /// How many of a set of voters are healthy.
     pub fn healthy_of(&self, voters: &BTreeSet<NodeId>) -> usize {
         voters.intersection(&self.healthy).count()
@@ -86,7 +96,7 @@ fn is_healthy(cluster: &Cluster, group: &Group, leader: &Leader, node: NodeId) -
         (Some(Reach::Answered(_)), None) => false,
         (_, None) => true,
     };
-    has_replica && (node == leader.node || keeps_up(leader, node))
+    has_replica && !group.doubts(node) && (node == leader.node || keeps_up(leader, node))
 }
 
 /// Whether a member is in contact with the leader and has nearly all of its log.

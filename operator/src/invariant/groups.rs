@@ -15,7 +15,8 @@ fn majority(count: usize) -> usize {
     count / 2 + 1
 }
 
-/// Members that are in contact with the leader, have nearly all of its log, and do not report a failure themselves.
+/// Members that are in contact with the leader, have nearly all of its log, and report neither a failure nor a state that
+/// may be wrong.
 pub(super) fn healthy(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Some(group) = cluster.groups.get(&id) else { return BTreeSet::new() };
     let Some(leader) = &group.leader else { return BTreeSet::new() };
@@ -26,7 +27,7 @@ pub(super) fn healthy(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) 
     };
     let denies =
         |node: &NodeId| match (group.replicas.get(node), cluster.nodes.get(node).map(|node| &node.store)) {
-            (Some(replica), _) => replica.failure.is_some(),
+            (Some(replica), _) => replica.failure.is_some() || replica.doubt.is_some(),
             (None, Some(Reach::Answered(_))) => true,
             (None, _) => false,
         };

@@ -9,7 +9,7 @@ use super::shared::members::{change, replace};
 use super::shared::moves::must_go;
 use crate::decision::OperationKind;
 use crate::draft::Draft;
-use crate::facts::{GroupFacts, keeps_up};
+use crate::facts::{GroupFacts, keeps_up, majority};
 use crate::memory::{MoveNote, MoveReason};
 use crate::observed::{GroupId, Leader, NodeId, Seconds};
 use crate::planted::{Mistake, has};
@@ -60,7 +60,7 @@ fn kind_of(reason: MoveReason) -> OperationKind {
 /// Takes the step that the configuration of the group calls for.
 fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     let Some(leader) = group.leader else { return };
-    if !leader.config.committed {
+    if !leader.config.committed || group.is_disputed() {
         return;
     }
     if !leader.config.outgoing.is_empty() {
@@ -128,7 +128,7 @@ fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, 
         note.sampled = now;
         draft.memory.moves.insert(id, note.clone());
     }
-    if note.reason == MoveReason::Found || !has_caught_up(leader, &note) {
+    if note.reason == MoveReason::Found || !has_caught_up(leader, &note) || group.doubts(note.add) {
         return;
     }
     let mut voters = leader.config.voters.clone();
@@ -199,7 +199,8 @@ fn add_again(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader
     let now = draft.cluster().now;
     let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up;
     let reachable = draft.facts.nodes.get(&note.add).is_some_and(|node| node.serving);
-    if too_late || !reachable || !is_wanted(draft, leader, note) || !group.is_at_rest() {
+    let has_majority = group.healthy_of(&leader.config.voters) >= majority(leader.config.voters.len());
+    if too_late || !reachable || !has_majority || !is_wanted(draft, leader, note) || !group.is_at_rest() {
         draft.memory.moves.remove(&id);
         return;
     }

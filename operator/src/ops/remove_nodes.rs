@@ -1,10 +1,10 @@
 //! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod, its volume and its
 //! object are deleted, in this order. If its machine is out of contact, that is no obstacle: no node talks to the
-//! removed one again.
+//! removed one again. A node that keeps a state set aside stays until a person has removed that.
 
 use super::Outcome;
 use super::shared::nodes::away;
-use crate::decision::OperationKind;
+use crate::decision::{OperationKind, Problem};
 use crate::draft::Draft;
 use crate::observed::{Node, NodeId};
 use crate::planted::{Mistake, has};
@@ -13,7 +13,9 @@ use crate::step::{PodDeletion, Step};
 pub fn run(draft: &mut Draft) -> Outcome {
     // A removal may have been cancelled in this very decision.
     let stays = |id: &NodeId| draft.steps.contains(&Step::SetOffline { node: *id, offline: false });
-    let ready = |id: &NodeId| draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id);
+    let ready = |id: &NodeId| {
+        draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id) && !keeps_states(draft, *id)
+    };
     let Some(node) = draft.facts.nodes.keys().copied().find(ready) else { return wait(draft) };
     let (kind, text) = (kind(draft, node), format!("remove node {node}"));
     if !draft.facts.most_answer(node) {
@@ -33,9 +35,21 @@ pub fn run(draft: &mut Draft) -> Outcome {
 fn wait(draft: &Draft) -> Outcome {
     let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_named(*id);
     let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return Outcome::Idle };
+    if keeps_states(draft, node) {
+        let text = format!(
+            "node {node} is not removed while it keeps states set aside; check and remove them with dtkv set-aside"
+        );
+        return Outcome::Stuck(Problem::ScaleInBlocked, text);
+    }
     let longest = draft.cluster().policy.recovery.node_down;
     let waiting_for = format!("node {node} to answer, or to be down for {longest} s");
     Outcome::blocked(kind(draft, node), format!("remove node {node}"), waiting_for)
+}
+
+/// Whether its volume has states that were set aside, which may be the last copy of some keys.
+fn keeps_states(draft: &Draft, id: NodeId) -> bool {
+    let store = draft.cluster().nodes[&id].store.answer();
+    store.is_some_and(|store| store.states_set_aside > 0) && !draft.facts.has_tombstone(id)
 }
 
 fn kind(draft: &Draft, node: NodeId) -> OperationKind {

@@ -157,7 +157,7 @@ pub fn assert_wanted(world: &World, operator: &mut Operator) {
         let named = |id: &u32| world.groups[id].config.voters.contains(node);
         assert!(disk.replicas.keys().all(named), "node {node} keeps replicas that are in no group");
     }
-    for kind in ["Ready", "Available", "Bootstrapped"] {
+    for kind in ["Ready", "Available", "Bootstrapped", "Intact"] {
         let found = decision.conditions.iter().find(|condition| condition.kind == kind).unwrap();
         assert_eq!(found.status, Truth::True, "{found:?}");
     }

@@ -2,8 +2,8 @@
 
 use crate::memory::Memory;
 use crate::observed::{
-    Cluster, Config, Group, GroupId, Identity, Leader, Node, NodeId, NodeObject, Peer, Pod, Process, Reach,
-    Replica, Seconds, Store, Volume,
+    Cluster, Config, Doubt, Group, GroupId, Identity, Leader, Node, NodeId, NodeObject, Peer, Pod, Process,
+    Reach, Replica, Seconds, Store, Volume,
 };
 use crate::policy::{Policy, RebalancePolicy, RecoveryPolicy, UpgradePolicy, ZoneRule};
 use crate::rebalance::Rebalance;
@@ -24,12 +24,14 @@ pub struct Disk {
     pub destroyed: BTreeMap<GroupId, u64>,
     /// Bytes that are free once the disk is compacted.
     pub garbage: u64,
+    pub states_set_aside: u32,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct DiskReplica {
     pub config: Config,
     pub matched: u64,
+    pub doubt: Option<Doubt>,
 }
 
 /// The true state of a group.
@@ -253,6 +255,7 @@ impl World {
                 disk_low: false,
                 memory_free: None,
                 memory_low: false,
+                states_set_aside: disk.states_set_aside,
                 knows: disk.knows.clone(),
                 tombstones: disk.tombstones.clone(),
                 loaded: Box::default(),
@@ -271,10 +274,8 @@ impl World {
         let replica = |(node, disk): (NodeId, &Disk)| {
             let replica = disk.replicas.get(&id)?;
             let leader = self.groups.get(&id).and_then(|group| group.leader);
-            Some((
-                node,
-                Replica { config: replica.config.clone(), leader, ready: true, failure: None, bytes: 0 },
-            ))
+            let (config, doubt) = (replica.config.clone(), replica.doubt.clone());
+            Some((node, Replica { config, leader, ready: true, failure: None, doubt, bytes: 0 }))
         };
         Group { leader: self.observe_leader(id), replicas: self.answering().filter_map(replica).collect() }
     }

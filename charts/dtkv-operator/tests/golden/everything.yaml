@@ -1595,6 +1595,34 @@ spec:
           annotations:
             summary: A replica of group {{ $labels.group }} is {{ $value }} entries behind
             description: Until it has caught up, the group tolerates one failure less.
+        - alert: DtkvReplicaDamaged
+          # A repair usually takes seconds, and then raises DtkvStateSetAside.
+          expr: dtkv_node_groups_damaged > 0
+          for: 5m
+          labels: {severity: critical}
+          annotations:
+            summary: "{{ $value }} replicas of {{ $labels.pod }} are damaged and were not repaired"
+            description: >-
+              They serve nothing, and their logs grow. A repair needs a sound replica, free disk space, and fewer than
+              three states of the group set aside on this node; `dtkv status` shows what is missing.
+        - alert: DtkvReplicasDisputed
+          expr: max by (namespace, cluster) (dtkv_node_groups_disputed) > 0
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: Replicas of {{ $labels.namespace }}/{{ $labels.cluster }} differ, and no majority agrees
+            description: >-
+              They still serve, so answers may be wrong. Nothing is replaced until you choose the state to keep with
+              `dtkv group repair`; `dtkv status` lists the groups.
+        - alert: DtkvStateSetAside
+          expr: dtkv_node_states_set_aside > 0
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.pod }} has repaired replicas, and keeps {{ $value }} of their old states"
+            description: >-
+              Damage spreads by snapshot, so the majority may have been the damaged side, and an old state may be the
+              last copy of some keys. `dtkv set-aside ls` shows why each was replaced. Compare it with its group, then
+              remove it with `dtkv set-aside rm`.
         - alert: DtkvDiskLow
           expr: dtkv_engine_disk_low == 1
           labels: {severity: critical}

@@ -3,7 +3,7 @@
 
 use crate::fault::Fault;
 use dtkv_client::text::nodes;
-use dtkv_client::v1::GroupStatus;
+use dtkv_client::v1::{GroupStatus, Integrity};
 
 /// A learner that is at most this many entries behind counts as caught up.
 const CAUGHT_UP_ENTRIES: u64 = 1_000;
@@ -36,6 +36,12 @@ pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, Fault> {
     let (gives, takes) = (leader.voters.contains(&from), leader.voters.contains(&to));
     if from == to {
         return Err(Fault::usage(format!("FROM and TO are both n{from}; nothing was done")));
+    }
+    if leader.integrity() == Integrity::Disputed {
+        return Err(Fault::refused(format!(
+            "the replicas of group {group} differ, and a move could destroy the right one; choose a state with dtkv \
+             group repair first"
+        )));
     }
     if !leader.outgoing_voters.is_empty() || !leader.config_committed {
         return Ok(Next::WaitForCommit);
@@ -179,6 +185,13 @@ mod tests {
             .filter(|peer| peer.node_id == 1)
             .for_each(|peer| peer.last_contact_ms = 60_000);
         assert_eq!(step(&status), Next::AddLearner { config_index: 40 });
+    }
+
+    #[test]
+    fn no_replica_of_a_disputed_group_moves() {
+        let mut status = leader(2, &[1, 2, 3], &[]);
+        status.set_integrity(Integrity::Disputed);
+        assert!(next(PLAN, &status).expect_err("refused").message.contains("dtkv group repair"));
     }
 
     #[test]

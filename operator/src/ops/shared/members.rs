@@ -43,7 +43,8 @@ pub fn change(
     learners: BTreeSet<NodeId>,
 ) -> bool {
     let Some(leader) = group.leader else { return false };
-    let comes = |node: &&NodeId| group.healthy.contains(node) || keeps_up(leader, **node);
+    let comes =
+        |node: &&NodeId| group.healthy.contains(node) || keeps_up(leader, **node) && !group.doubts(**node);
     let new = voters.iter().filter(comes).count();
     let old = if leader.config.outgoing.is_empty() { &leader.config.voters } else { &leader.config.outgoing };
     if new < majority(voters.len()) || group.healthy_of(old) < majority(old.len()) {

@@ -119,6 +119,9 @@ pub fn obstacle(
     reason: MoveReason,
 ) -> Option<&'static str> {
     let Some(leader) = group.leader else { return Some("it has no leader") };
+    if group.is_disputed() {
+        return Some("its replicas differ, and a person has to choose one");
+    }
     if draft.memory.moves.contains_key(&id) || !group.is_at_rest() {
         return Some("its members are changing already");
     }
