@@ -31,6 +31,7 @@ mod cluster {
         mod refusals;
         mod watches;
     }
+    mod integrity;
     mod kill_leader;
     /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {

@@ -305,6 +305,11 @@ async fn administrative_calls_refuse_nonsense() -> Result<()> {
     refuses!(group_status, v1::GroupStatusRequest { group_id: 99, confirm: false });
     refuses!(group_status, v1::GroupStatusRequest { group_id: 99, confirm: true });
     refuses!(tree_digest, v1::TreeDigestRequest { group_id: 99 });
+    refuses!(repair_replica, v1::RepairReplicaRequest { group_id: 99, source_node_id: leader });
+    refuses!(repair_replica, v1::RepairReplicaRequest { group_id: cluster.group(), source_node_id: 77 });
+    for name in ["", "FORMAT", "set-aside-g1-1-1.jsonl", "set-aside-g1-1-1.jsonl/../FORMAT"] {
+        refuses!(read_set_aside, v1::ReadSetAsideRequest { name: name.into(), offset: 0 });
+    }
     refuses!(add_nodes, v1::AddNodesRequest { epoch: 0, nodes: vec![nowhere.clone()] });
     refuses!(add_nodes, v1::AddNodesRequest { epoch: 0, nodes: vec![nobody.clone()] });
     refuses!(join_cluster, v1::JoinClusterRequest { cluster_id: "another".into(), ..Default::default() });

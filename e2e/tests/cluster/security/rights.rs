@@ -95,6 +95,8 @@ async fn every_call_through_every_node_is_held_against_key_guard_and_owner() -> 
     let allowing = |prefix| rules("enforce", &[("token:cart", prefix, "read write")], &[&token]);
     cluster.set_rules(&allowing("cart")).await?;
     let outsider = outsider(&cluster).await?;
+    let without_replica = client(&cluster, "cart").await?.admin().node(outsider);
+    refused(without_replica.read_set_aside("set-aside-g1-1-1.jsonl", 0).await, Forbidden, "may not read")?;
     for node in [cluster.leader(1).await?, cluster.follower(1).await?, outsider] {
         let kv = &mut kv(&cluster, node, "cart").await?;
         let [none, all] = forbidden(kv, "cart.b", "cart.lock", "token:cart").await?;

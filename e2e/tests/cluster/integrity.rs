@@ -1,0 +1,227 @@
+//! The records of a stopped node are changed through RocksDB, so that its checksums are right. The replicas have to
+//! find the damage themselves.
+
+use anyhow::{Context, Result, ensure};
+use dtkv_client::v1::Integrity;
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use prost::Message;
+use rocksdb::{ColumnFamily, DB, Options};
+use serde_json::Value;
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const KEYS: [&str; 4] = ["a", "b", "c", "d"];
+const NODES: [u64; 3] = [1, 2, 3];
+
+/// The key of the record that holds the result of the last comparison.
+const COMPARISON: &[u8] = &[3];
+
+/// The progress record as 0.9.0 knows it.
+#[derive(Message)]
+struct Progress {
+    #[prost(uint64, tag = "1")]
+    epoch: u64,
+    #[prost(bytes, tag = "2")]
+    log_id: Vec<u8>,
+    #[prost(bytes, tag = "3")]
+    membership: Vec<u8>,
+}
+
+/// The state of group 1 on the disk of a stopped node.
+struct Records(DB);
+
+impl Records {
+    async fn of(cluster: &mut Cluster, node: u64) -> Result<Records> {
+        cluster.node_mut(node).terminate(PATIENCE).await?;
+        Ok(Records(DB::open_cf(
+            &Options::default(),
+            cluster.node(node).data_path().join("state"),
+            ["state"],
+        )?))
+    }
+
+    fn family(&self) -> Result<&ColumnFamily> {
+        self.0.cf_handle("state").context("the column family")
+    }
+
+    fn key(epoch: u64, key: &[u8]) -> Vec<u8> {
+        [&1_u32.to_be_bytes()[..], &epoch.to_be_bytes(), key].concat()
+    }
+
+    /// Replaces a record; `None` deletes it.
+    fn edit(&self, key: &[u8], change: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -> Result<()> {
+        let record = self.0.get_cf(self.family()?, key)?.with_context(|| format!("no record {key:?}"))?;
+        match change(record) {
+            Some(record) => self.0.put_cf(self.family()?, key, record)?,
+            None => self.0.delete_cf(self.family()?, key)?,
+        }
+        Ok(self.0.flush_cf(self.family()?)?)
+    }
+
+    fn progress(&self) -> Result<Progress> {
+        let record = self.0.get_cf(self.family()?, Records::key(0, b""))?.context("no progress")?;
+        Ok(Progress::decode(&record[1..])?)
+    }
+
+    /// Appends to the value, which is the end of the record.
+    fn append(&self, key: &str, text: &str) -> Result<()> {
+        let key = Records::key(self.progress()?.epoch, key.as_bytes());
+        self.edit(&key, |record| Some([&record, text.as_bytes()].concat()))
+    }
+
+    /// Loses keys as 0.9.0 could, which kept no figures by which a replica alone could notice.
+    fn lose_unnoticed(&self, keys: &[&str]) -> Result<()> {
+        let progress = self.progress()?;
+        for key in keys.iter().map(|key| key.as_bytes()).chain([COMPARISON]) {
+            self.edit(&Records::key(progress.epoch, key), |_| None)?;
+        }
+        self.edit(&Records::key(0, b""), |record| Some([&record[..1], &progress.encode_to_vec()].concat()))
+    }
+}
+
+/// Three sound replicas, in which the value of each key is its name.
+async fn start(name: &str, options: ClusterOptions) -> Result<Cluster> {
+    let cluster = Cluster::start(name, "disks are damaged", options).await?;
+    let mut index = 0;
+    for key in KEYS {
+        index = cluster.client().group(1).put(key, key).await?.index;
+    }
+    for node in NODES {
+        wait_until("a comparison of all keys", PATIENCE, async || {
+            let status = cluster.status(node, 1).await?;
+            Ok(if status.compared_index >= index { Ok(()) } else { Err(status) })
+        })
+        .await?;
+    }
+    Ok(cluster)
+}
+
+fn options() -> ClusterOptions {
+    ClusterOptions::new(3, 1).with("raft.compare_interval_ms", 1_000)
+}
+
+/// Waits until every replica is ready with this integrity, and the nodes keep so many states set aside.
+async fn wait_for(cluster: &Cluster, integrity: Integrity, set_aside: [u32; 3]) -> Result<()> {
+    wait_until(&format!("{integrity:?} replicas, and {set_aside:?} states set aside"), PATIENCE, async || {
+        for (node, wanted) in NODES.into_iter().zip(set_aside) {
+            let kept = cluster.admin(node).identity().await?.states_set_aside;
+            let status = cluster.status(node, 1).await?;
+            if (status.integrity(), status.ready, kept) != (integrity, true, wanted) {
+                return Ok(Err((kept, status)));
+            }
+        }
+        Ok(Ok(()))
+    })
+    .await
+}
+
+async fn dtkv(cluster: &Cluster, line: &str) -> Result<String> {
+    cluster.dtkv(&line.split(' ').collect::<Vec<_>>()).await?.success()
+}
+
+async fn status_warns(cluster: &Cluster, text: &str) -> Result<()> {
+    let status = cluster.dtkv(&["status"]).await?;
+    ensure!(status.code == Some(1) && status.stdout.contains(text), "{status:?}");
+    Ok(())
+}
+
+/// The name of the one state that a node has set aside, and its keys and values, like `a=1 b=2`.
+async fn set_aside(cluster: &Cluster, node: u64) -> Result<(String, String)> {
+    let states: Vec<Value> = serde_json::from_str(&dtkv(cluster, "set-aside ls -o json").await?)?;
+    let state = states.iter().find(|state| state["node_id"] == node).context("no state")?;
+    let name = state["name"].as_str().context("a name")?;
+    let text = dtkv(cluster, &format!("set-aside show {node} {name}")).await?;
+    let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
+    ensure!(lines[0]["group"] == 1 && lines[0]["reason"] == state["reason"], "{text}");
+    let pair = |line: &Value| Some(format!("{}={}", line["key"].as_str()?, line["value"].as_str()?));
+    Ok((name.to_owned(), lines.iter().filter_map(pair).collect::<Vec<_>>().join(" ")))
+}
+
+/// Checks that all replicas are equal, and have exactly these keys.
+async fn has_keys(cluster: &Cluster, keys: &[&str]) -> Result<()> {
+    cluster.same_digest(1, &NODES).await?;
+    for key in KEYS {
+        let value = cluster.client().group(1).get(key).await?.and_then(|node| node.value);
+        promise!(value.as_deref() == keys.contains(&key).then_some(key.as_bytes()), "{key} is {value:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_value_is_found_at_the_start_and_kept_aside_until_a_person_removes_it() -> Result<()> {
+    let mut cluster = start("changed-value", options()).await?;
+    Records::of(&mut cluster, 2).await?.append("b", "-damaged")?;
+    cluster.restart(2).await?;
+    wait_for(&cluster, Integrity::Sound, [0, 1, 0]).await?;
+    has_keys(&cluster, &KEYS).await?;
+    for metric in
+        ["dtkv_node_states_set_aside", "dtkv_group_repairs_total", "dtkv_group_record_mismatches_total"]
+    {
+        ensure!(cluster.metric(2, metric).await? == 1.0, "{metric}");
+    }
+    status_warns(&cluster, "keeps 1 state set aside").await?;
+
+    let (name, state) = set_aside(&cluster, 2).await?;
+    promise!(state == "a=a b=b-damaged c=c d=d", "{state}");
+    dtkv(&cluster, &format!("set-aside rm 2 {name} --yes")).await?;
+    ensure!(!cluster.node(2).data_path().join(name).exists());
+    dtkv(&cluster, "status").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_that_an_earlier_release_has_lost_are_found_by_comparison() -> Result<()> {
+    let mut cluster = start("lost-keys", options()).await?;
+    Records::of(&mut cluster, 3).await?.lose_unnoticed(&["a", "c"])?;
+    cluster.restart(3).await?;
+    wait_for(&cluster, Integrity::Sound, [0, 0, 1]).await?;
+    has_keys(&cluster, &KEYS).await?;
+    let (_, state) = set_aside(&cluster, 3).await?;
+    promise!(state == "b=b d=d", "{state}");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Result<()> {
+    let mut cluster = start("disputed", options()).await?;
+    for (node, key) in NODES.into_iter().zip(KEYS) {
+        Records::of(&mut cluster, node).await?.lose_unnoticed(&[key])?;
+    }
+    cluster.restart_all().await?;
+    wait_for(&cluster, Integrity::Disputed, [0, 0, 0]).await?;
+    status_warns(&cluster, "no majority agrees; choose a state with dtkv group repair").await?;
+    ensure!(cluster.metric(1, "dtkv_node_groups_disputed").await? == 1.0);
+    ensure!(cluster.client().group(1).get("d").await?.is_some(), "a disputed group serves");
+
+    // A follower, so that the leader's own state has to go.
+    let source = cluster.follower(1).await?;
+    dtkv(&cluster, &format!("group repair 1 --from {source} --yes --wait 1m")).await?;
+    let lost = KEYS[source as usize - 1];
+    has_keys(&cluster, &KEYS.into_iter().filter(|key| *key != lost).collect::<Vec<_>>()).await?;
+    wait_for(&cluster, Integrity::Sound, NODES.map(|node| u32::from(node != source))).await?;
+    let (_, state) = set_aside(&cluster, source % 3 + 1).await?;
+    promise!(state.contains(&format!("{lost}={lost}")), "{state}");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_without_a_sound_replica_serves_nothing_until_a_person_accepts_one() -> Result<()> {
+    let mut cluster = start("all-damaged", options()).await?;
+    for node in NODES {
+        Records::of(&mut cluster, node).await?.append("a", &node.to_string())?;
+    }
+    cluster.restart_all().await?;
+    wait_until("the status to ask for a choice", PATIENCE, async || {
+        Ok(status_warns(&cluster, "no sound replica answers").await)
+    })
+    .await?;
+    ensure!(cluster.metric(1, "dtkv_node_groups_damaged").await? == 1.0);
+    let read = cluster.dtkv(&["get", "a", "--consistency", "stale", "--timeout", "1s"]).await?;
+    promise!(read.code == Some(3), "a damaged replica has answered: {read:?}");
+
+    dtkv(&cluster, "group repair 1 --from 2 --yes --wait 1m").await?;
+    cluster.same_digest(1, &NODES).await?;
+    promise!(dtkv(&cluster, "get a").await? == "a2\n", "another state was kept");
+    cluster.finish()
+}
