@@ -207,6 +207,51 @@ impl Admin for Service {
         })
         .await
     }
+
+    async fn repair_replica(
+        &self,
+        request: Request<v1::RepairReplicaRequest>,
+    ) -> Answer<v1::RepairReplicaResponse> {
+        self.ask_store("RepairReplica", request, |store, request| async move {
+            store.repair_replica(request).await
+        })
+        .await
+    }
+
+    async fn list_set_aside(
+        &self,
+        request: Request<v1::ListSetAsideRequest>,
+    ) -> Answer<v1::ListSetAsideResponse> {
+        self.ask_store("ListSetAside", request, |store, _| async move { store.list_set_aside().await }).await
+    }
+
+    async fn read_set_aside(
+        &self,
+        request: Request<v1::ReadSetAsideRequest>,
+    ) -> Answer<v1::ReadSetAsideResponse> {
+        // The name has the group, because the replica may be gone.
+        let allowed = match Store::set_aside_group(&request.get_ref().name) {
+            Some(group) => Pass::of(&request).require(group.0, Need::Read(b"")),
+            None => {
+                Err(Failure::precondition("no state of this name was set aside; dtkv set-aside ls lists all"))
+            }
+        };
+        self.ask_store("ReadSetAside", request, |store, request| async move {
+            allowed?;
+            store.read_set_aside(request).await
+        })
+        .await
+    }
+
+    async fn remove_set_aside(
+        &self,
+        request: Request<v1::RemoveSetAsideRequest>,
+    ) -> Answer<v1::RemoveSetAsideResponse> {
+        self.ask_store("RemoveSetAside", request, |store, request| async move {
+            store.remove_set_aside(request).await
+        })
+        .await
+    }
 }
 
 impl Service {
