@@ -6,16 +6,16 @@ use dtkv_client::v1::Integrity;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
 use prost::Message;
-use rocksdb::{ColumnFamily, DB, Options};
+use rocksdb::{DB, Options};
 use serde_json::Value;
+use std::path::Path;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 const NODES: [u64; 3] = [1, 2, 3];
-
-/// The key of the record that holds the result of the last comparison.
-const COMPARISON: &[u8] = &[3];
+/// Where a node keeps the verdict of the last comparison of group 1.
+const VERDICT_KEY: &[u8] = b"g\0\0\0\x01\x06";
 
 /// The progress record as 0.9.0 knows it.
 #[derive(Message)]
@@ -28,56 +28,57 @@ struct Progress {
     membership: Vec<u8>,
 }
 
-/// The state of group 1 on the disk of a stopped node.
-struct Records(DB);
+/// One column family in the data directory of a stopped node.
+struct Family(DB, &'static str);
 
-impl Records {
-    async fn of(cluster: &mut Cluster, node: u64) -> Result<Records> {
-        cluster.node_mut(node).terminate(PATIENCE).await?;
-        Ok(Records(DB::open_cf(
-            &Options::default(),
-            cluster.node(node).data_path().join("state"),
-            ["state"],
-        )?))
+impl Family {
+    fn open(database: &Path, name: &'static str) -> Result<Family> {
+        let all = DB::list_cf(&Options::default(), database)?;
+        Ok(Family(DB::open_cf(&Options::default(), database, all)?, name))
     }
 
-    fn family(&self) -> Result<&ColumnFamily> {
-        self.0.cf_handle("state").context("the column family")
-    }
-
-    fn key(epoch: u64, key: &[u8]) -> Vec<u8> {
-        [&1_u32.to_be_bytes()[..], &epoch.to_be_bytes(), key].concat()
+    fn get(&self, key: &[u8]) -> Result<Vec<u8>> {
+        let family = self.0.cf_handle(self.1).context(self.1)?;
+        self.0.get_cf(family, key)?.with_context(|| format!("no record {key:?} in {}", self.1))
     }
 
     /// Replaces a record; `None` deletes it.
-    fn edit(&self, key: &[u8], change: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -> Result<()> {
-        let record = self.0.get_cf(self.family()?, key)?.with_context(|| format!("no record {key:?}"))?;
-        match change(record) {
-            Some(record) => self.0.put_cf(self.family()?, key, record)?,
-            None => self.0.delete_cf(self.family()?, key)?,
+    fn edit(&self, key: &[u8], change: impl FnOnce(&[u8]) -> Option<Vec<u8>>) -> Result<()> {
+        let family = self.0.cf_handle(self.1).context(self.1)?;
+        match change(&self.get(key)?) {
+            Some(record) => self.0.put_cf(family, key, record)?,
+            None => self.0.delete_cf(family, key)?,
         }
-        Ok(self.0.flush_cf(self.family()?)?)
+        Ok(self.0.flush_cf(family)?)
     }
+}
 
-    fn progress(&self) -> Result<Progress> {
-        let record = self.0.get_cf(self.family()?, Records::key(0, b""))?.context("no progress")?;
-        Ok(Progress::decode(&record[1..])?)
-    }
+/// The key of a record of group 1. Epoch 0 has only the progress record.
+fn state_key(epoch: u64, key: &str) -> Vec<u8> {
+    [&1_u32.to_be_bytes()[..], &epoch.to_be_bytes(), key.as_bytes()].concat()
+}
 
-    /// Appends to the value, which is the end of the record.
-    fn append(&self, key: &str, text: &str) -> Result<()> {
-        let key = Records::key(self.progress()?.epoch, key.as_bytes());
-        self.edit(&key, |record| Some([&record, text.as_bytes()].concat()))
-    }
+async fn stop_and_open(cluster: &mut Cluster, node: u64) -> Result<(Family, Progress)> {
+    cluster.node_mut(node).terminate(PATIENCE).await?;
+    let state = Family::open(&cluster.node(node).data_path().join("state"), "state")?;
+    let progress = Progress::decode(&state.get(&state_key(0, ""))?[1..])?;
+    Ok((state, progress))
+}
 
-    /// Loses keys as 0.9.0 could, which kept no figures by which a replica alone could notice.
-    fn lose_unnoticed(&self, keys: &[&str]) -> Result<()> {
-        let progress = self.progress()?;
-        for key in keys.iter().map(|key| key.as_bytes()).chain([COMPARISON]) {
-            self.edit(&Records::key(progress.epoch, key), |_| None)?;
-        }
-        self.edit(&Records::key(0, b""), |record| Some([&record[..1], &progress.encode_to_vec()].concat()))
+/// Stops a node and appends to a value, which is the end of its record.
+async fn append(cluster: &mut Cluster, node: u64, key: &str, text: &str) -> Result<()> {
+    let (state, progress) = stop_and_open(cluster, node).await?;
+    state.edit(&state_key(progress.epoch, key), |record| Some([record, text.as_bytes()].concat()))
+}
+
+/// Stops a node and loses keys as 0.9.0 could, which kept neither figures nor the verdict of a comparison.
+async fn lose_unnoticed(cluster: &mut Cluster, node: u64, keys: &[&str]) -> Result<()> {
+    let (state, progress) = stop_and_open(cluster, node).await?;
+    for key in keys {
+        state.edit(&state_key(progress.epoch, key), |_| None)?;
     }
+    state.edit(&state_key(0, ""), |record| Some([&record[..1], &progress.encode_to_vec()].concat()))?;
+    Family::open(&cluster.node(node).data_path().join("db"), "meta")?.edit(VERDICT_KEY, |_| None)
 }
 
 /// Three sound replicas, in which the value of each key is its name.
@@ -151,7 +152,7 @@ async fn has_keys(cluster: &Cluster, keys: &[&str]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_value_is_found_at_the_start_and_kept_aside_until_a_person_removes_it() -> Result<()> {
     let mut cluster = start("changed-value", options()).await?;
-    Records::of(&mut cluster, 2).await?.append("b", "-damaged")?;
+    append(&mut cluster, 2, "b", "-damaged").await?;
     cluster.restart(2).await?;
     wait_for(&cluster, Integrity::Sound, [0, 1, 0]).await?;
     has_keys(&cluster, &KEYS).await?;
@@ -173,7 +174,7 @@ async fn a_changed_value_is_found_at_the_start_and_kept_aside_until_a_person_rem
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_an_earlier_release_has_lost_are_found_by_comparison() -> Result<()> {
     let mut cluster = start("lost-keys", options()).await?;
-    Records::of(&mut cluster, 3).await?.lose_unnoticed(&["a", "c"])?;
+    lose_unnoticed(&mut cluster, 3, &["a", "c"]).await?;
     cluster.restart(3).await?;
     wait_for(&cluster, Integrity::Sound, [0, 0, 1]).await?;
     has_keys(&cluster, &KEYS).await?;
@@ -186,7 +187,7 @@ async fn keys_that_an_earlier_release_has_lost_are_found_by_comparison() -> Resu
 async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Result<()> {
     let mut cluster = start("disputed", options()).await?;
     for (node, key) in NODES.into_iter().zip(KEYS) {
-        Records::of(&mut cluster, node).await?.lose_unnoticed(&[key])?;
+        lose_unnoticed(&mut cluster, node, &[key]).await?;
     }
     cluster.restart_all().await?;
     wait_for(&cluster, Integrity::Disputed, [0, 0, 0]).await?;
@@ -209,7 +210,7 @@ async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Resu
 async fn a_group_without_a_sound_replica_serves_nothing_until_a_person_accepts_one() -> Result<()> {
     let mut cluster = start("all-damaged", options()).await?;
     for node in NODES {
-        Records::of(&mut cluster, node).await?.append("a", &node.to_string())?;
+        append(&mut cluster, node, "a", &node.to_string()).await?;
     }
     cluster.restart_all().await?;
     wait_until("the status to ask for a choice", PATIENCE, async || {

@@ -66,7 +66,12 @@ pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
     );
     let no_leader = among(
         groups,
-        |group| group.has_quorum && !group.has_gone_back && group.leader.is_none() && !integrity::has_only_damage(group),
+        |group| {
+            group.has_quorum
+                && !group.has_gone_back
+                && group.leader.is_none()
+                && !integrity::has_only_damage(group)
+        },
         |named| {
             error(
                 format!("{named} cannot serve until a leader is elected."),
