@@ -469,7 +469,8 @@ impl Store {
     /// Destroys this node's replica after a committed configuration has removed it from the group.
     ///
     /// # Errors
-    /// PRECONDITION when, as far as this node knows, the configuration at that index still contains it.
+    /// PRECONDITION when, as far as this node knows, the configuration at that index still contains it, or when its
+    /// state is in doubt and cannot be set aside.
     pub async fn destroy_replica(
         &self,
         request: v1::DestroyReplicaRequest,
@@ -482,6 +483,10 @@ impl Store {
         };
         if let Ok(group) = self.group(id) {
             self.check_removed(&group, request.removed_at_config_index)?;
+            let kept = group.set_aside_if_doubted().await;
+            kept.map_err(|failure| {
+                Failure::precondition(format!("the replica of {id} stays: {}", failure.message))
+            })?;
         }
         self.destroy(&descriptor, request.removed_at_config_index, false).await?;
         Ok(v1::DestroyReplicaResponse { destroyed: true })

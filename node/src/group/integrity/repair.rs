@@ -57,8 +57,11 @@ impl Group {
         failure
     }
 
-    /// Writes the base to a file if it is damaged or disputed, because it is about to be replaced.
-    pub(in crate::group) async fn set_aside_if_doubted(&self) -> Result<(), Failure> {
+    /// Writes the base to a file if it is damaged or disputed, because it is about to be replaced or deleted.
+    ///
+    /// # Errors
+    /// When the group has too many such files, or the disk is nearly full or fails.
+    pub async fn set_aside_if_doubted(&self) -> Result<(), Failure> {
         let (integrity, _, _) = self.integrity();
         if !matches!(integrity, Integrity::Damaged | Integrity::Disputed)
             || planted::has(Fault::NothingSetAside)

@@ -1,6 +1,6 @@
 //! Replicas whose records were changed in a way that RocksDB's checksums cannot see.
 
-use super::{Play, finds, play};
+use super::{PATIENCE, Play, finds, play};
 use crate::engine::WriteOp;
 use crate::group::Group;
 use crate::group::base::Place;
@@ -237,6 +237,29 @@ fn without_a_majority_nothing_is_replaced_until_a_person_chooses() {
         assert_eq!([set_aside(cluster, 2).await, set_aside(cluster, 3).await], [[["b"]], [["a"]]]);
         play.expect("a", "a").await;
         play.expect("b", "b").await;
+    });
+}
+
+#[test]
+fn a_disputed_replica_that_is_removed_leaves_its_state() {
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        change_members(cluster, &[1, 2]).await.expect("a group with two members");
+        cluster.wait_checkpointed(&[1, 2]).await;
+        upgrade_without(&play, 2, "a").await;
+        eventually("a dispute", || async { integrity(cluster, 2) == Integrity::Disputed }).await;
+        cluster.lead(1).await;
+        let removed_at_config_index = loop {
+            let leader = group(cluster, 1);
+            let (config, voters) = (leader.status_now().config_index, [NodeId(1)].into());
+            if let Ok(index) = leader.change_membership(config, voters, [].into(), PATIENCE).await {
+                break index;
+            }
+        };
+        let request = v1::DestroyReplicaRequest { epoch: 0, group_id: GROUP.0, removed_at_config_index };
+        cluster.store(2).expect("it runs").destroy_replica(request).await.expect("it is destroyed");
+        assert_eq!(set_aside(cluster, 2).await, [["b"]]);
     });
 }
 
