@@ -20,6 +20,9 @@ impl Group {
 
     /// Reads a whole directory as a stream, which ends after the first error. Pages are read one after the other, so
     /// the result can contain part of a concurrent change.
+    ///
+    /// Do not list with stale reads if a watch is to continue from the listing: a later page may come from a replica that
+    /// is behind the first, and the changes in between would be missed.
     pub fn list_all(
         &self,
         key: impl AsRef<[u8]>,

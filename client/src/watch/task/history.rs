@@ -25,7 +25,7 @@ impl Task {
         }
     }
 
-    /// Reads the current state after a pause.
+    /// Reads the current state after a pause. Only the first attempt has none.
     pub(super) fn resync(&mut self, id: u64, pause: Duration) {
         let Some(spec) = self.registrations.get(&id).map(|registration| registration.spec.clone()) else {
             return;
@@ -36,7 +36,19 @@ impl Task {
         drop(handle);
         self.jobs.push(Box::pin(async move {
             tokio::time::sleep(pause).await;
-            Job::Resynced(id, resync::read(group, &spec).await)
+            let outcome = resync::read(group, &spec).await;
+            if let Err(error) = &outcome
+                && pause.is_zero()
+                && !retry::is_final(error)
+            {
+                tracing::warn!(
+                    group = spec.group,
+                    %error,
+                    "a watch has missed events and cannot read the current state from the leader; it keeps trying, \
+                     and delivers nothing until then"
+                );
+            }
+            Job::Resynced(id, outcome)
         }));
     }
 
