@@ -263,7 +263,8 @@ settings! {
     /// Watches.
     watch: WatchConfig {
         /// Maximum bytes of recent events kept for watches, for all groups of this node together. No group
-        /// takes more than it leaves free for the others.
+        /// takes more than it leaves free for the others. A sixteenth is set aside for events that wait to be sent;
+        /// they may always take 6 MiB.
         history_bytes_max: ByteSize = ByteSize::mib(256),
         /// The same limit for a single group.
         history_group_bytes_max: ByteSize = ByteSize::mib(16),

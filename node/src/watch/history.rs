@@ -2,12 +2,13 @@
 //!
 //! A group's share of the node's memory can be smaller than one entry. That must not end the watches of other keys. So
 //! entries wait for their dispatch in a separate reserve, and an entry that is larger than the share stays in the history
-//! without its large values.
+//! without its large values or, if that is not enough, without any.
 
 use crate::clock;
 use crate::planted::{self, Fault};
 use crate::tree::{Event, EventKind};
 use bytes::Bytes;
+use dtkv_contract::limits::REQUEST_BYTES_MAX;
 use prometheus::IntGauge;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,9 +18,11 @@ use std::time::{Duration, Instant};
 /// Maximum age of events in a group that has not been watched here for long. Watches that come from a lost node need
 /// some.
 const UNWATCHED_AGE_MAX: Duration = Duration::from_secs(30);
-/// Memory for entries that wait for their dispatch, for all groups of a node together.
-pub(super) const RESERVE_BYTES: u64 = 16 << 20;
-/// Values up to this size stay in the history even if their entry is too large for it.
+/// One in this many bytes of the node's memory for history is the reserve for entries that wait for their dispatch.
+const RESERVE_PART: u64 = 16;
+/// However little memory there is, the reserve holds the largest request and the overhead of its events.
+pub(super) const RESERVE_BYTES_MIN: u64 = REQUEST_BYTES_MAX as u64 + (1 << 20);
+/// An entry that is too large for the history loses values above this size first.
 const SMALL_VALUE_BYTES: usize = 4 << 10;
 
 /// The events of one log entry.
@@ -52,9 +55,9 @@ impl Batch {
         event.kind == EventKind::Put && event.value.is_none()
     }
 
-    /// The same events without large values, if they take at most `bytes_max` then.
-    fn without_large_values(&self, bytes_max: u64) -> Option<Batch> {
-        let is_small = |value: &&Bytes| value.len() <= SMALL_VALUE_BYTES;
+    /// The same events without values of more than `value_bytes`, if they take at most `bytes_max` then.
+    fn without_values_above(&self, value_bytes: usize, bytes_max: u64) -> Option<Batch> {
+        let is_small = |value: &&Bytes| value.len() <= value_bytes;
         let values = self.events.iter().filter_map(|event| event.value.as_ref());
         let bytes =
             self.bytes - values.filter(|value| !is_small(value)).map(|value| value.len() as u64).sum::<u64>();
@@ -70,32 +73,57 @@ impl Batch {
 /// The memory for the histories of all groups of a node.
 #[derive(Debug)]
 pub struct NodeHistory {
-    bytes: IntGauge,
-    bytes_max: u64,
-    /// Bytes of [`RESERVE_BYTES`] in use.
+    /// Bytes in the shares of the groups.
+    kept: AtomicU64,
+    kept_max: u64,
+    /// Bytes in the reserve.
     reserved: AtomicU64,
+    reserved_max: u64,
+    gauge: IntGauge,
 }
 
 impl NodeHistory {
-    /// Allows `bytes_max`. The gauge counts the bytes in use.
-    pub fn new(bytes_max: u64, bytes: IntGauge) -> NodeHistory {
-        NodeHistory { bytes, bytes_max, reserved: AtomicU64::new(0) }
+    /// Divides `bytes_max` between the shares and the reserve. The gauge counts the bytes in use in both.
+    pub fn new(bytes_max: u64, gauge: IntGauge) -> NodeHistory {
+        let reserve = bytes_max / RESERVE_PART;
+        NodeHistory {
+            kept: AtomicU64::new(0),
+            kept_max: bytes_max - reserve,
+            reserved: AtomicU64::new(0),
+            reserved_max: reserve.max(RESERVE_BYTES_MIN),
+            gauge,
+        }
     }
 
-    /// Bytes that are not in use. No group keeps more than this, so a new group gets as much room as each
+    /// Bytes for shares that are not in use. No group keeps more than this, so a new group gets as much room as each
     /// existing one.
     fn free_bytes(&self) -> u64 {
-        self.bytes_max.saturating_sub(u64::try_from(self.bytes.get()).unwrap_or(0))
+        self.kept_max.saturating_sub(self.kept.load(Ordering::Relaxed))
+    }
+
+    fn keep(&self, bytes: u64) {
+        self.kept.fetch_add(bytes, Ordering::Relaxed);
+        self.gauge.add(bytes as i64);
+    }
+
+    fn forget(&self, bytes: u64) {
+        self.kept.fetch_sub(bytes, Ordering::Relaxed);
+        self.gauge.sub(bytes as i64);
     }
 
     /// Takes bytes from the reserve. False if it has too few.
     fn reserve(&self, bytes: u64) -> bool {
-        let add = |reserved| Some(reserved + bytes).filter(|sum| *sum <= RESERVE_BYTES);
-        self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        let add = |reserved| Some(reserved + bytes).filter(|sum| *sum <= self.reserved_max);
+        let has_room = self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        if has_room {
+            self.gauge.add(bytes as i64);
+        }
+        has_room
     }
 
     fn release(&self, bytes: u64) {
         self.reserved.fetch_sub(bytes, Ordering::Relaxed);
+        self.gauge.sub(bytes as i64);
     }
 }
 
@@ -112,7 +140,6 @@ pub(super) struct History {
     bytes: u64,
     /// The entries after `batches`, which wait for their dispatch in the node's reserve.
     waiting: VecDeque<Arc<Batch>>,
-    waiting_bytes: u64,
     floor: u64,
     applied: u64,
     bytes_max: u64,
@@ -128,7 +155,6 @@ impl History {
             batches: VecDeque::new(),
             bytes: 0,
             waiting: VecDeque::new(),
-            waiting_bytes: 0,
             floor: applied,
             applied,
             bytes_max,
@@ -141,11 +167,8 @@ impl History {
     /// Adds an entry. If it awaits a dispatch, call [`History::settle`] afterwards.
     pub(super) fn push(&mut self, batch: Batch, awaits_dispatch: bool) {
         self.applied = batch.index;
-        let may_wait = awaits_dispatch
-            && (self.waiting.is_empty() || self.waiting_bytes + batch.bytes <= self.bytes_max)
-            && !planted::has(Fault::DroppedBeforeDispatch);
+        let may_wait = awaits_dispatch && !planted::has(Fault::DroppedBeforeDispatch);
         if may_wait && self.node.reserve(batch.bytes) {
-            self.waiting_bytes += batch.bytes;
             self.waiting.push_back(Arc::new(batch));
         } else {
             self.settle(u64::MAX);
@@ -156,7 +179,6 @@ impl History {
     /// Moves the entries up to this index from the reserve to the group's share.
     pub(super) fn settle(&mut self, through: u64) {
         while let Some(batch) = self.waiting.pop_front_if(|batch| batch.index <= through) {
-            self.waiting_bytes -= batch.bytes;
             self.node.release(batch.bytes);
             self.keep(batch);
         }
@@ -167,12 +189,13 @@ impl History {
         let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
         if batch.bytes > share
             && !planted::has(Fault::LargeEntryDropped)
-            && let Some(smaller) = batch.without_large_values(share)
+            && let Some(smaller) =
+                [SMALL_VALUE_BYTES, 0].into_iter().find_map(|bytes| batch.without_values_above(bytes, share))
         {
             batch = Arc::new(smaller);
         }
         self.bytes += batch.bytes;
-        self.node.bytes.add(batch.bytes as i64);
+        self.node.keep(batch.bytes);
         let now = batch.at;
         self.batches.push_back(batch);
         self.trim(now);
@@ -218,7 +241,7 @@ impl History {
         if let Some(first) = self.batches.pop_front() {
             self.floor = first.index;
             self.bytes -= first.bytes;
-            self.node.bytes.sub(first.bytes as i64);
+            self.node.forget(first.bytes);
         }
     }
 
@@ -251,8 +274,8 @@ impl History {
 
 impl Drop for History {
     fn drop(&mut self) {
-        self.node.bytes.sub(self.bytes as i64);
-        self.node.release(self.waiting_bytes);
+        self.node.forget(self.bytes);
+        self.node.release(self.waiting.iter().map(|batch| batch.bytes).sum());
     }
 }
 

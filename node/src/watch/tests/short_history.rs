@@ -1,7 +1,7 @@
 //! Watches of a group whose history is too short for an entry.
 
 use super::*;
-use crate::watch::history::RESERVE_BYTES;
+use crate::watch::history::RESERVE_BYTES_MIN;
 
 const HISTORY_BYTES: u64 = 100_000;
 static LARGE: [u8; 1_000_000] = [b'v'; 1_000_000];
@@ -51,6 +51,33 @@ fn a_large_value_ends_only_the_resumed_watches_that_need_it() {
     });
 }
 
+#[test]
+fn many_small_values_end_only_the_resumed_watches_that_need_them() {
+    holds_unless(Fault::LargeEntryDropped, || {
+        let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+        fixture.apply(&[put("other")]);
+        fixture.apply(&[Op::new(Kind::Put, b"many", &LARGE[..4000]); 100]);
+        fixture.apply(&[put("other")]);
+        fixture.watch_events(&stream, 1, "other", Some(1));
+        fixture.watch_events(&stream, 2, "many", Some(1));
+        let counts = [1, 2].map(|id| stream.take(id).len());
+        let ended: Vec<_> = stream.ended.iter().map(|e| (e.watch_ids[0], e.oldest_index)).collect();
+        counts == [2, 0] && ended == [(2, 3)]
+    });
+}
+
+#[test]
+fn entries_wait_for_their_dispatch_while_the_reserve_has_room() {
+    let (mut fixture, mut stream) = (Fixture::with_history(0), Stream::new());
+    fixture.watch_events(&stream, 1, "", None);
+    stream.drain();
+    for _ in 0..10 {
+        fixture.apply(&[put("a")]);
+    }
+    fixture.dispatch();
+    assert_eq!((stream.take(1).len(), stream.ended.len()), (10, 0));
+}
+
 /// A forwarded watch does this after every response.
 #[test]
 fn a_watch_resumes_behind_a_large_value_that_its_client_has() {
@@ -86,7 +113,8 @@ fn entries_that_wait_for_their_dispatch_are_bounded_and_cost_other_groups_no_his
         }
         let held = |fixture: &Fixture| fixture.hub.read(fixture.index, 1).unwrap()[0].bytes();
         let bytes: u64 = all.iter().map(held).sum();
-        assert!((RESERVE_BYTES / 2..RESERVE_BYTES + HISTORY_BYTES).contains(&bytes), "{bytes}");
+        assert!((RESERVE_BYTES_MIN / 2..RESERVE_BYTES_MIN + HISTORY_BYTES).contains(&bytes), "{bytes}");
+        assert!(quiet.hub.metrics().history_bytes.get() as u64 > bytes, "the gauge counts the reserve");
         quiet.hub.trim();
         assert_eq!(quiet.hub.oldest(), 1);
         all.iter().for_each(Fixture::dispatch);
