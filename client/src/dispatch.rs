@@ -206,21 +206,24 @@ impl Shared {
                 let error = Error::from(failure).context(&pipe.address);
                 self.frame_failed(pipe, lane, frame, error);
             }
-            None if frame.is_session_expired(&reply) => self.session_expired(lane, frame, reply.index),
+            None if frame.is_session_expired(&reply) => {
+                self.session_expired(lane, frame, reply.lowest_sequence)
+            }
             None => self.finish(lane, frame, |kind, frame| frame.answer(kind, &reply)),
         }
     }
 
     /// The store no longer knows whether it applied the number of this frame. If the frame was sent for the first time,
     /// the store did not apply it, and the client sends it again with another number.
-    fn session_expired(&self, lane: &Arc<Lane>, mut frame: Frame, index: u64) {
+    fn session_expired(&self, lane: &Arc<Lane>, mut frame: Frame, lowest: Option<u64>) {
         if frame.is_unknown() {
             return self.finish(lane, frame, |_, frame| frame.fail(&Error::session_expired()));
         }
-        if let Some(destination) = frame.unnumber().and_then(|sequence| lane.refuse_number(sequence, index)) {
+        if let Some(destination) = frame.unnumber().and_then(|sequence| lane.refuse_number(sequence, lowest))
+        {
             self.schedule(lane.clone(), destination);
         }
-        let pause = numbering::pause(frame.attempts);
+        let pause = if frame.attempts == 0 { Duration::ZERO } else { retry::delay(frame.attempts) };
         frame.note(Error::number_refused());
         self.give_back(lane, frame, pause);
     }

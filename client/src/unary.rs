@@ -2,9 +2,9 @@
 
 use crate::channel::{Address, call_error};
 use crate::connection::Connection;
-use crate::dispatch::numbering;
 use crate::error::Error;
 use crate::group::Group;
+use crate::retry;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use crate::v1::{self, Code, Consistency};
@@ -37,8 +37,8 @@ impl Attempt {
 pub(crate) trait WriteAnswer {
     /// The code of the write as a whole.
     fn whole(&self) -> Code;
-    /// The index at which the store applied or refused it.
-    fn index(&self) -> u64;
+    /// The lowest number that the store accepts, if it has refused this one.
+    fn lowest_sequence(&self) -> Option<u64>;
 }
 
 impl WriteAnswer for v1::BatchWriteResponse {
@@ -46,8 +46,8 @@ impl WriteAnswer for v1::BatchWriteResponse {
         self.code()
     }
 
-    fn index(&self) -> u64 {
-        self.index
+    fn lowest_sequence(&self) -> Option<u64> {
+        self.lowest_sequence
     }
 }
 
@@ -73,14 +73,18 @@ impl<'a> Number<'a> {
         v1::Session { client_id, sequence, acknowledged_below, retry, generation: self.generation }
     }
 
-    /// The store refused the number at this index; takes another one.
-    fn renew(&mut self, index: u64) {
+    /// The store refused the number.
+    fn refused(&mut self, lowest: Option<u64>) {
         let lane = self.group.lanes.write();
-        let destination = self.numbers.take().and_then(|(sequence, _)| lane.refuse_number(sequence, index));
+        let destination = self.numbers.take().and_then(|(sequence, _)| lane.refuse_number(sequence, lowest));
         if let Some(destination) = destination {
             self.group.handle.shared().schedule(lane.clone(), destination);
         }
-        self.numbers = lane.take_number();
+    }
+
+    /// Takes another number in place of a refused one.
+    fn renew(&mut self) {
+        self.numbers = self.group.lanes.write().take_number();
         // The group may have been created again. Answers to unary calls do not contain its generation.
         self.generation = 0;
     }
@@ -134,7 +138,7 @@ impl Group {
                     if unknown.is_some() {
                         return Err(with_first(Error::session_expired(), unknown));
                     }
-                    number.renew(answer.index());
+                    number.refused(answer.lowest_sequence());
                     Tried { address: None, error: Error::number_refused() }
                 }
                 Ok(Ok(answer)) => return Ok(answer),
@@ -145,8 +149,12 @@ impl Group {
                 unknown.get_or_insert_with(|| tried.error.clone());
             }
             attempt += 1;
+            let is_refused = tried.address.is_none();
             if let Err(error) = self.pause_after(tried, is_numbered, attempt, deadline).await {
                 return Err(with_first(error, unknown));
+            }
+            if is_refused {
+                number.renew();
             }
         }
     }
@@ -194,7 +202,7 @@ impl Group {
             Some(address) => {
                 self.handle.shared().after_failure(self.id, address, &error, is_repeatable, attempt)
             }
-            None => Some(numbering::pause(attempt - 1)),
+            None => Some(retry::delay(attempt)),
         };
         match pause {
             Some(pause) if Instant::now() + pause < deadline => {

@@ -357,6 +357,11 @@ impl Group {
         Ok((state.applied_index(), state.machine.digest(), state.machine.tree.visible_count()))
     }
 
+    /// The lowest sequence that the session of this client accepts now, if this replica can tell.
+    pub fn lowest_sequence(&self, client: &ClientId) -> Option<u64> {
+        self.0.replica.state().ok()?.machine.sessions().lowest_sequence(client)
+    }
+
     /// The index of the last entry that this replica has applied.
     pub fn applied_index(&self) -> u64 {
         self.0.replica.applied_index()

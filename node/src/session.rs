@@ -251,6 +251,11 @@ impl Sessions {
         }
     }
 
+    /// The lowest sequence that is not refused for being too low; None if the client has no session.
+    pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
+        self.clients.get(id).map(|client| client.acknowledged_below.max(client.lost_below))
+    }
+
     /// How many clients are known.
     pub fn len(&self) -> usize {
         self.clients.len()

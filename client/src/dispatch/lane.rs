@@ -234,11 +234,11 @@ impl Lane {
         self.state.lock().generation
     }
 
-    /// At this index, the store refused a number that was sent for the first time.
-    pub fn refuse_number(&self, sequence: u64, index: u64) -> Option<Destination> {
+    /// The store refused a number that was sent for the first time, and may have named the lowest one that it accepts.
+    pub fn refuse_number(&self, sequence: u64, lowest: Option<u64>) -> Option<Destination> {
         let mut state = self.state.lock();
         if let Some(numbering) = &mut state.numbering {
-            numbering.refused(sequence, index);
+            numbering.refused(sequence, lowest);
         }
         self.schedule(&mut state)
     }

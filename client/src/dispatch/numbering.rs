@@ -3,9 +3,13 @@
 //! Each frame of writes has a number. The client repeats a frame with an unknown outcome under the same number. The
 //! store remembers numbers and answers, and does not apply the frame twice. The client acknowledges the numbers that it
 //! will not send again, so that the store can forget them.
+//!
+//! The store refuses numbers below those that a client with the same id has acknowledged. So a client with a shared id
+//! takes its numbers from its wall clock, and after a refusal continues above the number that the store has named.
 
 use crate::limits::SESSION_ANSWERS_MAX;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Maximum distance from the oldest unanswered frame to the next one. It is well below the number of answers that the
@@ -13,6 +17,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const WINDOW: usize = SESSION_ANSWERS_MAX / 2;
 /// Number of random low bits in the first number of a range.
 const RANDOM_BITS: u32 = 20;
+/// How far a new range begins above the lowest number that the store accepts: clear of the numbers that another client
+/// is using there, and random, because others may have been refused too. The clock covers this distance in 0.25 ms,
+/// less than a lost race takes, so races do not drive the numbers ahead of it.
+const JUMP: Range<u64> = 1 << 16..1 << 18;
+/// A higher lowest number is ignored, so that numbers never overflow.
+const LOWEST_MAX: u64 = u64::MAX - (1 << 56);
 
 /// The identity under which a client writes.
 #[derive(Clone, Copy, Debug)]
@@ -41,13 +51,17 @@ impl Identity {
 pub(crate) struct Numbering {
     identity: Identity,
     next: u64,
+    /// A number was refused, so the next one begins a new range.
+    is_refused: bool,
+    /// The lowest number that the store accepts, if a refusal has named it since the last range began.
+    lowest: Option<u64>,
     /// The numbers from the oldest one in use, in order, and whether each is still in use.
     used: VecDeque<(u64, bool)>,
 }
 
 impl Numbering {
     pub fn new(identity: Identity) -> Numbering {
-        Numbering { identity, next: identity.begin(), used: VecDeque::new() }
+        Numbering { identity, next: identity.begin(), is_refused: false, lowest: None, used: VecDeque::new() }
     }
 
     pub fn client_id(&self) -> [u8; 16] {
@@ -61,6 +75,11 @@ impl Numbering {
 
     /// The next number; it is in use until [`Numbering::settle`].
     pub fn take(&mut self) -> u64 {
+        // Chosen only now, because a range from before a pause may have been overtaken.
+        if std::mem::take(&mut self.is_refused) {
+            let accepted = self.lowest.take().map_or(0, |lowest| lowest + rand::random_range(JUMP));
+            self.next = self.next.max(self.identity.begin()).max(accepted);
+        }
         let sequence = self.next;
         self.next += 1;
         self.used.push_back((sequence, true));
@@ -83,10 +102,12 @@ impl Numbering {
     }
 
     /// The store refused a number that was sent for the first time, because another client uses the same id or the
-    /// session was lost. The next numbers start a new range.
-    pub fn refused(&mut self, sequence: u64) {
+    /// session was lost. The next numbers start a new range. Nodes of release 0.9.0 and earlier do not name the
+    /// `lowest` number that they accept; then only the clock helps.
+    pub fn refused(&mut self, sequence: u64, lowest: Option<u64>) {
         self.settle(sequence);
-        self.next = self.next.max(self.identity.begin());
+        self.is_refused = true;
+        self.lowest = self.lowest.max(lowest.filter(|lowest| *lowest <= LOWEST_MAX));
     }
 }
 
@@ -134,7 +155,38 @@ mod tests {
         std::thread::sleep(std::time::Duration::from_millis(2));
         assert!(numbering(true).take() > used);
         let refused = earlier.take();
-        earlier.refused(refused);
+        earlier.refused(refused, None);
         assert!(earlier.take() > refused);
+    }
+
+    /// The first number of the millisecond that is this far ahead.
+    fn ahead(ms: u64) -> u64 {
+        ((numbering(true).take() >> RANDOM_BITS) + ms) << RANDOM_BITS
+    }
+
+    #[test]
+    fn a_slower_clock_is_made_up_for_in_one_step() {
+        let (mut numbering, lowest) = (numbering(true), ahead(3_600_000));
+        let taken: Vec<u64> = (0..100).map(|_| numbering.take()).collect();
+        for sequence in taken {
+            numbering.refused(sequence, Some(lowest));
+            assert!(numbering.take() >= lowest + JUMP.start);
+        }
+        assert!(numbering.take() <= lowest + JUMP.end + 100);
+    }
+
+    #[test]
+    fn lost_races_do_not_take_the_numbers_ahead_of_the_clock() {
+        for is_named in [true, false] {
+            let mut clients = [numbering(true), numbering(true)];
+            let mut used = [clients[0].take(), clients[1].take()];
+            for loser in (0..40).map(|round| round % 2) {
+                clients[loser].refused(used[loser], is_named.then_some(used[1 - loser]));
+                std::thread::sleep(std::time::Duration::from_millis(1));
+                let now = ahead(0);
+                used[loser] = clients[loser].take();
+                assert!(used[loser] > used[1 - loser] && (now..ahead(2)).contains(&used[loser]));
+            }
+        }
     }
 }

@@ -155,7 +155,7 @@ impl World {
             Verdict::Expired => {
                 let refuse = |op: Op<'_>| packed::pack_refusal(op.kind, Code::SessionExpired, results);
                 packed::ops(ops).flatten().for_each(refuse);
-                return self.index.fetch_add(1, Ordering::SeqCst) + 1;
+                return self.index.load(Ordering::SeqCst);
             }
         }
         let index = self.apply_all(group, Some(scope.client_id), ops, results);
@@ -395,6 +395,9 @@ impl Node {
         } else {
             reply.index = self.world.apply(frame.group_id, &frame.ops, &mut results);
         }
+        if results.first() == Some(&(Code::SessionExpired as u8)) {
+            reply.lowest_sequence = self.world.sessions.lock().lowest_sequence(frame.group_id, &frame.ops);
+        }
         reply.results = results.into();
         reply.lag_ms = stale.then_some(self.id);
         reply
@@ -499,7 +502,13 @@ impl Kv for Service {
         }
         if codes.first() == Some(&(Code::SessionExpired as u8)) {
             let code = Code::SessionExpired.into();
-            return Ok(Response::new(BatchWriteResponse { index, code, ..Default::default() }));
+            let lowest_sequence = self.0.world.sessions.lock().lowest_sequence(request.group_id, &ops);
+            return Ok(Response::new(BatchWriteResponse {
+                index,
+                code,
+                lowest_sequence,
+                ..Default::default()
+            }));
         }
         let codes = codes.into_iter().map(i32::from).collect();
         Ok(Response::new(BatchWriteResponse { index, codes, ..Default::default() }))

@@ -11,7 +11,7 @@ use crate::ids::GroupId;
 use crate::service::admission::{self, Access, Hold};
 use crate::service::caller::Caller;
 use crate::service::metrics::Gauged;
-use crate::service::{Service, Submission};
+use crate::service::{Service, Submission, scope};
 use dtkv_contract::v1::{Consistency, Frame, FrameReply};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -101,12 +101,15 @@ impl Service {
         let (id, count, access) = (frame.id, frame.count, Access::of(frame.read));
         let (service, started) = (self.clone(), clock::now());
         let generation = self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.generation());
+        let (group_id, scope) =
+            (frame.group_id, scope::take(&frame.ops, count).ok().and_then(|(scope, _)| scope));
         let answer = move |answer: Result<Answer, Failure>, hold: Option<Hold>| {
             service.0.metrics.frame(access, count, started, answer.as_ref().err());
             let reply = match answer {
                 Ok(answer) => FrameReply {
                     id,
                     index: answer.index,
+                    lowest_sequence: service.lowest_sequence(group_id, scope, &answer.results),
                     results: answer.results,
                     failure: None,
                     lag_ms: answer.lag_ms,

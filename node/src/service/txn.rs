@@ -48,6 +48,7 @@ impl Service {
             return Err(not_a_result().unknown());
         };
         let mut response = response(&result, answer.index);
+        response.lowest_sequence = self.lowest_sequence(request.group_id, write.scope, &answer.results);
         if result.code == Code::Success {
             let ops = if result.succeeded { then_ops } else { else_ops };
             let results = read_results(&ops, &result, &answer);
@@ -63,7 +64,7 @@ fn response(result: &TxnResult<'_>, index: u64) -> v1::TxnResponse {
         index,
         succeeded: result.succeeded,
         failed_op: result.failed_op.map(u32::from),
-        results: Vec::new(),
+        ..Default::default()
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Instant;
 /// A write of one operation, and the scope that makes it happen only once.
 pub(super) struct Write<'a> {
     pub(super) op: Op<'a>,
-    scope: Option<Scope>,
+    pub(super) scope: Option<Scope>,
     /// Generation of the group for which the sequence was issued; 0: not known.
     generation: u64,
 }
@@ -55,8 +55,11 @@ impl Service {
         write: Write<'_>,
     ) -> Result<v1::WriteResponse, Failure> {
         let answer = self.write_op(group_id, deadline, &write).await?;
+        let lowest_sequence = self.lowest_sequence(group_id, write.scope, &answer.results);
         match packed::results(&answer.results).next(write.op.kind) {
-            Ok(PackedResult::Code(code)) => Ok(v1::WriteResponse { code: code.into(), index: answer.index }),
+            Ok(PackedResult::Code(code)) => {
+                Ok(v1::WriteResponse { code: code.into(), index: answer.index, lowest_sequence })
+            }
             _ => Err(not_a_result().unknown()),
         }
     }
@@ -68,10 +71,14 @@ impl Service {
         write: Write<'_>,
     ) -> Result<v1::LockResponse, Failure> {
         let answer = self.write_op(group_id, deadline, &write).await?;
+        let lowest_sequence = self.lowest_sequence(group_id, write.scope, &answer.results);
         match packed::results(&answer.results).next(write.op.kind) {
-            Ok(PackedResult::Token(code, fencing_token)) => {
-                Ok(v1::LockResponse { code: code.into(), index: answer.index, fencing_token })
-            }
+            Ok(PackedResult::Token(code, fencing_token)) => Ok(v1::LockResponse {
+                code: code.into(),
+                index: answer.index,
+                fencing_token,
+                lowest_sequence,
+            }),
             _ => Err(not_a_result().unknown()),
         }
     }
@@ -83,9 +90,10 @@ impl Service {
         write: Write<'_>,
     ) -> Result<v1::OwnedResponse, Failure> {
         let answer = self.write_op(group_id, deadline, &write).await?;
+        let lowest_sequence = self.lowest_sequence(group_id, write.scope, &answer.results);
         match packed::results(&answer.results).next(write.op.kind) {
             Ok(PackedResult::Count(code, count)) => {
-                Ok(v1::OwnedResponse { code: code.into(), index: answer.index, count })
+                Ok(v1::OwnedResponse { code: code.into(), index: answer.index, count, lowest_sequence })
             }
             _ => Err(not_a_result().unknown()),
         }
@@ -129,7 +137,8 @@ impl Service {
                 self.write(group_id, deadline, &batch).await?.0
             }
         };
-        batch_response(&answer, &refused)
+        let lowest_sequence = self.lowest_sequence(group_id, batch.scope, &answer.results);
+        Ok(v1::BatchWriteResponse { lowest_sequence, ..batch_response(&answer, &refused)? })
     }
 
     pub(super) async fn write(
@@ -265,7 +274,7 @@ fn batch_response(answer: &Answer, refused: &[Option<Code>]) -> Result<v1::Batch
         _ => return Err(not_a_result().unknown()),
     };
     if code != Code::Success {
-        return Ok(v1::BatchWriteResponse { code: code.into(), index, codes: Vec::new() });
+        return Ok(v1::BatchWriteResponse { code: code.into(), index, ..Default::default() });
     }
     let mut results = results.iter().map(|code| i32::from(*code));
     let next = |refused: &Option<Code>| refused.map_or_else(|| results.next(), |code| Some(code.into()));
@@ -274,6 +283,7 @@ fn batch_response(answer: &Answer, refused: &[Option<Code>]) -> Result<v1::Batch
         code: code.into(),
         index,
         codes: codes.ok_or_else(|| not_a_result().unknown())?,
+        lowest_sequence: None,
     })
 }
 

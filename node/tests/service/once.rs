@@ -64,6 +64,34 @@ fn scoped(operations: u16, inner: Frame) -> Frame {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_names_the_lowest_sequence_that_is_accepted() {
+    let node = Running::start().await;
+    let mut kv = node.kv().await;
+    let write = |session| v1::PutRequest { session, ..put_request("a", "1") };
+    let earlier = session(70, false).map(|session| v1::Session { acknowledged_below: 60, ..session });
+    assert_eq!(kv.put(write(earlier)).await.expect("an answer").into_inner().lowest_sequence, None);
+    let (group_id, low) = (GROUP, || session(59, false));
+    let items = vec![v1::KeyValue { key: "b".into(), value: "1".into() }];
+    let batch = v1::BatchPutRequest { group_id, items, session: low(), ..Default::default() };
+    let lock =
+        v1::TryLockRequest { group_id, key: "l".into(), hold_ms: 5000, session: low(), ..Default::default() };
+    let txn = v1::TxnRequest { group_id, session: low(), ..Default::default() };
+    let keep_alive = v1::KeepAliveRequest { group_id, session: low() };
+    let named = [
+        answer(&node, scoped(1, frame(1, &[put(b"a", b"1")]))).await.lowest_sequence,
+        kv.put(write(low())).await.expect("an answer").into_inner().lowest_sequence,
+        kv.batch_put(batch).await.expect("an answer").into_inner().lowest_sequence,
+        kv.try_lock(lock).await.expect("an answer").into_inner().lowest_sequence,
+        kv.txn(txn).await.expect("an answer").into_inner().lowest_sequence,
+        kv.keep_alive(keep_alive).await.expect("an answer").into_inner().lowest_sequence,
+    ];
+    assert_eq!(named, [Some(60); 6]);
+    let accepted = kv.put(write(session(60, false))).await.expect("an answer").into_inner();
+    assert_eq!(accepted.code(), Code::SuccessOverwrite);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_sequence_of_another_group_of_the_same_id_is_refused() {
     let node = Running::start().await;
     let first = answer(&node, scoped(1, frame(1, &[put(b"a", b"1")]))).await;

@@ -183,7 +183,7 @@ fn frames_are_numbered_when_sent_and_keep_their_number() {
     let retry = Scope { sequence: 2, acknowledged_below: 2, operations: 2, is_retry: true, ..wanted };
     assert_eq!(scope(&second), retry);
     let sequence = second.unnumber().unwrap();
-    lane.refuse_number(sequence, 1);
+    lane.refuse_number(sequence, None);
     lane.give_back(second, Duration::ZERO);
     assert_eq!(scope(&cut(&lane, &pipe).unwrap()).sequence, 3);
 }

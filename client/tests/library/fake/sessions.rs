@@ -1,6 +1,6 @@
 //! Sessions of the scripted nodes: numbered writes and their answers.
 
-use dtkv_client::packed::scope::Scope;
+use dtkv_client::packed::{self, scope::Scope};
 use dtkv_client::v1::Session;
 use std::collections::BTreeMap;
 
@@ -50,6 +50,12 @@ impl Sessions {
             None if scope.sequence < client.acknowledged_below => Verdict::Expired,
             None => Verdict::Fresh,
         }
+    }
+
+    /// What a refusal of these packed operations names.
+    pub fn lowest_sequence(&self, group: u32, ops: &[u8]) -> Option<u64> {
+        let scope = Scope::read(&packed::ops(ops).next()?.ok()?)?;
+        self.clients.get(&(group, scope.client_id)).map(|client| client.acknowledged_below)
     }
 
     pub fn record(&mut self, group: u32, scope: &Scope, index: u64, results: &[u8]) {

@@ -117,7 +117,7 @@ async fn apply(exchange: &Exchange, op: Op, owner: Option<Owner>) -> Result<v1::
                 .await?;
             accepted(done.code(), &exchange.key)?;
             let code = done.results.first().map_or(Code::CasMismatch.into(), |result| result.code);
-            Ok(v1::WriteResponse { code, index: done.index })
+            Ok(v1::WriteResponse { code, index: done.index, lowest_sequence: done.lowest_sequence })
         }
     }
 }

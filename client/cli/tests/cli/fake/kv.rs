@@ -32,7 +32,7 @@ impl Service {
 
     fn write_one(&self, group: u32, op: &Op<'_>) -> Result<Response<WriteResponse>, Status> {
         let (index, out) = self.write(group, op)?;
-        Ok(Response::new(WriteResponse { code: i32::from(out[0]), index }))
+        Ok(Response::new(WriteResponse { code: i32::from(out[0]), index, ..Default::default() }))
     }
 
     fn write_batch(&self, group: u32, ops: &[Op<'_>]) -> Result<Response<BatchWriteResponse>, Status> {
@@ -41,7 +41,7 @@ impl Service {
         let (index, out) = self.write(group, &Op::new(Kind::Batch, b"", &packed))?;
         let Ok(PackedResult::Batch(_, codes)) = results(&out).next(Kind::Batch) else { panic!() };
         let codes = codes.iter().map(|&code| i32::from(code)).collect();
-        Ok(Response::new(BatchWriteResponse { index, codes, code: 0 }))
+        Ok(Response::new(BatchWriteResponse { index, codes, ..Default::default() }))
     }
 }
 
