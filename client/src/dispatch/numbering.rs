@@ -18,9 +18,9 @@ const WINDOW: usize = SESSION_ANSWERS_MAX / 2;
 /// Number of random low bits in the first number of a range.
 const RANDOM_BITS: u32 = 20;
 /// How far a new range begins above the lowest number that the store accepts: clear of the numbers that another client
-/// is using there, and random, because others may have been refused too. The clock covers this distance in 0.25 ms,
-/// less than a lost race takes, so races do not drive the numbers ahead of it.
-const JUMP: Range<u64> = 1 << 16..1 << 18;
+/// is using there, and random, because others may have been refused too. The clock covers this distance in 1 ms,
+/// less than the pause after lost races, so they do not drive the numbers ahead of it.
+const JUMP: Range<u64> = 1 << 16..1 << RANDOM_BITS;
 /// A higher lowest number is ignored, so that numbers never overflow.
 const LOWEST_MAX: u64 = u64::MAX - (1 << 56);
 
