@@ -97,7 +97,8 @@ pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
     if own < OWNER_APART || hello.data_format >= own {
         return Ok(());
     }
-    let release = if own == OWNER_APART { "0.9.0" } else { RELEASE };
+    // The first release that knows the format.
+    let release = if own == OWNER_APART { "0.9.0" } else { "0.10.0" };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
         hello.node_id
@@ -201,7 +202,13 @@ mod tests {
         assert!(knows_format(3, &old).unwrap_err().message.contains("run 0.9.0 or later"));
         let last = pb::Hello { data_format: 3, ..new.clone() };
         assert_eq!((knows_format(3, &last), knows_format(4, &new)), (Ok(()), Ok(())));
-        assert!(knows_format(4, &last).unwrap_err().message.contains("data format 4"));
+        assert!(
+            knows_format(4, &last)
+                .unwrap_err()
+                .message
+                .contains("format 4 of this cluster; run 0.10.0 or later")
+        );
+        assert_eq!(FORMAT_VERSION, 4, "name the first release of the new format in the refusal");
     }
 
     #[test]
