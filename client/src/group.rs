@@ -230,6 +230,11 @@ impl Group {
     /// and must not block. It runs on the client's runtime, or within this call if the operation fails before it is
     /// sent.
     ///
+    /// Operations in flight have no guaranteed order, not even writes of one key. Writes are sent in the order of their
+    /// submission, but later ones can overtake a write that has to be sent again: after `Overloaded`, a change of leader
+    /// or a lost connection. A get can overtake any write. If the order matters, wait for the result before you submit
+    /// the next operation, or use a batch or a transaction.
+    ///
     /// If too many operations are in flight, the result is a failure with the reason `Overloaded`. Wait with
     /// [`Group::ready`] before you submit more.
     pub fn submit(&self, op: &Op<'_>, done: impl FnOnce(Result<OpResult, Error>) + Send + 'static) {
