@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+#[path = "store/cost.rs"]
+mod cost;
 #[path = "store/expiry.rs"]
 mod expiry;
 #[path = "store/format.rs"]

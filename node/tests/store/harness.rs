@@ -13,6 +13,7 @@ use dtkv_node::group::read::ReadFrame;
 use dtkv_node::group::reply::Answer;
 use dtkv_node::group::{Group, GroupOptions};
 use dtkv_node::ids::{GroupId, NodeId};
+use dtkv_node::memory::MemoryWatch;
 use dtkv_node::store::roll_call::RollCallOptions;
 use dtkv_node::store::{Store, StoreOptions, identity, records};
 use dtkv_node::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
@@ -225,6 +226,12 @@ impl Cluster {
     /// Changes the data format that the directory of a killed node names.
     pub fn set_format(&self, id: u64, format: u32) {
         std::fs::write(self.dirs[&id].path().join("FORMAT"), format!("dtkv data format {format}\n")).unwrap();
+    }
+
+    /// Sets the memory of the replicas that start from now on; 0: no limit.
+    pub fn set_memory_limit(&mut self, bytes: u64) {
+        self.options.group.memory =
+            Arc::new(MemoryWatch::new(bytes, 1, &prometheus::Registry::new()).unwrap());
     }
 
     /// Starts a killed node again on its directory.
