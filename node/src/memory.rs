@@ -18,6 +18,9 @@ const RESERVE_PART_MAX: u64 = 4;
 /// ... and accepted again when this part of the reserve is free beyond it. This prevents flapping.
 const RELIEF_PART: u64 = 8;
 
+/// New nodes are in memory this many times until their checkpoint is on disk: in the tree, the batch and the memtable.
+const COPIES: u64 = 3;
+
 /// The memory of a node, as last measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryState {
@@ -27,6 +30,13 @@ pub struct MemoryState {
     pub limit_bytes: u64,
     /// Whether growth is refused now.
     pub is_low: bool,
+}
+
+impl MemoryState {
+    /// The memory that the node needs to create tree nodes of this size as well.
+    pub fn needed_to_create(&self, bytes: usize) -> u64 {
+        self.used_bytes + COPIES * bytes as u64
+    }
 }
 
 /// Watches the memory of one of the nodes in this process.

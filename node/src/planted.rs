@@ -96,6 +96,8 @@ pub enum Fault {
     FramesMergedBlindly,
     /// An entry may read and visit as much as it asks for.
     EntryUnlimited,
+    /// Failed removes of small directories count against the limit of their entry.
+    SmallRemovesCharged,
     /// A request to wait for a lock shortens the hold of a client that has it by now.
     HoldShortened,
     /// Checkpoints and snapshots contain no sessions.

@@ -238,12 +238,7 @@ impl Service {
         let group = self.0.store.group(submission.group)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
         let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
-        let mut answer_bytes = 0;
-        if access == Access::Write {
-            answer_bytes = cost::check(ops, &group, self.0.engine.format())?;
-            self.check_disk(ops)?;
-        }
-        let hold = self.0.budget.take_with_answer(ops.len() + REQUEST_OVERHEAD_BYTES, answer_bytes)?;
+        // Rights come first, because a refusal for its cost tells the caller about the values that it names.
         if let Some(pass) = pass {
             let (scope, covered) = scope::take(ops, count)?;
             let forbidden;
@@ -253,7 +248,30 @@ impl Service {
                 checked = Checked::Partly(admission::split(covered, scope, access, &forbidden));
             }
         }
-        Ok((checked, group, hold, writes))
+        match self.reserve(submission, &checked, &group) {
+            Ok(hold) => Ok((checked, group, hold, writes)),
+            Err(failure) => {
+                writes.discard();
+                Err(failure)
+            }
+        }
+    }
+
+    /// Reserves memory for a request, and for what its writes will probably create and read.
+    fn reserve(&self, submission: &Submission, checked: &Checked, group: &Group) -> Result<Hold, Failure> {
+        let bytes = submission.ops.len() + REQUEST_OVERHEAD_BYTES;
+        if submission.access == Access::Read {
+            return self.0.budget.take(bytes);
+        }
+        let proceeding = match checked {
+            Checked::All => &submission.ops,
+            Checked::Partly(partly) => &partly.ops,
+        };
+        let expected = cost::check(proceeding, group, self.0.engine.format())?;
+        let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;
+        cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
+        self.check_disk(&submission.ops)?;
+        Ok(hold)
     }
 
     /// Refuses writes while too much data waits for the disk, and writes that grow the data while the disk or
@@ -308,9 +326,7 @@ where
     let give = move |answer: Result<Answer, Failure>| {
         let mut hold = hold;
         let answer = answer.and_then(|answer| {
-            if access == Access::Read {
-                hold.check_room(answer.results.len())?;
-            }
+            hold.check_room(answer.results.len(), access)?;
             hold.grow(answer.results.len());
             Ok(answer)
         });

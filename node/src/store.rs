@@ -270,6 +270,11 @@ impl Store {
         self.0.engine.is_disk_stalled()
     }
 
+    /// The memory of this node.
+    pub fn memory(&self) -> &MemoryWatch {
+        &self.0.options.memory
+    }
+
     /// Whether the disk or the memory is nearly full.
     pub fn is_full(&self) -> bool {
         self.0.engine.is_disk_low() || self.0.options.memory.is_low()

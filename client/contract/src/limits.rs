@@ -28,7 +28,8 @@ pub const ANSWER_BYTES_MAX: usize = 16 << 20;
 pub const CREATED_BYTES_MAX: usize = 20 << 20;
 /// What each node counts towards [`CREATED_BYTES_MAX`].
 pub const CREATED_NODE_BYTES: usize = 256;
-/// After this many recursive removes of one frame or batch have failed, the others remove only empty directories.
+/// After this many recursive removes of large directories in one frame or batch have failed, the others remove only
+/// small ones: those with at most 256 nodes below them.
 pub const FAILED_REMOVES_MAX: usize = 16;
 /// Maximum size of the answer to `BatchGetPage`, in bytes. Most gRPC clients accept 4 MiB by default.
 pub const GET_PAGE_BYTES_MAX: usize = 3 << 20;

@@ -11,9 +11,6 @@ use dtkv_contract::limits::CREATED_BYTES_MAX;
 use openraft::EntryPayload;
 use std::io;
 
-/// New nodes are in memory this many times until their checkpoint is on disk: in the tree, the batch and the memtable.
-const COPIES: u64 = 3;
-
 impl Group {
     /// About how many bytes the gets in these transactions return.
     ///
@@ -21,6 +18,14 @@ impl Group {
     /// While a snapshot is being installed.
     pub fn bytes_read_by(&self, ops: &[u8]) -> Result<usize, Failure> {
         Ok(self.0.replica.state()?.machine.tree.bytes_read_by(ops))
+    }
+
+    /// About how much memory the nodes take that these operations create.
+    ///
+    /// # Errors
+    /// While a snapshot is being installed.
+    pub fn bytes_created_by(&self, ops: &[u8]) -> Result<usize, Failure> {
+        Ok(self.0.replica.state()?.machine.tree.bytes_created_by(ops))
     }
 }
 
@@ -37,7 +42,7 @@ pub(super) fn check_memory(replica: &Replica, entry: &Entry, memory: &MemoryWatc
 }
 
 fn check_room(index: u64, bytes: usize, memory: MemoryState) -> io::Result<()> {
-    let (limit, needed) = (memory.limit_bytes, memory.used_bytes + COPIES * bytes as u64);
+    let (limit, needed) = (memory.limit_bytes, memory.needed_to_create(bytes));
     if bytes <= CREATED_BYTES_MAX || limit == 0 || needed <= limit {
         return Ok(());
     }

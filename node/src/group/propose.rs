@@ -20,7 +20,7 @@ use crate::ids::GroupId;
 use crate::machine::Outcome;
 use crate::planted::{self, Fault};
 use bytes::{Bytes, BytesMut};
-use dtkv_contract::limits::ANSWER_BYTES_MAX;
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_TARGET};
 use dtkv_contract::packed::{self, Kind, PackedResult};
 use dtkv_contract::sharing::Company;
 use dtkv_contract::v1::failure::Reason;
@@ -31,6 +31,7 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::future::IntoFuture;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -354,12 +355,21 @@ fn answer_frames(frames: Vec<Waiting>, Applied { index, outcome }: Applied) {
             )),
             None if is_alone => Ok((index, all.clone())),
             None => skip_results(&mut reader, &frame.ops)
-                .map(|()| (index, all.slice(from..reader.offset())))
+                .map(|()| (index, part_of(&all, from..reader.offset())))
                 .ok_or_else(|| "the entry has fewer results than operations".to_owned()),
         };
         offset += frame.ops.len();
         let answer = answer.map(|(index, results)| Answer { index, results, lag_ms: None });
         frame.reply.send(answer.map_err(|message| Failure::internal(message).unknown()));
+    }
+}
+
+/// A part of large results is copied. Otherwise a small answer that waits for its reader would keep them all in memory.
+fn part_of(results: &Bytes, range: Range<usize>) -> Bytes {
+    if results.len() > FRAME_BYTES_TARGET {
+        Bytes::copy_from_slice(&results[range])
+    } else {
+        results.slice(range)
     }
 }
 

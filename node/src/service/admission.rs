@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::service::rules::check_op;
 use crate::service::scope;
 use bytes::Bytes;
-use dtkv_contract::limits::{FRAME_BYTES_TARGET, FRAME_OPS_MAX};
+use dtkv_contract::limits::FRAME_OPS_MAX;
 use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
@@ -232,7 +232,7 @@ impl Budget {
     /// Reserves bytes for an answer that already exists, even beyond the limit.
     pub fn force(self: &Arc<Budget>, bytes: usize) -> Hold {
         self.used.fetch_add(bytes, Ordering::Relaxed);
-        Hold { budget: self.clone(), bytes, for_answer: 0 }
+        Hold { budget: self.clone(), bytes, expected: 0 }
     }
 
     /// Reserves bytes for a request.
@@ -242,7 +242,7 @@ impl Budget {
     pub fn take(self: &Arc<Budget>, bytes: usize) -> Result<Hold, Failure> {
         let fits = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
         match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
-            Ok(_) => Ok(Hold { budget: self.clone(), bytes, for_answer: 0 }),
+            Ok(_) => Ok(Hold { budget: self.clone(), bytes, expected: 0 }),
             Err(used) => Err(Failure::overloaded(
                 format!(
                     "{used} bytes of requests are in flight on this node and this one has {bytes}; the limit is {}",
@@ -253,17 +253,21 @@ impl Budget {
         }
     }
 
-    /// Like [`Budget::take`], and also reserves the expected size of the answer, as far as the budget can ever have it.
+    /// Like [`Budget::take`], and until the answer exists also reserves what the request is expected to create and
+    /// read, as far as the budget can ever have it.
     ///
     /// # Errors
     /// See [`Budget::take`].
-    pub fn take_with_answer(self: &Arc<Budget>, bytes: usize, answer: usize) -> Result<Hold, Failure> {
-        let for_answer = answer.min(self.bytes_max.saturating_sub(bytes) / 2);
-        let mut hold = self.take(bytes + for_answer)?;
-        hold.for_answer = for_answer;
+    pub fn take_expecting(self: &Arc<Budget>, bytes: usize, expected: usize) -> Result<Hold, Failure> {
+        let expected = expected.min(self.bytes_max.saturating_sub(bytes) / 2);
+        let mut hold = self.take(bytes + expected)?;
+        hold.expected = expected;
         Ok(hold)
     }
 }
+
+/// An answer may always exceed what its request has reserved by this many bytes.
+const ANSWER_SLACK_BYTES: usize = 4 << 10;
 
 /// Retry delay for refused requests, in ms. A node works off its budget within a few syncs.
 pub const RETRY_AFTER_MS: u32 = 50;
@@ -274,32 +278,48 @@ pub const RETRY_AFTER_MS: u32 = 50;
 pub struct Hold {
     budget: Arc<Budget>,
     bytes: usize,
-    /// The part of the bytes that the answer has not used yet.
-    for_answer: usize,
+    /// The part of the bytes that is reserved only until the answer exists.
+    expected: usize,
 }
 
 impl Hold {
-    /// Checks that the node can keep the answer to a read. Many small reads may have been admitted before the first
-    /// large answer exists.
+    /// The bytes that all other requests and answers have in flight.
+    pub fn of_others(&self) -> usize {
+        self.budget.used().saturating_sub(self.bytes)
+    }
+
+    /// Checks that the node can keep an answer. Many small requests may have been admitted before the first large
+    /// answer exists.
     ///
     /// # Errors
-    /// `OVERLOADED` if the answer is large and others have exceeded the budget already.
-    pub fn check_room(&self, bytes: usize) -> Result<(), Failure> {
+    /// If the answer is larger than expected and others have exceeded the budget already. A read is `OVERLOADED`. A
+    /// write is not, because it has been applied, and callers repeat what is refused as `OVERLOADED`.
+    pub fn check_room(&self, bytes: usize, access: Access) -> Result<(), Failure> {
         let (used, limit) = (self.budget.used(), self.budget.bytes_max);
-        if bytes <= FRAME_BYTES_TARGET || used <= limit {
+        if bytes <= self.bytes + ANSWER_SLACK_BYTES || used <= limit {
             return Ok(());
         }
         let message =
             format!("{used} bytes of requests and answers are in flight on this node, the limit is {limit}");
-        Err(Failure::overloaded(message, RETRY_AFTER_MS))
+        Err(match access {
+            Access::Read => Failure::overloaded(message, RETRY_AFTER_MS),
+            Access::Write => Failure::internal(format!(
+                "{message}, so it dropped an answer of {bytes} bytes; read before you write again"
+            ))
+            .unknown(),
+        })
     }
 
-    /// Reserves more bytes, because the size of an answer is known only when the answer exists. This never
-    /// fails; the node refuses later requests instead.
+    /// Reserves the bytes of the answer in place of those that were expected. This never fails; the node refuses later
+    /// requests instead.
     pub fn grow(&mut self, bytes: usize) {
-        let bytes = bytes.saturating_sub(std::mem::take(&mut self.for_answer));
-        self.budget.used.fetch_add(bytes, Ordering::Relaxed);
-        self.bytes += bytes;
+        let expected = std::mem::take(&mut self.expected);
+        if bytes >= expected {
+            self.budget.used.fetch_add(bytes - expected, Ordering::Relaxed);
+        } else {
+            self.budget.used.fetch_sub(expected - bytes, Ordering::Relaxed);
+        }
+        self.bytes = self.bytes - expected + bytes;
     }
 }
 

@@ -3,15 +3,47 @@
 use crate::failure::Failure;
 use crate::group::Group;
 use crate::keyspace::RULES_IN_ENTRY;
+use crate::memory::MemoryWatch;
+use crate::service::admission::{Hold, RETRY_AFTER_MS};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
 
-/// Checks well-formed writes on a node that writes this data format. Returns the expected size of what they read.
-pub(super) fn check(ops: &[u8], group: &Group, format: u32) -> Result<usize, Failure> {
-    let cost = Cost::of_all(ops);
-    let read_bytes = if cost.read_bytes == 0 { 0 } else { group.bytes_read_by(ops)? };
-    judge(Cost { read_bytes, ..cost }, format).map_err(Failure::invalid)?;
-    Ok(read_bytes.min(ANSWER_BYTES_MAX))
+/// Writes that can create no more than this are not worth a look at the tree or at the memory.
+const CREATED_BYTES_SMALL: usize = 512 << 10;
+
+/// Checks well-formed writes on a node that writes this data format. Returns what they will probably cost.
+pub(super) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Failure> {
+    let mut cost = Cost::of_all(ops);
+    if cost.read_bytes > 0 {
+        cost.read_bytes = group.bytes_read_by(ops)?;
+    }
+    judge(cost, format).map_err(Failure::invalid)?;
+    if cost.created_bytes > CREATED_BYTES_SMALL {
+        cost.created_bytes = cost.created_bytes.min(group.bytes_created_by(ops)?);
+    }
+    Ok(Cost { read_bytes: cost.read_bytes.min(ANSWER_BYTES_MAX), ..cost })
+}
+
+/// Checks that the nodes that a request creates fit into memory. It measures again, because a few small requests can
+/// fill the memory between two regular measurements.
+pub(super) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWatch) -> Result<(), Failure> {
+    if created_bytes <= CREATED_BYTES_SMALL {
+        return Ok(());
+    }
+    // In this order, what another request creates meanwhile is counted at least once.
+    let in_flight = hold.of_others() as u64;
+    memory.look();
+    let state = memory.state();
+    let (needed, limit) = (state.needed_to_create(created_bytes) + in_flight, state.limit_bytes);
+    if limit == 0 || needed <= limit {
+        return Ok(());
+    }
+    let message = format!(
+        "the request creates {created_bytes} bytes of nodes, for which this node needs {needed} bytes of memory and \
+         has {limit}; create fewer keys and parents at a time, remove keys, or raise the limit of the container or \
+         node.memory_bytes"
+    );
+    Err(Failure::overloaded(message, RETRY_AFTER_MS))
 }
 
 fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Result<(), String> {

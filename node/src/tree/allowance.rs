@@ -6,12 +6,15 @@ use crate::keyspace::RULES_IN_ENTRY;
 use crate::planted::{self, Fault};
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FAILED_REMOVES_MAX};
 
+/// A directory with more nodes below it is large. Changing this changes the results of entries.
+pub(super) const SMALL_DIRECTORY_NODES_MAX: usize = 256;
+
 /// What the current entry may still do.
 #[derive(Default)]
 pub(super) struct Allowance {
     read_bytes: usize,
     failed_removes: usize,
-    /// Whether the current operation or transaction has visited the contents of a directory.
+    /// Whether the current operation or transaction has visited the contents of a large directory.
     has_visited: bool,
 }
 
@@ -32,7 +35,7 @@ impl Allowance {
         self.read_bytes.checked_sub(bytes).map(|left| self.read_bytes = left).is_some()
     }
 
-    /// Whether a remove may visit the contents of a directory.
+    /// Whether a remove may visit the contents of a large directory.
     pub(super) fn visit(&mut self) -> bool {
         self.has_visited = self.failed_removes > 0;
         self.has_visited

@@ -2,7 +2,8 @@
 
 use super::Tree;
 use dtkv_contract::cost::{GET_OVERHEAD_BYTES, parent_bytes};
-use dtkv_contract::limits::BATCH_BYTES_MAX;
+use dtkv_contract::limits::{BATCH_BYTES_MAX, CREATED_NODE_BYTES};
+use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Op};
 use std::collections::HashMap;
@@ -25,6 +26,12 @@ impl Tree {
         let txns = packed::ops(ops).flatten().filter(|op| op.kind == Kind::Txn);
         let txns = txns.filter_map(|op| Txn::read(op.value).ok());
         txns.map(|txn| of_branch(txn.then_ops).max(of_branch(txn.else_ops)).min(BATCH_BYTES_MAX)).sum()
+    }
+
+    /// Memory of the nodes that these operations create, without the keys and values that they contain themselves.
+    pub fn bytes_created_by(&self, ops: &[u8]) -> usize {
+        let nodes = single_ops(ops).filter(|op| op.kind.operation().growth != Growth::None).count();
+        nodes * CREATED_NODE_BYTES + self.bytes_of_missing_parents(ops)
     }
 
     /// Memory of the missing parents that these operations create.

@@ -1,7 +1,10 @@
 //! Removes nodes, and directories with everything below them.
 
+use super::allowance::SMALL_DIRECTORY_NODES_MAX;
 use super::slab::Slot;
+use super::walk::Walk;
 use super::{ApplyContext, ClientId, Tree};
+use crate::planted::{self, Fault};
 use crate::work;
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
@@ -26,7 +29,7 @@ impl Tree {
             return check_key(op.key).and(Err(Code::NotFound));
         };
         self.check_removable(&[slot], caller)?;
-        if self.slab[slot].child_count() > 0 && !(op.recursive && self.allowance.visit()) {
+        if self.slab[slot].child_count() > 0 && !(op.recursive && self.may_visit(slot)) {
             return Err(Code::HasChildren);
         }
         let below = self.below(slot);
@@ -40,6 +43,14 @@ impl Tree {
         checked?;
         self.remove_subtree(at, slot, below);
         Ok(Code::Success)
+    }
+
+    /// All replicas must agree, so the nodes are counted here: what [`Tree::below`] visits depends on the size of this
+    /// replica's history.
+    fn may_visit(&mut self, dir: Slot) -> bool {
+        let is_small = self.slab[dir].child_count() <= SMALL_DIRECTORY_NODES_MAX
+            && Walk::new(self, dir, true).nth(SMALL_DIRECTORY_NODES_MAX).is_none();
+        is_small && !planted::has(Fault::SmallRemovesCharged) || self.allowance.visit()
     }
 
     /// A lock takes precedence over another client's temporary node in the error.

@@ -110,6 +110,30 @@ fn an_entry_visits_a_directory_in_vain_only_a_few_times() {
     assert_eq!(apply_earlier(&mut machine, 5, &refused.repeat(20)).results, [mismatch; 20]);
 }
 
+/// Fails many removes of a directory with this many nodes below it, then removes it and a small one.
+fn only_large_directories_are_limited((nodes, history): (usize, usize)) -> Result<(), TestCaseError> {
+    let mut machine = with_directories(2, 1);
+    let put = |number| {
+        let key = format!("d0.sub.k{number}");
+        frame(None, &[Op { create_parents: true, ..Op::new(Kind::Put, key.as_bytes(), b"v") }])
+    };
+    apply(&mut machine, 2, &(2..nodes).flat_map(put).collect::<Vec<u8>>());
+    machine.tree.take_events();
+    machine.tree.limit_events(history);
+    let refused =
+        frame(None, &[Op { expect_index: Some(99), ..remove_all("d0") }]).repeat(FAILED_REMOVES_MAX);
+    let ops = [refused, frame(None, &[remove_all("d0"), remove_all("d1")])].concat();
+    let first = if nodes > 256 { Code::HasChildren as u8 } else { OK };
+    prop_assert_eq!(&apply(&mut machine, 3, &ops).results[FAILED_REMOVES_MAX..], &[first, OK][..]);
+    Ok(())
+}
+
+#[test]
+fn failed_removes_never_keep_a_small_directory_whatever_the_history_holds() {
+    let cases = (256..=257_usize, proptest::sample::select(vec![100, 64 << 20]));
+    assert_found(Fault::SmallRemovesCharged, &cases, only_large_directories_are_limited);
+}
+
 #[test]
 fn removes_that_succeed_are_not_limited_but_their_events_are() {
     let keys: Vec<String> = (0..40).map(|number| format!("d{number}")).collect();

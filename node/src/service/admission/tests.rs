@@ -109,22 +109,27 @@ fn the_budget_refuses_what_has_no_room_and_takes_everything_back() {
 #[test]
 fn an_expected_answer_is_reserved_once_and_never_makes_a_request_impossible() {
     let budget = Budget::new(1000);
-    let mut hold = budget.take_with_answer(100, 300).expect("room");
-    assert!(budget.take_with_answer(400, 300).is_err());
+    let mut hold = budget.take_expecting(100, 300).expect("room");
+    assert!(budget.take_expecting(400, 300).is_err());
     hold.grow(350);
     assert_eq!(budget.used(), 450);
     drop(hold);
-    assert!(budget.take_with_answer(1000, 5000).is_ok());
+    let mut hold = budget.take_expecting(100, 300).expect("room");
+    hold.grow(1);
+    assert_eq!(budget.used(), 101);
+    drop(hold);
+    assert!(budget.take_expecting(1000, 5000).is_ok());
 }
 
 #[test]
-fn large_answers_to_reads_are_refused_once_others_have_exceeded_the_budget() {
+fn large_answers_are_refused_once_others_have_exceeded_the_budget() {
     let budget = Budget::new(1000);
     let (mut first, second) = (budget.take(10).expect("room"), budget.take(10).expect("room"));
-    assert!(first.check_room(1 << 20).is_ok());
+    assert!(first.check_room(1 << 20, Access::Read).is_ok());
     first.grow(1 << 20);
-    assert!(second.check_room(100).is_ok());
-    assert_eq!(second.check_room(1 << 20).expect_err("no room").reason, Reason::Overloaded);
+    assert!(second.check_room(100, Access::Read).is_ok());
+    assert_eq!(second.check_room(1 << 20, Access::Read).expect_err("no room").reason, Reason::Overloaded);
+    assert!(second.check_room(60_000, Access::Write).expect_err("no room").outcome_unknown);
 }
 
 const ME: [u8; 16] = [1; 16];
