@@ -86,7 +86,11 @@ async fn the_parents_of_concurrent_puts_count_against_the_budget_unless_they_exi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parents_that_do_not_fit_into_memory_are_refused() {
-    let node = Running::start_with(|config| config.node.memory_bytes = Some(ByteSize::mib(48))).await;
+    // The tests share a process, which may be too large for a node with this limit to create a group.
+    let node = Running::start().await;
+    let mut config = node.config.clone();
+    config.node.memory_bytes = Some(ByteSize::mib(48));
+    let node = Running::again(node.stop().await, config).await;
     let replies = exchange(&node, vec![deep_put(0, &deep_key(0))]).await;
     let message = &replies[&0].failure.as_ref().expect("no room").message;
     assert!(is_overloaded(&replies[&0]) && message.contains("bytes of nodes"), "{replies:?}");

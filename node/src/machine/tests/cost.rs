@@ -111,7 +111,7 @@ fn an_entry_visits_a_directory_in_vain_only_a_few_times() {
 }
 
 /// Fails many removes of a directory with this many nodes below it, then removes it and a small one.
-fn only_large_directories_are_limited((nodes, history): (usize, usize)) -> Result<(), TestCaseError> {
+fn only_large_directories_are_limited((nodes, history): (usize, u64)) -> Result<(), TestCaseError> {
     let mut machine = with_directories(2, 1);
     let put = |number| {
         let key = format!("d0.sub.k{number}");
