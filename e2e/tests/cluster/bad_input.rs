@@ -367,7 +367,7 @@ async fn administrative_calls_refuse_nonsense() -> Result<()> {
     );
     refuses!(
         accept_loss,
-        v1::AcceptLossRequest { group_id: cluster.group(), cluster_id: "x".into(), epoch: 0 }
+        v1::AcceptLossRequest { group_id: cluster.group(), cluster_id: "x".into(), ..Default::default() }
     );
     refuses!(tombstone, v1::TombstoneRequest { node_id: 0, epoch: 0 });
     refuses!(tombstone, v1::TombstoneRequest { node_id: leader, epoch: 0 });
