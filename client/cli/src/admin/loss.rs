@@ -24,21 +24,26 @@ pub async fn accept(
             "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was changed"
         )));
     }
+    let known = admin.nodes().await?;
+    let silent = known.iter().filter(|node| !node.tombstone && node.identity.is_err());
+    let silent: Vec<u64> = silent.map(|node| node.address.node_id).collect();
+    let mut newest = BTreeMap::new();
     let mut plan = BTreeMap::new();
     for group in admin.groups().await?.groups {
         if only.is_empty() || only.contains(&group.group_id) {
-            let chosen = choose(&group, without)
+            let chosen = choose(&group, without, &silent)
                 .map_err(|why| Fault::refused(format!("g{}: {why}; nothing was changed", group.group_id)))?;
+            newest.insert(group.group_id, newest_log(&group, &chosen));
             plan.extend((!chosen.is_empty()).then_some((group.group_id, chosen)));
         }
     }
     if confirm.is_some() {
         // Only a person decides this, also where an operator manages the cluster.
-        let epochs = admin.nodes().await?.into_iter().filter_map(|node| node.identity.ok());
+        let epochs = known.into_iter().filter_map(|node| node.identity.ok());
         let admin = admin.with_epoch(epochs.map(|identity| identity.operator_epoch).max().unwrap_or(0));
         for (group, chosen) in &plan {
             for node in chosen {
-                let accepted = admin.node(*node).accept_loss(*group, &cluster_id).await;
+                let accepted = admin.node(*node).accept_loss(*group, &cluster_id, newest[group]).await;
                 accepted
                     .map_err(|e| Fault::from(e).at(format!("g{group} on n{node}; repeat the command")))?;
             }
@@ -60,8 +65,9 @@ pub async fn accept(
 }
 
 /// The replicas that must vote again so that the group has a majority. They are as few as possible, so the next leader
-/// needs the vote of every replica that is whole, and has the newest log that is left.
-fn choose(group: &GroupInfo, without: &[u64]) -> Result<Vec<u64>, String> {
+/// needs the vote of every replica that is whole, and has the newest log that is left. `silent` are the nodes of the
+/// cluster that do not answer.
+fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>, String> {
     let running = || group.replicas.iter().filter(|replica| replica.failure.is_empty());
     let mut gone_back: Vec<&GroupStatus> = running().filter(|replica| replica.gone_back).collect();
     if gone_back.is_empty() {
@@ -80,18 +86,46 @@ fn choose(group: &GroupInfo, without: &[u64]) -> Result<Vec<u64>, String> {
             chosen.extend(voting.insert(next).then_some(next));
         }
     }
-    let is_awaited = |id: &u64| {
-        !without.contains(id)
-            && !group.missing.contains(id)
-            && running().all(|replica| replica.node_id != *id)
-    };
-    match view.voters.iter().chain(&view.outgoing_voters).copied().find(is_awaited) {
-        Some(id) if !chosen.is_empty() => Err(format!(
+    if chosen.is_empty() {
+        return Ok(chosen);
+    }
+    let members = view.voters.iter().chain(&view.outgoing_voters).chain(&view.learners);
+    let is_away = |id: &&u64| !group.missing.contains(id) && running().all(|replica| replica.node_id != **id);
+    if let Some(id) = members.filter(is_away).find(|id| !without.contains(id)) {
+        return Err(format!(
             "the replica on n{id} does not answer, and may have the lost writes; bring it back, or give it up with \
              --without {id}"
-        )),
-        _ => Ok(chosen),
+        ));
     }
+    if running().all(|replica| replica.gone_back)
+        && let Some(id) = silent.iter().find(|id| !without.contains(id))
+    {
+        return Err(format!(
+            "all replicas that answer went back in time, so the group may have moved to n{id}, which does not \
+             answer; bring it back, or give it up with --without {id}"
+        ));
+    }
+    let newest = newest_log(group, &chosen);
+    let is_ahead = |replica: &&GroupStatus| (replica.last_term, replica.last_index) > newest;
+    match running().find(is_ahead).map(|replica| replica.node_id) {
+        Some(id) => Err(format!(
+            "the replica on n{id} cannot lead, but has writes that the voters have lost, and would differ from them; \
+             save what you need with stale reads, then stop n{id} for good and give it up with --without {id}"
+        )),
+        None => Ok(chosen),
+    }
+}
+
+/// The term and index at which the newest log ends among the replicas that will vote.
+fn newest_log(group: &GroupInfo, chosen: &[u64]) -> (u64, u64) {
+    let view = GroupView::from(group.clone());
+    let votes = |replica: &&GroupStatus| {
+        let id = &replica.node_id;
+        let is_voter = view.voters.contains(id) || view.outgoing_voters.contains(id);
+        is_voter && replica.failure.is_empty() && (!replica.gone_back || chosen.contains(id))
+    };
+    let ends = group.replicas.iter().filter(votes).map(|replica| (replica.last_term, replica.last_index));
+    ends.max().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -119,6 +153,7 @@ mod tests {
             choose(
                 &group(&[(1, gone_back[0], (1, 9)), (2, gone_back[1], (2, 5)), (3, gone_back[2], (2, 6))]),
                 &[],
+                &[],
             )
         };
         assert_eq!(chosen([true, false, false]), Ok(vec![]));
@@ -129,8 +164,29 @@ mod tests {
     #[test]
     fn a_voter_that_is_away_must_be_given_up_first() {
         let two = group(&[(2, true, (1, 5)), (3, false, (1, 5))]);
-        assert!(choose(&two, &[]).unwrap_err().contains("--without 1"));
-        assert_eq!(choose(&two, &[1]), Ok(vec![2]));
-        assert!(choose(&group(&[(2, true, (1, 5))]), &[1, 3]).unwrap_err().contains("most voters"));
+        assert!(choose(&two, &[], &[1]).unwrap_err().contains("--without 1"));
+        assert_eq!(choose(&two, &[1], &[1]), Ok(vec![2]));
+        assert!(choose(&group(&[(2, true, (1, 5))]), &[1, 3], &[]).unwrap_err().contains("most voters"));
+    }
+
+    #[test]
+    fn a_learner_that_is_ahead_or_away_must_be_given_up_first() {
+        let with_learner = |learner: &[(u64, bool, (u64, u64))]| {
+            let voters = [(1, true, (1, 5)), (2, true, (1, 4)), (3, false, (1, 6))];
+            GroupInfo { learners: vec![4], ..group(&[&voters[..], learner].concat()) }
+        };
+        let level = with_learner(&[(4, false, (1, 6))]);
+        assert_eq!((choose(&level, &[], &[]), newest_log(&level, &[1])), (Ok(vec![1]), (1, 6)));
+        assert!(choose(&with_learner(&[(4, false, (1, 7))]), &[4], &[]).unwrap_err().contains("stop n4"));
+        assert!(choose(&with_learner(&[]), &[], &[4]).unwrap_err().contains("--without 4"));
+        assert_eq!(choose(&with_learner(&[]), &[4], &[4]), Ok(vec![1]));
+    }
+
+    #[test]
+    fn if_all_replicas_went_back_any_silent_node_may_have_the_group() {
+        let all = |third| group(&[(1, true, (1, 5)), (2, true, (1, 4)), (3, third, (1, 3))]);
+        assert!(choose(&all(true), &[], &[7]).unwrap_err().contains("--without 7"));
+        assert_eq!(choose(&all(true), &[7], &[7]), Ok(vec![1, 2]));
+        assert_eq!(choose(&all(false), &[], &[7]), Ok(vec![1]));
     }
 }
