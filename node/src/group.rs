@@ -28,6 +28,7 @@ mod heartbeat;
 pub mod inbound;
 pub mod integrity;
 pub mod lifecycle;
+mod lineage;
 pub mod log_store;
 pub mod membership;
 pub mod metrics;

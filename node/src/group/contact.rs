@@ -132,6 +132,11 @@ impl Contact {
         nodes.is_some_and(|silence| silence < patience)
     }
 
+    /// The replica on that node may have lost what it was told.
+    pub fn forget_told(&self, node: NodeId) {
+        self.quorum.forget_told(node);
+    }
+
     /// On a leader: whether every other member that can be reached knows what is committed.
     pub fn has_told_all(&self) -> bool {
         let metrics = self.raft.metrics();

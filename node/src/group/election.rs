@@ -127,7 +127,7 @@ impl Group {
     async fn campaign(&self) {
         self.touch();
         let elect = async {
-            if !self.has_gone_back() {
+            if self.may_campaign() {
                 let _ = self.raft().trigger().elect(false).await;
             }
         };
@@ -140,7 +140,7 @@ impl Group {
 
     /// Asks the other voters whether they would vote for this replica. If one of them leads, it will be heard.
     async fn ask_for_votes(&self) -> bool {
-        if self.has_gone_back() {
+        if !self.may_campaign() {
             return false;
         }
         let members = self.members();

@@ -153,6 +153,10 @@ impl Group {
 
     /// What the replica should do now, if anything. Wakes nothing.
     pub fn integrity_work(&self, now: Instant) -> Option<Work> {
+        if self.is_contradicted() {
+            // A new state would not mend its log.
+            return None;
+        }
         let work = match self.is_damaged() {
             true if self.is_leader() && self.has_successor() => Work::HandOver,
             true => Work::Repair,

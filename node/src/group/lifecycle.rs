@@ -221,6 +221,11 @@ impl Group {
 
     /// Handles a message of a peer for this replica.
     pub fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
+        if self.has_gone_back() && matches!(message.body, Some(Body::TallyQuery(_))) {
+            // So its tally counts in no majority, and no leadership is offered to it.
+            let report = Body::TallyReport(pb::TallyReport { is_damaged: true, ..Default::default() });
+            return reply.send(pb::Message { call: message.call, ..self.message_of(report) });
+        }
         if let Some(why) = self.refusal(appender(&message)) {
             let refusal = self.message_of(Body::Refused(why));
             return reply.send(pb::Message { call: message.call, ..refusal });
@@ -235,6 +240,9 @@ impl Group {
         if matches!(message.body, Some(Body::CommittedQuery(_))) {
             return self.answer_committed(message.call, reply);
         }
+        if let Some(Body::EntryQuery(index)) = message.body {
+            return self.answer_entry(index, message.call, reply);
+        }
         if let Some(request @ (Body::TallyQuery(_) | Body::CompareRequest(_) | Body::CopyRequest(_))) =
             &message.body
         {
@@ -243,6 +251,9 @@ impl Group {
         let allowed = match &message.body {
             Some(Body::Transfer(offer)) if offer.to_node_id == self.node_id().0 => {
                 self.0.replica.check_sound()
+            }
+            Some(Body::Append(append)) if self.0.log.contradicts(append) => {
+                Err(Failure::precondition(self.contradiction()))
             }
             Some(Body::Append(append)) if !append.entries.is_empty() => self.check_log_room(),
             _ => Ok(()),

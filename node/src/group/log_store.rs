@@ -154,6 +154,32 @@ impl LogStore {
         self.0.check_complete(&entries[..entries.len().min(1)], from..from + 1).map(|()| entries)
     }
 
+    /// What the log has at this index. May block the thread.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn mark_at(&self, index: u64) -> io::Result<peer_v1::EntryMark> {
+        if let Some(entry) = self.0.read(index, index.saturating_add(1), usize::MAX)?.first().map(entry_to_pb)
+        {
+            let checksum = xxhash_rust::xxh3::xxh3_64(&prost::Message::encode_to_vec(&entry));
+            return Ok(peer_v1::EntryMark { log_id: entry.log_id, checksum: Some(checksum) });
+        }
+        let purged = self.0.log.read().window.purged().filter(|id| id.index() >= index);
+        Ok(peer_v1::EntryMark { log_id: purged.as_ref().map(log_id_to_pb), checksum: None })
+    }
+
+    /// Whether the request has another term than this log at a committed index. openraft would take it for a match.
+    /// A replaced leader may differ, and must hear of the newer vote.
+    pub fn contradicts(&self, append: &peer_v1::AppendRequest) -> bool {
+        let log = self.0.log.read();
+        let Some(committed) = log.committed else { return false };
+        let ids =
+            append.prev_log_id.into_iter().chain(append.entries.iter().filter_map(|entry| entry.log_id));
+        ids.take_while(|id| id.index <= committed.index())
+            .any(|id| log.window.id_at(id.index).is_some_and(|own| own != log_id_from_pb(&id)))
+            && append.vote.map(|vote| vote.term) >= log.vote.map(|vote| vote.leader_id.term)
+    }
+
     /// The engine that has the log.
     pub fn engine(&self) -> &Engine {
         &self.0.engine

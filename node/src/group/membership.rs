@@ -172,7 +172,7 @@ impl Group {
             Some(node) if current.voters.contains(&node) => {
                 if self.is_damaged_on(node).await {
                     return Err(Failure::precondition(format!(
-                        "the replica of {} on {node} is damaged",
+                        "the replica of {} on {node} is damaged, or has gone back in time",
                         self.id()
                     )));
                 }

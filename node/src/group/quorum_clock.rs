@@ -63,6 +63,11 @@ impl QuorumClock {
         }
     }
 
+    /// The replica on `node` may have lost what it was told.
+    pub fn forget_told(&self, node: NodeId) {
+        self.accepted.lock().entry(node).and_modify(|last| last.told = 0);
+    }
+
     /// The commit index that the replica on `node` knows from the leader of `term`.
     pub fn told(&self, node: NodeId, term: u64) -> u64 {
         self.accepted.lock().get(&node).filter(|last| last.term == term).map_or(0, |last| last.told)

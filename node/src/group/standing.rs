@@ -3,13 +3,14 @@
 //! It may have forgotten entries that it acknowledged and votes that it gave. So it refuses every message, and asks the
 //! leader for the index of the group. The leader answers once a quorum has confirmed it, which cannot include this replica.
 //! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
-//! when it has applied all that the leader had then.
+//! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
 
 use crate::clock;
 use crate::engine::{Engine, WriteOp};
 use crate::group::Group;
 use crate::group::lifecycle::vote_timeout;
 use crate::group::raft::{log_id_from_pb, vote_from_pb};
+use crate::group::replica::Remedy;
 use crate::ids::{GroupId, NodeId};
 use crate::keyspace::{self, Family, GroupKind, MetaKey};
 use crate::peer_v1 as pb;
@@ -18,11 +19,12 @@ use crate::planted::{self, Fault};
 use crate::storage_v1::Counted;
 use crate::transport::Disks;
 use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The pause between two attempts to catch up doubles from the first to the second.
@@ -39,6 +41,10 @@ pub struct Standing {
     /// The replica counts while its disk is in this era.
     counted_in: AtomicU64,
     recovery: Mutex<Option<Recovery>>,
+    /// The end of the newest log that was left when a loss was accepted.
+    leads_from: Mutex<Option<pb::LogId>>,
+    /// Not stored: after a restart, the replica asks its leader again.
+    is_contradicted: AtomicBool,
 }
 
 /// The way back, in one era.
@@ -59,9 +65,9 @@ struct Source {
 }
 
 /// The write that makes a replica count while its disk is in this era.
-pub fn counted_op(id: GroupId, era: u64) -> WriteOp {
+pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> WriteOp {
     let key = MetaKey::Group(id, GroupKind::Counted).encode();
-    WriteOp::put(Family::Meta, key, keyspace::encode_record(&Counted { era }))
+    WriteOp::put(Family::Meta, key, keyspace::encode_record(&Counted { era, leads_from }))
 }
 
 impl Standing {
@@ -72,7 +78,8 @@ impl Standing {
     pub fn load(engine: &Engine, id: GroupId, disks: Arc<Disks>) -> io::Result<Standing> {
         let record = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Counted).encode())?;
         let counted: Option<Counted> = record.map(|bytes| keyspace::decode_record(&bytes)).transpose()?;
-        Ok(Standing { disks, counted_in: counted.unwrap_or_default().era.into(), recovery: Mutex::default() })
+        let Counted { era, leads_from } = counted.unwrap_or_default();
+        Ok(Standing { disks, counted_in: era.into(), leads_from: leads_from.into(), ..Standing::default() })
     }
 
     /// Whether the disk has gone back since the replica last caught up.
@@ -96,6 +103,26 @@ impl Group {
         self.0.standing.has_gone_back()
     }
 
+    /// Whether the replica has gone back and committed other entries than its group. It must be replaced.
+    pub fn is_contradicted(&self) -> bool {
+        self.0.standing.is_contradicted.load(Ordering::SeqCst)
+    }
+
+    /// Whether the replica may try to lead. After an accepted loss, its configuration may be so old that it would
+    /// need no vote of those who have more.
+    pub(super) fn may_campaign(&self) -> bool {
+        let has_gone_back = self.has_gone_back();
+        let leads_from = self.0.standing.leads_from.lock().as_ref().map(log_id_from_pb);
+        !has_gone_back && self.0.raft.data_metrics().borrow_watched().last_log >= leads_from
+    }
+
+    /// The disk of that node has gone back. A leader sends heartbeats until the replica there counts again, and they
+    /// create it if it is gone.
+    pub fn node_went_back(&self, node: NodeId) {
+        self.0.contact.forget_told(node);
+        self.node_returned(node);
+    }
+
     /// Why the replica refuses a message. `leader` is the sender's vote if it sends entries or a snapshot.
     pub fn refusal(&self, leader: Option<&pb::Vote>) -> Option<String> {
         let standing = &self.0.standing;
@@ -108,24 +135,28 @@ impl Group {
         })
     }
 
-    /// Lets a replica that has gone back count with what it has. Returns whether it had gone back.
+    /// Lets a replica that has gone back count with what it has. It does not lead before its log has reached `newest`.
+    /// Returns whether it had gone back.
     ///
     /// # Errors
-    /// When the engine fails or the replica stops.
-    pub async fn accept_loss(&self) -> io::Result<bool> {
+    /// When the engine fails, or the replica stops or must be replaced.
+    pub async fn accept_loss(&self, newest: pb::LogId) -> io::Result<bool> {
         let era = self.0.standing.disks.era();
         if !self.has_gone_back() {
             return Ok(false);
         }
+        if self.is_contradicted() {
+            return Err(io::Error::other(self.contradiction()));
+        }
         self.skip_terms(TERMS_SKIPPED).await?;
-        self.count_again(era).await?;
+        self.count_again(era, Some(newest)).await?;
         tracing::warn!(group = %self.id(), "the loss was accepted; the replica votes without having caught up");
         Ok(true)
     }
 
     /// Begins the next attempt to catch up if it is due.
     pub(super) fn recover_if_needed(&self, now: Instant) {
-        if !self.has_gone_back() {
+        if !self.has_gone_back() || self.is_contradicted() {
             return;
         }
         let era = self.0.standing.disks.era();
@@ -150,7 +181,7 @@ impl Group {
         let has_caught_up = source.is_some_and(|Source { vote, index }| {
             self.follows() == Some((NodeId(vote.node_id), vote.term)) && self.applied_index() >= index
         });
-        if has_caught_up && self.count_again(era).await.is_ok() {
+        if has_caught_up && self.count_again(era, None).await.is_ok() {
             tracing::info!(group = %self.id(), "the replica has caught up and votes again");
         }
         self.0.standing.in_era(era, |recovery| {
@@ -171,7 +202,19 @@ impl Group {
         if let Some(source) = standing.source(era).filter(|source| source.vote == found.vote) {
             return Some(source);
         }
-        let committed = self.ask_committed(NodeId(found.vote.node_id)).await.ok()?;
+        let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
+        let committed = self.ask_committed(leader).await.ok()?;
+        if !self.fits_log_of(leader, own).await? {
+            standing.is_contradicted.store(true, Ordering::SeqCst);
+            standing.in_era(era, |recovery| recovery.source = None);
+            // So that it serves no stale reads or watches either.
+            self.0.replica.mark_damaged(
+                self.0.replica.epoch(),
+                Remedy::Peers(Vec::new()),
+                &self.contradiction(),
+            );
+            return None;
+        }
         // Not only what is committed: the leader may still count what this replica acknowledged and lost.
         let source = Source { index: found.index.max(committed), ..found };
         standing.in_era(era, |recovery| (recovery.source, recovery.pause) = (Some(source), PAUSE_MIN))?;
@@ -191,9 +234,11 @@ impl Group {
     }
 
     /// The write is behind the entries in the engine's queue, so it never reaches the disk without them.
-    async fn count_again(&self, era: u64) -> io::Result<()> {
-        self.0.log.engine().write(vec![counted_op(self.id(), era)]).await?;
+    async fn count_again(&self, era: u64, leads_from: Option<pb::LogId>) -> io::Result<()> {
+        self.0.log.engine().write(vec![counted_op(self.id(), era, leads_from)]).await?;
+        *self.0.standing.leads_from.lock() = leads_from;
         self.0.standing.counted_in.fetch_max(era, Ordering::SeqCst);
+        self.want_comparison();
         Ok(())
     }
 

@@ -53,6 +53,7 @@ impl Group {
         let last_log = self.0.raft.data_metrics().borrow_watched().last_log;
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let broken = self.breakdown().map(|breakdown| breakdown.cause.clone());
+        let contradiction = self.is_contradicted().then(|| self.contradiction());
         let state = if broken.is_some() { ServerState::Shutdown } else { metrics.state };
         let (integrity, integrity_detail, compared_index) = self.integrity();
         v1::GroupStatus {
@@ -82,7 +83,7 @@ impl Group {
             ready: self.is_ready(),
             gone_back: self.has_gone_back(),
             last_term: last_log.map_or(0, |id| id.committed_leader_id().term),
-            failure: broken.or(stopped).unwrap_or_default(),
+            failure: broken.or(stopped).or(contradiction).unwrap_or_default(),
             integrity: integrity.into(),
             integrity_detail,
             compared_index,

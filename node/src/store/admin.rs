@@ -232,7 +232,7 @@ impl Store {
             descriptor.first_epoch = self.0.engine.sequence() << EPOCH_BITS;
         }
         let era = if may_be_lost { 0 } else { self.0.transport.disks().era() };
-        let ops = vec![records::descriptor_op(&descriptor), standing::counted_op(id, era)];
+        let ops = vec![records::descriptor_op(&descriptor), standing::counted_op(id, era, None)];
         self.0.engine.write(ops).await.map_err(io_failure)?;
         self.start_group(&descriptor).await.map_err(io_failure)
     }
@@ -499,6 +499,8 @@ impl Store {
         let names_me =
             [&status.voters, &status.outgoing_voters, &status.learners].iter().any(|set| set.contains(&me.0));
         let stays = (names_me && status.config_index >= removed_at) || group.is_member_after(removed_at);
+        // The indexes of such a replica are not those of its group.
+        let stays = stays && !group.is_contradicted();
         if removed_at == 0 || stays || group.is_leader() {
             return Err(Failure::precondition(format!(
                 "the configuration of {} at index {} contains {me}: remove it from the group first, and pass the index of that change",

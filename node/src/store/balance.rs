@@ -47,6 +47,7 @@ impl Store {
         !self.0.is_stopping.load(Ordering::Relaxed)
             && !self.is_evicting_leaders()
             && !self.0.identity.read().draining
+            && !(self.may_have_lost_replicas() && self.groups().iter().any(Group::has_gone_back))
     }
 
     async fn hand_surplus_over(&self, rest: Duration) {

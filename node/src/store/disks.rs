@@ -36,6 +36,9 @@ pub(super) async fn run(store: Weak<Inner>) {
             }
             store.groups().iter().for_each(Group::touch);
         }
+        for node in disks.take_peers_gone_back() {
+            store.groups().iter().for_each(|group| group.node_went_back(node));
+        }
         if !store.is_disk_stalled() {
             store.save_peer_disks();
         }
@@ -85,8 +88,15 @@ impl Store {
         let _changing = self.0.changing.lock().await;
         if matches!(records::descriptor(&self.0.engine, GroupId(group_id)), Ok(None)) {
             let descriptor = pb::Descriptor { group_id, generation, ..Default::default() };
-            if let Err(failure) = self.create(&descriptor, 0, true).await {
-                tracing::debug!(group = group_id, %failure, "cannot create a lost replica");
+            if let Err(failure) = self.create(&descriptor, 0, true).await
+                && self.0.transport.disks().note_not_created(GroupId(group_id))
+            {
+                tracing::warn!(
+                    group = group_id,
+                    %failure,
+                    "cannot create a replica that the disk may have lost; if dtkv status misses it, remove this node \
+                     from the group with dtkv group change, then add it again with dtkv group add-learner"
+                );
             }
         }
     }
@@ -138,7 +148,9 @@ impl Store {
     ) -> Result<v1::AcceptLossResponse, Failure> {
         self.check_epoch(request.epoch).await?;
         self.check_cluster(&request.cluster_id)?;
-        let accepted = self.group(GroupId(request.group_id))?.accept_loss().await.map_err(io_failure)?;
+        let newest = peer::LogId { term: request.newest_term, index: request.newest_index };
+        let accepted =
+            self.group(GroupId(request.group_id))?.accept_loss(newest).await.map_err(io_failure)?;
         Ok(v1::AcceptLossResponse { accepted })
     }
 }

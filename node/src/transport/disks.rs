@@ -4,10 +4,11 @@
 //! acknowledgement also gets a stamp that covers it. The peer returns the last one in its next hello, before any other
 //! message. If the disk has never been at that stamp, it has gone back, and a new era begins.
 
-use crate::ids::NodeId;
+use crate::ids::{GroupId, NodeId};
 use crate::peer_v1::DiskStamp;
 use crate::storage_v1::{DiskHistory, DiskRun, PeerDisks};
 use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
@@ -24,6 +25,9 @@ pub struct Disks {
     new_era: Notify,
     peers: Mutex<PeerDisks>,
     has_news_of_peers: AtomicBool,
+    peers_gone_back: Mutex<BTreeSet<NodeId>>,
+    /// The groups whose lost replicas could not be created again.
+    not_created: Mutex<BTreeSet<GroupId>>,
 }
 
 #[derive(Debug)]
@@ -95,6 +99,16 @@ impl Disks {
         self.has_news_of_peers.swap(false, Ordering::SeqCst).then(|| self.peers.lock().clone())
     }
 
+    /// The peers that have begun a new era since the last call.
+    pub fn take_peers_gone_back(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.peers_gone_back.lock())
+    }
+
+    /// Notes that a lost replica cannot be created again. Returns whether that is new.
+    pub fn note_not_created(&self, group: GroupId) -> bool {
+        self.not_created.lock().insert(group)
+    }
+
     /// How far this node's disk has come.
     pub(super) fn stamp(&self) -> Option<DiskStamp> {
         self.own.read().as_ref()?.stamp()
@@ -110,6 +124,9 @@ impl Disks {
         let Some(stamp) = stamp else { return };
         let mut peers = self.peers.lock();
         let known = peers.stamps.entry(peer.0).or_default();
+        if stamp.era > known.era {
+            self.peers_gone_back.lock().insert(peer);
+        }
         // Batches of different streams overtake each other.
         if known.run != stamp.run || (known.era, known.sequence) < (stamp.era, stamp.sequence) {
             *known = stamp;

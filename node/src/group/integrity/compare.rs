@@ -46,6 +46,11 @@ impl Group {
         (is_open && replica.compared().1 >= latest).then_some(Work::Judge(latest))
     }
 
+    /// Makes the replica ask for comparisons until one has a result.
+    pub(in crate::group) fn want_comparison(&self) {
+        self.0.integrity.known.lock().is_inconclusive = true;
+    }
+
     pub(super) async fn request_comparison(&self) {
         let applied = self.applied_index();
         let requested = match self.leader() {
@@ -105,7 +110,7 @@ impl Group {
         }
     }
 
-    /// Whether the replica on that node says that it is damaged.
+    /// Whether the replica on that node says that it is damaged, or has gone back in time.
     pub(in crate::group) async fn is_damaged_on(&self, node: NodeId) -> bool {
         self.ask_tally(node, 0, PROBE_TIMEOUT).await.is_some_and(|report| report.is_damaged)
     }

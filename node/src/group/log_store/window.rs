@@ -72,6 +72,17 @@ impl Window {
         in_memory.or_else(on_disk).or(self.purged)
     }
 
+    /// The id of the entry at this index, if it is in the log or is the last purged one.
+    pub(super) fn id_at(&self, index: u64) -> Option<LogId> {
+        if let Some(offset) = index.checked_sub(self.first_in_memory()) {
+            return self.entries.get(offset as usize).map(|(entry, _)| entry.log_id());
+        }
+        let Some(offset) = index.checked_sub(self.first) else {
+            return self.purged.filter(|id| id.index() == index);
+        };
+        self.evicted.get(offset as usize).map(|gone| LogId::new(CommittedLeaderId { term: gone.term }, index))
+    }
+
     /// Bytes of all entries.
     pub(super) fn bytes(&self) -> u64 {
         (self.entry_bytes + self.evicted_bytes) as u64

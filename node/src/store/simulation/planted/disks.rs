@@ -37,6 +37,19 @@ impl Play {
         self.restart(id).await;
     }
 
+    /// Copies the disk of n2 while it is the only voter. Then the group gets a write and these voters, and n1 leads.
+    async fn grow_after_copy(&self, voters: &[u64]) -> TempDir {
+        let cluster = &self.cluster;
+        cluster.lead(2).await;
+        change_members(cluster, &[2]).await.expect("n2 is alone");
+        let copy = self.copy_disk(2).await;
+        cluster.put_somewhere("key", b"kept").await;
+        change_members(cluster, voters).await.expect("the group grows");
+        cluster.lead(1).await;
+        cluster.wait_equal(voters).await;
+        copy
+    }
+
     /// n2 and n3 lack the write, so they must wait for n1.
     async fn expect_to_wait_for_n1(&self) {
         let leads = |id| self.cluster.group(id).is_some_and(|group| group.is_leader());
@@ -152,6 +165,7 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
         network.set_both(1, 3, Flow::Cut);
         assert!(cluster.get(1, "key", Consistency::Linearizable).await.is_err());
         assert!(has_gone_back(cluster, 2));
+        assert!(!cluster.store(2).expect("it runs").takes_leaders());
         network.caught();
         network.repair();
         wait_counted(cluster, 2).await;
@@ -173,8 +187,10 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
         let cluster = &play.cluster;
         let copy = play.copy_disk(4).await;
         change_members(cluster, &[1, 2, 4]).await.expect("n4 is a member");
-        play.restore_disk(4, &copy).await;
         cluster.put_somewhere("key", b"kept").await;
+        // Nothing is written from now on.
+        cluster.wait_equal(&[1, 2, 4]).await;
+        play.restore_disk(4, &copy).await;
         eventually("n4 has a replica", || async { cluster.group(4).is_some() }).await;
         assert!(has_gone_back(cluster, 4));
         wait_counted(cluster, 4).await;
@@ -212,7 +228,8 @@ fn without_a_majority_the_group_waits_until_the_loss_is_accepted() {
         }
         sleep(Duration::from_secs(3)).await;
         assert!(has_gone_back(cluster, 2) && has_gone_back(cluster, 3));
-        let request = v1::AcceptLossRequest { epoch: 0, group_id: GROUP.0, cluster_id: "c".into() };
+        let request =
+            v1::AcceptLossRequest { group_id: GROUP.0, cluster_id: "c".into(), ..Default::default() };
         let store = cluster.store(2).expect("it runs");
         for is_first in [true, false] {
             assert_eq!(store.accept_loss(request.clone()).await.expect("an answer").accepted, is_first);
@@ -240,5 +257,60 @@ fn a_leader_that_hears_of_its_loss_steps_down() {
         play.restart(4).await;
         cluster.leader_among(&[1, 3]).await;
         wait_counted(cluster, 2).await;
+    });
+}
+
+#[test]
+fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
+    // The audit rightly objects to what n2 does while nobody can tell it of its loss.
+    play(&Setup::script(), None, async |play: Play| {
+        let cluster = &play.cluster;
+        let copy = play.grow_after_copy(&[1, 2, 3]).await;
+        for id in [1, 3, 4] {
+            cluster.crash(id).await;
+        }
+        play.restore_disk(2, &copy).await;
+        cluster.put_somewhere("key", b"other").await;
+        for id in [1, 3] {
+            play.restart(id).await;
+        }
+        let group = cluster.group(2).expect("it runs");
+        eventually("n2 gives up", || async { group.is_contradicted() && group.is_damaged() }).await;
+        assert!(group.has_gone_back() && group.status_now().failure.contains("must be replaced"));
+        assert!(cluster.get(2, "key", Consistency::Stale).await.is_err());
+        drop(group);
+        cluster.lead(1).await;
+        for voters in [&[1, 3][..], &[1, 2, 3]] {
+            change_members(cluster, voters).await.expect("n2 is replaced");
+        }
+        wait_counted(cluster, 2).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn a_copy_with_an_old_configuration_does_not_lead_when_its_loss_is_accepted() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        let copy = play.grow_after_copy(&[1, 2]).await;
+        let newest = cluster.group(1).expect("it runs").status_now();
+        play.restore_disk(2, &copy).await;
+        assert!(has_gone_back(cluster, 2));
+        cluster.crash(1).await;
+        let request = v1::AcceptLossRequest {
+            epoch: 0,
+            group_id: GROUP.0,
+            cluster_id: "c".into(),
+            newest_term: newest.last_term,
+            newest_index: newest.last_index,
+        };
+        cluster.store(2).expect("it runs").accept_loss(request).await.expect("an answer");
+        cluster.crash(2).await;
+        play.restart(2).await;
+        // Longer than the first election takes after a start.
+        sleep(Duration::from_secs(2)).await;
+        assert!(!cluster.group(2).expect("it runs").is_leader());
+        play.restart(1).await;
+        play.expect("key", "kept").await;
     });
 }
