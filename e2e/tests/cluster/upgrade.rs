@@ -4,8 +4,8 @@ use super::http::curl::Curl;
 use super::plain_client;
 use super::security::callers::eventually;
 use anyhow::{Context, Result, ensure};
-use dtkv_client::v1::GetRequest;
 use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{GetRequest, Integrity};
 use dtkv_client::{Client, Compare, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, place, wait_until};
@@ -15,13 +15,14 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The data directories of stopped nodes, of release 0.1.0, 0.8.0 and 0.9.0. Each has two groups, 300 keys, some of them
-/// overwritten or removed, a temporary node, and a lock whose holder was killed. The last node was killed right after it had
-/// made the temporary node with an idempotency key, so only its log has that write.
-const FORMATS: [&[u8]; 3] = [
+/// The data directories of stopped nodes, of release 0.1.0, 0.8.0, 0.9.0 and 0.10.0. Each has two groups, 300 keys, some of
+/// them overwritten or removed, a temporary node, and a lock whose holder was killed. The last two nodes were killed right
+/// after they had made the temporary node with an idempotency key, so only their logs have that write.
+const FORMATS: [&[u8]; 4] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
+    include_bytes!("../data/format-4.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,10 +42,15 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
             ready.with_context(|| node.log())?;
             is_whole(&client).await?;
             let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
-            promise!(format != FORMATS[2] || owner == Some([0x11; 16]), "another owner: {owner:?}");
+            promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
             let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
             ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
             client.group(2).put("since", start).await?;
+            wait_until("the comparison after an upgrade", Duration::from_secs(60), async || {
+                let status = client.admin().group_status(1, false).await?;
+                Ok(if status.integrity() == Integrity::Sound { Ok(()) } else { Err(status) })
+            })
+            .await?;
             // The state of a group is in a table file of its new place after its next checkpoint.
             wait_until("the newest format", Duration::from_secs(60), async || {
                 let format = std::fs::read_to_string(data.join("FORMAT"))?;
@@ -147,6 +153,14 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
     workload.stop().await?.verify(cluster.client()).await?;
     for group in cluster.groups() {
         cluster.same_digest(group, &cluster.node_ids()).await?;
+        for node in cluster.node_ids() {
+            wait_until("the comparison after the upgrade", Duration::from_secs(60), async || {
+                let status = cluster.client().admin().node(node).group_status(group, false).await?;
+                let is_compared = status.integrity() == Integrity::Sound && status.compared_index > 0;
+                Ok(if is_compared { Ok(()) } else { Err(status) })
+            })
+            .await?;
+        }
     }
     cluster.finish()
 }
