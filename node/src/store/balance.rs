@@ -44,10 +44,11 @@ pub(super) async fn run(store: Weak<Inner>) {
 impl Store {
     /// Whether this node leads more groups if others ask it to.
     pub(super) fn takes_leaders(&self) -> bool {
+        let has_gone_back = self.may_have_lost_replicas() && self.groups().iter().any(Group::has_gone_back);
         !self.0.is_stopping.load(Ordering::Relaxed)
             && !self.is_evicting_leaders()
             && !self.0.identity.read().draining
-            && !(self.may_have_lost_replicas() && self.groups().iter().any(Group::has_gone_back))
+            && !has_gone_back
     }
 
     async fn hand_surplus_over(&self, rest: Duration) {

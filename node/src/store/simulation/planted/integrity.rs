@@ -112,9 +112,11 @@ async fn outvoted(play: Play) {
     if let Ok(found) = cluster.get(3, "a", Consistency::Stale).await {
         return play.violation(&format!("n3 answers a read with {found:?}"));
     }
-    let offered =
-        group(cluster, cluster.leader().await).transfer_leader(Some(NodeId(3)), Duration::from_secs(2)).await;
-    assert!(offered.is_err(), "n3 has taken the leadership");
+    eventually("n3 is not offered the leadership", || async {
+        let offered = group(cluster, cluster.leader().await).transfer_leader(Some(NodeId(3)), PATIENCE).await;
+        offered.is_err_and(|failure| failure.reason == Reason::Precondition)
+    })
+    .await;
     eventually("a copy is on its way", || async { cluster.network.counts().contains_key("snapshots begun") })
         .await;
     for number in 0..20 {
@@ -130,8 +132,8 @@ async fn outvoted(play: Play) {
     }
     cluster.crash(3).await;
     play.restart(3).await;
-    assert_eq!((integrity(cluster, 3), set_aside(cluster, 3).await), (Integrity::Sound, found.1));
     wait_sound(cluster, &ALL).await;
+    assert_eq!((repairs(cluster, 3), set_aside(cluster, 3).await), (0, found.1));
 }
 
 #[test]
