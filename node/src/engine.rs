@@ -321,7 +321,7 @@ impl Engine {
         self.0.rocks.latest_sequence(Family::Log)
     }
 
-    /// The number of the last write whose caller was told that it is done. With `fsync`, no crash can lose it.
+    /// The number of the last write whose caller has learned that it is done. With `fsync`, no crash can lose it.
     pub fn acknowledged(&self) -> Arc<AtomicU64> {
         self.0.commit.acknowledged.clone()
     }

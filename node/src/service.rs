@@ -238,7 +238,7 @@ impl Service {
         let group = self.0.store.group(submission.group)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
         let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
-        // Rights come first, because a refusal for its cost tells the caller about the values that it names.
+        // Rights come first, because a refusal for its cost shows the caller something of the values that it names.
         if let Some(pass) = pass {
             let (scope, covered) = scope::take(ops, count)?;
             let forbidden;

@@ -132,7 +132,7 @@ impl Contact {
         nodes.is_some_and(|silence| silence < patience)
     }
 
-    /// The replica on that node may have lost what it was told.
+    /// The replica on that node may have lost what it was sent.
     pub fn forget_told(&self, node: NodeId) {
         self.quorum.forget_told(node);
     }

@@ -154,7 +154,7 @@ impl Group {
     /// What the replica should do now, if anything. Wakes nothing.
     pub fn integrity_work(&self, now: Instant) -> Option<Work> {
         if self.is_contradicted() {
-            // A new state would not mend its log.
+            // A new state would not repair its log.
             return None;
         }
         let work = match self.is_damaged() {

@@ -52,7 +52,7 @@ impl Group {
         Some(!is_id_reused(&own, &theirs))
     }
 
-    /// Tells another replica what the log has at this index.
+    /// Reports to another replica what the log has at this index.
     pub(super) fn answer_entry(&self, index: u64, call: u64, reply: ReplySender) {
         let group = self.clone();
         tokio::spawn(async move {

@@ -63,7 +63,7 @@ impl QuorumClock {
         }
     }
 
-    /// The replica on `node` may have lost what it was told.
+    /// The replica on `node` may have lost what it was sent.
     pub fn forget_told(&self, node: NodeId) {
         self.accepted.lock().entry(node).and_modify(|last| last.told = 0);
     }

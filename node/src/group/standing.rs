@@ -10,7 +10,6 @@ use crate::engine::{Engine, WriteOp};
 use crate::group::Group;
 use crate::group::lifecycle::vote_timeout;
 use crate::group::raft::{log_id_from_pb, vote_from_pb};
-use crate::group::replica::Remedy;
 use crate::ids::{GroupId, NodeId};
 use crate::keyspace::{self, Family, GroupKind, MetaKey};
 use crate::peer_v1 as pb;
@@ -143,6 +142,11 @@ impl Group {
     pub async fn accept_loss(&self, newest: pb::LogId) -> io::Result<bool> {
         let era = self.0.standing.disks.era();
         if !self.has_gone_back() {
+            // The log that an earlier decision waited for may have been given up since.
+            let awaited = self.0.standing.leads_from.lock().as_ref().map(log_id_from_pb);
+            if awaited > Some(log_id_from_pb(&newest)) {
+                self.count_again(era, Some(newest)).await?;
+            }
             return Ok(false);
         }
         if self.is_contradicted() {
@@ -205,14 +209,12 @@ impl Group {
         let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
         let committed = self.ask_committed(leader).await.ok()?;
         if !self.fits_log_of(leader, own).await? {
+            // So that its own last writes are among those that are set aside.
+            self.0.replica.checkpoint_now().await.ok()?;
             standing.is_contradicted.store(true, Ordering::SeqCst);
             standing.in_era(era, |recovery| recovery.source = None);
-            // So that it serves no stale reads or watches either.
-            self.0.replica.mark_damaged(
-                self.0.replica.epoch(),
-                Remedy::Peers(Vec::new()),
-                &self.contradiction(),
-            );
+            // It serves no stale reads or watches either, also after a restart.
+            self.condemn(self.contradiction(), None).await.ok()?;
             return None;
         }
         // Not only what is committed: the leader may still count what this replica acknowledged and lost.

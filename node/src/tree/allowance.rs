@@ -6,15 +6,18 @@ use crate::keyspace::RULES_IN_ENTRY;
 use crate::planted::{self, Fault};
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FAILED_REMOVES_MAX};
 
-/// A directory with more nodes below it is large. Changing this changes the results of entries.
-pub(super) const SMALL_DIRECTORY_NODES_MAX: usize = 256;
+/// A remove or transaction that visits more nodes below directories is large. Changing this changes the results of
+/// entries.
+const SMALL_VISIT_NODES_MAX: usize = 256;
 
 /// What the current entry may still do.
 #[derive(Default)]
 pub(super) struct Allowance {
     read_bytes: usize,
     failed_removes: usize,
-    /// Whether the current operation or transaction has visited the contents of a large directory.
+    /// Nodes that the current remove or transaction has visited while it was small.
+    visited_nodes: usize,
+    /// Whether it has become large.
     has_visited: bool,
 }
 
@@ -26,7 +29,7 @@ impl Allowance {
         Allowance {
             read_bytes: limit(ANSWER_BYTES_MAX),
             failed_removes: limit(FAILED_REMOVES_MAX),
-            has_visited: false,
+            ..Allowance::default()
         }
     }
 
@@ -35,14 +38,23 @@ impl Allowance {
         self.read_bytes.checked_sub(bytes).map(|left| self.read_bytes = left).is_some()
     }
 
-    /// Whether a remove may visit the contents of a large directory.
-    pub(super) fn visit(&mut self) -> bool {
+    /// Whether a remove may visit the contents of a directory. `count` counts its nodes up to a limit.
+    pub(super) fn visit(&mut self, count: impl FnOnce(usize) -> usize) -> bool {
+        if !self.has_visited {
+            let left = SMALL_VISIT_NODES_MAX - self.visited_nodes;
+            let nodes = count(left + 1);
+            if nodes <= left && !planted::has(Fault::SmallRemovesCharged) {
+                self.visited_nodes += nodes;
+                return true;
+            }
+        }
         self.has_visited = self.failed_removes > 0;
         self.has_visited
     }
 
     /// Ends a remove or a transaction. Only failed visits count, because the others cannot be repeated.
     pub(super) fn settle(&mut self, has_failed: bool) {
+        self.visited_nodes = 0;
         self.failed_removes -= usize::from(std::mem::take(&mut self.has_visited) && has_failed);
     }
 }

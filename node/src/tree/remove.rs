@@ -1,10 +1,8 @@
 //! Removes nodes, and directories with everything below them.
 
-use super::allowance::SMALL_DIRECTORY_NODES_MAX;
 use super::slab::Slot;
 use super::walk::Walk;
 use super::{ApplyContext, ClientId, Tree};
-use crate::planted::{self, Fault};
 use crate::work;
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
@@ -48,9 +46,13 @@ impl Tree {
     /// All replicas must agree, so the nodes are counted here: what [`Tree::below`] visits depends on the size of this
     /// replica's history.
     fn may_visit(&mut self, dir: Slot) -> bool {
-        let is_small = self.slab[dir].child_count() <= SMALL_DIRECTORY_NODES_MAX
-            && Walk::new(self, dir, true).nth(SMALL_DIRECTORY_NODES_MAX).is_none();
-        is_small && !planted::has(Fault::SmallRemovesCharged) || self.allowance.visit()
+        let mut allowance = std::mem::take(&mut self.allowance);
+        let may_visit = allowance.visit(|limit| match self.slab[dir].child_count() >= limit {
+            true => limit,
+            false => Walk::new(self, dir, true).take(limit).count(),
+        });
+        self.allowance = allowance;
+        may_visit
     }
 
     /// A lock takes precedence over another client's temporary node in the error.

@@ -27,13 +27,19 @@ pub async fn accept(
     let known = admin.nodes().await?;
     let silent = known.iter().filter(|node| !node.tombstone && node.identity.is_err());
     let silent: Vec<u64> = silent.map(|node| node.address.node_id).collect();
-    let mut newest = BTreeMap::new();
+    let mut calls = BTreeMap::new();
     let mut plan = BTreeMap::new();
     for group in admin.groups().await?.groups {
         if only.is_empty() || only.contains(&group.group_id) {
             let chosen = choose(&group, without, &silent)
                 .map_err(|why| Fault::refused(format!("g{}: {why}; nothing was changed", group.group_id)))?;
-            newest.insert(group.group_id, newest_log(&group, &chosen));
+            // Voters that an earlier decision has let vote may still wait for a log that is given up now.
+            let counts = |replica: &&GroupStatus| !replica.gone_back && replica.failure.is_empty();
+            let informed = group.replicas.iter().filter(counts).map(|replica| replica.node_id);
+            if !chosen.is_empty() || group.leader.is_none() && has_given_up_all_others(&group, without) {
+                let nodes: Vec<u64> = informed.chain(chosen.iter().copied()).collect();
+                calls.insert(group.group_id, (newest_log(&group, &chosen), nodes));
+            }
             plan.extend((!chosen.is_empty()).then_some((group.group_id, chosen)));
         }
     }
@@ -41,9 +47,9 @@ pub async fn accept(
         // Only a person decides this, also where an operator manages the cluster.
         let epochs = known.into_iter().filter_map(|node| node.identity.ok());
         let admin = admin.with_epoch(epochs.map(|identity| identity.operator_epoch).max().unwrap_or(0));
-        for (group, chosen) in &plan {
-            for node in chosen {
-                let accepted = admin.node(*node).accept_loss(*group, &cluster_id, newest[group]).await;
+        for (group, (newest, nodes)) in &calls {
+            for node in nodes {
+                let accepted = admin.node(*node).accept_loss(*group, &cluster_id, *newest).await;
                 accepted
                     .map_err(|e| Fault::from(e).at(format!("g{group} on n{node}; repeat the command")))?;
             }
@@ -114,6 +120,12 @@ fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>
         )),
         None => Ok(chosen),
     }
+}
+
+/// Whether some voters are given up, and all others answer.
+fn has_given_up_all_others(group: &GroupInfo, without: &[u64]) -> bool {
+    let answers = |id: &u64| group.replicas.iter().any(|replica| replica.node_id == *id);
+    !without.is_empty() && group.voters.iter().all(|id| answers(id) || without.contains(id))
 }
 
 /// The term and index at which the newest log ends among the replicas that will vote.

@@ -68,7 +68,8 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Fault> 
 fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Fault> {
     let (mut running, mut absent) = (Vec::new(), Vec::new());
     for replica in group.replicas.iter().filter(|replica| replica.member != "none") {
-        let runs = !matches!(replica.role, "unreachable" | "missing" | "stopped");
+        let runs =
+            replica.failure.is_empty() && !matches!(replica.role, "unreachable" | "missing" | "stopped");
         if runs { &mut running } else { &mut absent }.push(replica.node_id);
     }
     if !running.contains(&from) {

@@ -197,6 +197,15 @@ impl Group {
     /// # Errors
     /// PRECONDITION when the node is not a member, or the replica's own records cannot be loaded.
     pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
+        if source == self.node_id() && self.has_gone_back() {
+            // It would refuse to send its state, after the others have given theirs up.
+            return Err(Failure::precondition(match self.is_contradicted() {
+                true => self.contradiction(),
+                false => {
+                    format!("the replica of {} went back in time; wait until it has caught up", self.id())
+                }
+            }));
+        }
         if source == self.node_id() {
             return match self.0.replica.damage() {
                 None => self.end_dispute().await,
@@ -212,19 +221,35 @@ impl Group {
         }
         // So that the file has everything.
         self.0.replica.checkpoint_now().await.map_err(internal)?;
-        let (epoch, detail) =
-            (self.0.replica.epoch(), format!("an administrator has chosen the state of {source}"));
-        if !self.0.replica.mark_damaged(epoch, Remedy::Chosen(source), &detail) {
+        self.condemn(format!("an administrator has chosen the state of {source}"), Some(source)).await
+    }
+
+    /// Marks the replica as damaged, durably.
+    pub(in crate::group) async fn condemn(
+        &self,
+        detail: String,
+        chosen: Option<NodeId>,
+    ) -> Result<(), Failure> {
+        let (epoch, remedy) =
+            (self.0.replica.epoch(), chosen.map_or(Remedy::Peers(Vec::new()), Remedy::Chosen));
+        if !self.0.replica.mark_damaged(epoch, remedy, &detail) {
             let message = format!(
                 "the replica of {} is installing a snapshot; nothing was changed, try again",
                 self.id()
             );
             return Err(Failure::precondition(message));
         }
-        let (finding, agreed_index) = (Finding::Damaged.into(), self.integrity().2);
-        let verdict =
-            Verdict { epoch, finding, detail, agreed_index, chosen_node_id: source.0, ..Verdict::default() };
+        let (finding, chosen_node_id) = (Finding::Damaged.into(), chosen.map_or(0, |node| node.0));
+        let agreed_index = self.integrity().2;
         self.0.integrity.known.lock().attempts = None;
-        self.save_verdict(verdict).await
+        self.save_verdict(Verdict {
+            epoch,
+            finding,
+            detail,
+            agreed_index,
+            chosen_node_id,
+            ..Verdict::default()
+        })
+        .await
     }
 }

@@ -135,6 +135,16 @@ fn failed_removes_never_keep_a_small_directory_whatever_the_history_holds() {
 }
 
 #[test]
+fn small_directories_add_up_in_a_transaction_that_fails() {
+    let fails = Op::new(Kind::Put, b"missing.key", b"v");
+    let failing = txn(&[remove_all("d0"), remove_all("d1"), fails]);
+    let mut machine = with_directories(3, 200);
+    let last = txn(&[remove_all("d0"), remove_all("d1")]);
+    apply(&mut machine, 2, &[failing.repeat(16), last, frame(None, &[remove_all("d2")])].concat());
+    assert_eq!(["d0", "d1", "d2"].map(|key| machine.tree.get(key.as_bytes()).is_ok()), [true, true, false]);
+}
+
+#[test]
 fn removes_that_succeed_are_not_limited_but_their_events_are() {
     let keys: Vec<String> = (0..40).map(|number| format!("d{number}")).collect();
     let removes: Vec<Op<'_>> = keys.iter().map(|key| remove_all(key)).collect();
