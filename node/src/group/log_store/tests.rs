@@ -84,7 +84,12 @@ fn a_log_record_has_golden_bytes() {
     let WriteOp::Put { family: Family::Log, key, value } = op else { panic!("{op:?}") };
     let hex: String = value.iter().map(|b| format!("{b:02x}")).collect();
     assert_eq!(key, keyspace::log_key(GROUP, 300));
-    assert_eq!(hex, "010a05080210ac021a0c08b81710031a022c2c20b410");
+    assert_eq!(hex, "010a05080210ac021a0e08b81710031a022c2c20b4102804");
+    // Up to format 3, an entry named no format.
+    let earlier = b"\x01\x0a\x05\x08\x02\x10\xac\x02\x1a\x0c\x08\xb8\x17\x10\x03\x1a\x02\x2c\x2c\x20\xb4\x10";
+    let earlier = super::entry_from_pb(keyspace::decode_record(earlier).unwrap()).unwrap();
+    let EntryPayload::Normal(commands) = entry.payload.clone() else { panic!("{entry:?}") };
+    assert_eq!(earlier, Entry::new(entry.log_id, EntryPayload::Normal(Commands { format: 0, ..commands })));
     assert_eq!(bytes, value.len());
     assert_eq!(entry, super::entry_from_pb(keyspace::decode_record(&value).unwrap()).unwrap());
 }

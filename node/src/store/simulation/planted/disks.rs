@@ -262,8 +262,11 @@ fn a_leader_that_hears_of_its_loss_steps_down() {
 
 #[test]
 fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
-    // The audit rightly objects to what n2 does while nobody can tell it of its loss.
-    play(&Setup::script(), None, async |play: Play| {
+    let mut setup = Setup::script();
+    // So that the new members get the entry in question in their logs, and not in a snapshot.
+    setup.group.small_checkpoint_interval = Duration::MAX;
+    // The audit rightly objects to what n2 does before it can learn of its loss.
+    play(&setup, None, async |play: Play| {
         let cluster = &play.cluster;
         let copy = play.grow_after_copy(&[1, 2, 3]).await;
         for id in [1, 3, 4] {
