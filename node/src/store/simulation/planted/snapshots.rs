@@ -100,15 +100,18 @@ fn an_epoch_that_is_used_twice_is_found() {
 fn a_base_that_reaches_the_disk_before_the_log_is_found() {
     finds(Fault::StateAheadOfLog, async |play: Play| {
         let cluster = &play.cluster;
-        cluster.wait_checkpointed(&[1, 2, 3]).await;
         cluster.lead(1).await;
         let (engine, group) =
             (cluster.store(1).expect("it runs").0.engine.clone(), cluster.group(1).expect("it runs"));
         eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
+        // Moves the base to its own database.
+        cluster.put_somewhere("key", b"0").await;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
         engine.hold_syncs(true);
         let written = cluster.write(1, Op::new(Kind::Put, b"key", b"1"), PATIENCE).await;
-        play.let_happen("a checkpoint", || group.is_checkpointed()).await;
+        // Not a wait that can fail, because no node can stop while its syncs are held.
+        tokio::time::sleep(Duration::from_millis(700)).await;
         if written.is_ok() && group.is_checkpointed() {
             play.violation("the base has an entry that the log on disk lacks");
         }
