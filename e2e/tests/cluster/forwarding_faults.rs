@@ -88,7 +88,10 @@ async fn a_watch_continues_on_other_replicas_if_its_own_has_no_history_or_is_rem
         tokio::time::sleep(Duration::from_secs(2)).await;
         cluster.node_mut(node).terminate(PATIENCE).await?;
         cluster.restart(node).await?;
-        cluster.wait_ready().await?;
+        wait_until("the replica to be ready", PATIENCE, async || {
+            Ok(cluster.status(node, 1).await?.ready.then_some(()).ok_or("it is catching up"))
+        })
+        .await?;
         let alone = cluster.kv(node).await?.watch_events(from_first()).await?.into_inner().message().await?;
         Ok(alone.and_then(|response| response.end).ok_or("it has the event"))
     })

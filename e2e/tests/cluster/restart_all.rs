@@ -9,12 +9,17 @@ async fn acknowledged_writes_survive_when_all_nodes_are_killed_at_once() -> Resu
     let mut cluster =
         Cluster::start("restart-all", "the test kills all nodes", ClusterOptions::new(3, 4)).await?;
     let options = WorkloadOptions { clients: 4, ..WorkloadOptions::new(cluster.groups()) };
+    let timeout = options.timeout;
     let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
-    for _ in 0..3 {
+    for round in 0..3 {
         let pids: Vec<_> = cluster.node_ids().into_iter().map(|id| cluster.node(id).pid()).collect();
         cluster.kill_all()?;
         ensure!(cluster.running().count() == 0, "a node survived");
+        if round == 0 {
+            // After a quick restart, retries learn the outcome of every call. These calls never do.
+            tokio::time::sleep(timeout).await;
+        }
         cluster.restart_all().await?;
         let new: Vec<_> = cluster.node_ids().into_iter().map(|id| cluster.node(id).pid()).collect();
         ensure!(pids.iter().zip(&new).all(|(old, new)| old != new), "a node was not restarted");
