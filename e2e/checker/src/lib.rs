@@ -12,7 +12,8 @@
 //! ([`locks`]) and writes that must happen exactly once ([`once`]). They report violations as a broken
 //! [`promise`](mod@promise).
 //!
-//! [`leftover`] lets the nodes of a test end after it. Two modules check the code itself: [`released`] keeps what users rely on, and [`layers`] keeps crates acyclic.
+//! Tests of all crates [`wait`] for conditions here, and [`leftover`] stops the nodes that a test leaves behind. Two
+//! modules check the code itself: [`released`] keeps what users rely on, and [`layers`] keeps crates acyclic.
 
 pub mod events;
 pub mod expiry;
@@ -27,6 +28,7 @@ pub mod provenance;
 pub mod released;
 pub mod search;
 pub mod seeds;
+pub mod wait;
 
 use crate::history::{History, Operation};
 use order::Bounds;
