@@ -1,17 +1,17 @@
 //! State that all reconciles share.
 
 use crate::backoff::Backoff;
-use crate::cluster::refusals::Refusals;
-use crate::events::Events;
-use crate::failpoint::Failpoints;
-use crate::http::Readiness;
+use crate::cluster::build::users::PodUsers;
+use crate::cluster::events::Events;
+use crate::cluster::execute::failpoint::Failpoints;
+use crate::cluster::problems::api_server::Refusals;
 use crate::machines::Machines;
-use crate::memory::Memory;
 use crate::metrics::Metrics;
-use crate::observed::{Loaded, NodeId, Seconds};
+use crate::process::http::Readiness;
 use crate::store::Stores;
-use crate::users::PodUsers;
 use dtkv_credentials::access_file::Issuer;
+use dtkv_operator_decide::memory::Memory;
+use dtkv_operator_decide::observed::{Loaded, NodeId, Seconds};
 use kube::Client;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -1,6 +1,7 @@
 //! The controllers, one for each namespace or one for all. They start once the API server serves our kinds.
 
-use crate::access::Access;
+mod namespace_permission;
+
 use crate::cluster::reconcile::{Guarded, after_failure, reconcile};
 use crate::context::Context;
 use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, names};
@@ -13,6 +14,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::utils::Backoff;
 use kube::runtime::{Config, Controller, controller, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
+use namespace_permission::Access;
 use serde::de::DeserializeOwned;
 use std::ops::Range;
 use std::sync::Arc;

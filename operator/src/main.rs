@@ -1,7 +1,7 @@
 //! The program `dtkv-operator`.
 
 use anyhow::{Context, Result};
-use dtkv_operator::cli::{Cli, Command, Options, die_at};
+use dtkv_operator::process::cli::{Cli, Command, Options, die_at};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
@@ -34,5 +34,5 @@ fn run(options: Options) -> Result<()> {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let builder = builder.with_ansi(std::io::stderr().is_terminal());
     if options.is_log_json { builder.json().finish().try_init() } else { builder.finish().try_init() }?;
-    dtkv_operator::run::run(options)
+    dtkv_operator::process::run::run(options)
 }

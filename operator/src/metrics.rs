@@ -1,7 +1,7 @@
 //! Metrics of the operator and of the clusters that it manages.
 
 use crate::failure::Failure;
-use crate::invariant;
+use dtkv_operator_decide::invariant;
 use prometheus::{
     Encoder, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,

@@ -7,4 +7,4 @@ pub mod token;
 pub mod trust;
 
 /// One day.
-pub const DAY: crate::observed::Seconds = 86_400;
+pub const DAY: dtkv_operator_decide::observed::Seconds = 86_400;

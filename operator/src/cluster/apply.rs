@@ -6,14 +6,15 @@ mod in_place;
 mod metadata;
 pub mod optional;
 mod owned;
+pub mod volume_requests;
 
 use super::build::Blueprint;
 use super::objects::Objects;
 use super::observe::configs_in_use;
 use crate::api::{Kind, Namespaced};
-use crate::decision::Decision;
 use crate::failure::Failure;
 use dtkv_crds::names;
+use dtkv_operator_decide::decision::Decision;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::{Resource, ResourceExt};

@@ -6,10 +6,11 @@ pub mod pod;
 mod tests;
 mod tls;
 pub mod tolerations;
+pub mod users;
 
-use crate::observed::NodeId;
-use crate::quantity;
 use dtkv_crds::{DtKvCluster, DtKvNode, DtKvNodeSpec, Retention, names};
+use dtkv_operator_decide::observed::NodeId;
+use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::{
     ConfigMap, PersistentVolumeClaim, PersistentVolumeClaimSpec, Service, ServicePort, ServiceSpec,
     VolumeResourceRequirements,

@@ -1,11 +1,11 @@
 //! Converts between Kubernetes objects and the plain data of decisions.
 
-use crate::decision::{MovePhase, MoveStatus, NodeState, Operation};
-use crate::memory::MoveReason;
-use crate::observed::{LayoutNode, LayoutRecord, Seconds};
-use crate::policy::ZoneRule;
-use crate::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Scope};
 use dtkv_crds::{Approval, DtKvRebalance, Enforcement, RebalanceKind, RebalancePhase, condition};
+use dtkv_operator_decide::decision::{MovePhase, MoveStatus, NodeState, Operation};
+use dtkv_operator_decide::memory::MoveReason;
+use dtkv_operator_decide::observed::{LayoutNode, LayoutRecord, Seconds};
+use dtkv_operator_decide::policy::ZoneRule;
+use dtkv_operator_decide::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Scope};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 

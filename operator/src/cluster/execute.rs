@@ -3,20 +3,21 @@
 //! step does nothing.
 
 mod cluster_id;
+pub mod failpoint;
 mod node;
 mod pod;
 mod store;
 
 use super::build::Blueprint;
 use super::objects::Objects;
-use super::{identity, purpose};
+use super::{identity, never_served};
 use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::observed::NodeId;
-use crate::quantity;
-use crate::step::{Step, Subject};
 use dtkv_crds::{DtKvCluster, DtKvNode, names};
+use dtkv_operator_decide::observed::NodeId;
+use dtkv_operator_decide::quantity;
+use dtkv_operator_decide::step::{Step, Subject};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -159,7 +160,7 @@ impl<'a> Executor<'a> {
                     Ok(()) => {
                         self.context.failpoints.pass("within", step.name());
                         let object = self.blueprint.node(*node, zone.clone(), *replaces);
-                        self.create_node(purpose::made_for(object, cluster)).await
+                        self.create_node(never_served::made_for(object, cluster)).await
                     }
                     Err(failure) => Err(failure),
                 }

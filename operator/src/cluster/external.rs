@@ -11,12 +11,12 @@ mod services;
 pub use publish::publish;
 
 use super::objects::Objects;
-use super::refusals::{Asked, Refusals};
+use super::problems::api_server::{Asked, Refusals};
 use crate::api::Namespaced;
 use crate::machines::Machines;
-use crate::observed::NodeId;
 use address::Addresses;
 use dtkv_crds::{DtKvCluster, DtKvNode, ExternalStatus, shortened};
+use dtkv_operator_decide::observed::NodeId;
 use std::collections::BTreeMap;
 
 /// The first version of the nodes with a port for external clients.

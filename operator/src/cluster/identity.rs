@@ -4,8 +4,8 @@
 use super::convert;
 use crate::api::Namespaced;
 use crate::failure::Failure;
-use crate::observed::{Identity, LayoutRecord, NodeId};
 use dtkv_crds::{DtKvCluster, FailedNodes, ITEMS_MAX, Layout, TlsMode, TlsStage, names};
+use dtkv_operator_decide::observed::{Identity, LayoutRecord, NodeId};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Serialize;
@@ -183,7 +183,7 @@ pub async fn change(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::ZoneRule;
+    use dtkv_operator_decide::policy::ZoneRule;
 
     fn layout(first: u32, last: u32, hash: &str) -> LayoutRecord {
         LayoutRecord {

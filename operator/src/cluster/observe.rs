@@ -1,22 +1,23 @@
 //! Observes a cluster, as input for the decisions.
 
-mod ground;
+mod ask;
 mod pod;
 mod process;
+mod schedulable_zones;
 mod volume;
 
-use super::ask::{Answers, ask};
 use super::build::Blueprint;
 use super::objects::Objects;
-use super::{convert, identity, purpose};
+use super::{convert, identity, never_served};
 use crate::context::{Context, Remembered};
 use crate::machines::Machines;
-use crate::observed::{
+use crate::store;
+use ask::{Answers, ask};
+use dtkv_crds::{DtKvCluster, DtKvNode, names};
+use dtkv_operator_decide::observed::{
     Cluster, Group, GroupId, Identity, Node, NodeId, NodeObject, Reach, Recorded, Seconds, Volume,
 };
-use crate::policy::Policy;
-use crate::store;
-use dtkv_crds::{DtKvCluster, DtKvNode, names};
+use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::Pod as KubePod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
@@ -34,7 +35,7 @@ pub async fn observe(
     context.stores.retain(objects.uid(), |node| addresses.contains_key(&node));
     let answers = ask(&context.stores, objects.uid(), &addresses, confirm).await;
     let volumes = volume::volumes(context, objects).await;
-    let (zones, ground) = ground::survey(context, objects, &policy, &volumes).await;
+    let (zones, ground) = schedulable_zones::survey(context, objects, &policy, &volumes).await;
     let identity = identity::recorded(&objects.cluster);
     Cluster {
         name: objects.cluster.name_any(),
@@ -85,7 +86,7 @@ fn groups(answers: &Answers, policy: &Policy, identity: &Identity) -> BTreeMap<G
 fn nodes(
     objects: &Objects,
     mut volumes: BTreeMap<NodeId, Volume>,
-    mut stores: BTreeMap<NodeId, Reach<crate::observed::Store>>,
+    mut stores: BTreeMap<NodeId, Reach<dtkv_operator_decide::observed::Store>>,
     machines: &Machines,
 ) -> BTreeMap<NodeId, Node> {
     let topology_key = &objects.cluster.spec.placement.topology_key;
@@ -116,7 +117,7 @@ fn node_object(object: &DtKvNode, cluster: &DtKvCluster) -> NodeObject {
         adopted: is_set(names::ANNOTATION_ADOPTED),
         drain_requested: is_set(names::ANNOTATION_DRAIN),
         remove_first: is_set(names::ANNOTATION_REMOVE_FIRST),
-        never_served: purpose::failed_for(object, cluster).is_some(),
+        never_served: never_served::failed_for(object, cluster).is_some(),
         deleting: object.metadata.deletion_timestamp.is_some(),
         recorded: Recorded { volume: status.volume_uid, incarnation: status.incarnation },
     }

@@ -6,25 +6,26 @@ mod server;
 #[cfg(test)]
 mod tests;
 
+use super::apply::{self, volume_requests};
 use super::build::Blueprint;
 use super::execute::{Executor, Outcome};
 use super::objects::Objects;
 use super::observe::observe;
-use super::refusals::{Asked, Refusals};
+use super::problems::api_server::{Asked, Refusals};
 use super::security::report::Report;
 use super::security::{self, Security};
 use super::specification::{Wanted, wanted};
-use super::{apply, external, hindrance, identity, requests};
+use super::{external, identity, problems};
 use crate::api::Namespaced;
 use crate::context::Context;
-use crate::decide::decide;
-use crate::decision::Decision;
-use crate::epoch::{self, Standing};
 use crate::failure::Failure;
-use crate::observed::Cluster;
-use crate::policy::Policy;
-use crate::step::Step;
 use dtkv_crds::DtKvCluster;
+use dtkv_operator_decide::decide::decide;
+use dtkv_operator_decide::decision::Decision;
+use dtkv_operator_decide::epoch::{self, Standing};
+use dtkv_operator_decide::observed::Cluster;
+use dtkv_operator_decide::policy::Policy;
+use dtkv_operator_decide::step::Step;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
@@ -144,7 +145,7 @@ impl Reconcile<'_> {
             false => {
                 let machines = &self.context.machines;
                 apply::optional::keep(&self.api, &blueprint, machines, &mut objects, &mut refusals).await;
-                let lower = requests::lower(&self.api, &mut objects, policy.volume_bytes);
+                let lower = volume_requests::lower(&self.api, &mut objects, policy.volume_bytes);
                 let _ = refusals.attempt(Asked::LowerRequests, lower).await;
                 let applied = apply::apply(&self.api, &blueprint, &mut objects);
                 let kept = refusals.attempt(Asked::Objects, applied).await;
@@ -158,16 +159,16 @@ impl Reconcile<'_> {
         policy.upgrade.automatic &= kept.is_ok();
         let (observed, mut decision, epoch) = self.decide(&mut objects, policy, &mut refusals).await?;
         if wanted.is_unknown {
-            hindrance::hold_back(&mut decision, "a valid specification");
+            problems::hold_back(&mut decision, "a valid specification");
         } else if let Err(why) = kept
             && !observed.identity.bootstrapped
         {
-            hindrance::hold_back(&mut decision, &format!("services and configuration: {why}"));
+            problems::hold_back(&mut decision, &format!("services and configuration: {why}"));
         }
         if !security.has_stage {
             decision.steps.retain(|step| !matches!(step, Step::CreatePod { .. }));
             if let Some(why) = Report::new(&security, self.context, &objects).obstacle() {
-                hindrance::hold_back(&mut decision, &format!("certificates: {why}"));
+                problems::hold_back(&mut decision, &format!("certificates: {why}"));
             }
         }
         Ok(Picture { objects, wanted, observed, decision, epoch, refusals, security })

@@ -21,7 +21,7 @@ pub(super) use cert_manager::Certificate;
 
 use super::identity::Kept;
 use super::objects::Objects;
-use super::refusals::{Asked, Refusals};
+use super::problems::api_server::{Asked, Refusals};
 use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;

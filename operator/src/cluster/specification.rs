@@ -1,13 +1,16 @@
 //! Chooses the specification that applies: the user's, or the last valid one while the user's is invalid. So the
 //! operator can still repair the cluster if the user makes a mistake.
 
+pub mod template;
+pub mod validate;
+
 use super::build::{Blueprint, SPECIFICATION};
-use super::{apply, external, security, template, validate};
+use super::{apply, external, security};
 use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::policy::Policy;
 use dtkv_crds::{DtKvCluster, DtKvClusterSpec, names};
+use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
 

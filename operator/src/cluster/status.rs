@@ -7,16 +7,16 @@ pub use node::node_status;
 
 use super::convert;
 use super::objects::Objects;
-use super::refusals::{Asked, Refusals};
-use super::stuck::Stuck;
+use super::problems::api_server::{Asked, Refusals};
+use super::problems::nodes::Stuck;
 use crate::api::Namespaced;
-use crate::decision::{Decision, NodeState, Truth};
 use crate::failure::{Failure, is_not_found};
 use crate::metrics::Metrics;
-use crate::observed::Cluster;
-use crate::quantity;
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvCluster, DtKvClusterStatus, DtKvNode, DtKvRebalance, GroupsStatus, bounded, names};
+use dtkv_operator_decide::decision::{Decision, NodeState, Truth};
+use dtkv_operator_decide::observed::Cluster;
+use dtkv_operator_decide::quantity;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::Value;
@@ -146,12 +146,12 @@ pub fn cluster_status(
 ) -> DtKvClusterStatus {
     let live = object.status.clone().unwrap_or_default();
     let generation = object.metadata.generation;
-    let count = |filter: &dyn Fn(&crate::observed::Node) -> bool| {
+    let count = |filter: &dyn Fn(&dtkv_operator_decide::observed::Node) -> bool| {
         u32::try_from(observed.nodes.values().filter(|node| node.object.is_some() && filter(node)).count())
             .unwrap_or(u32::MAX)
     };
-    let pod_is = |test: fn(&crate::observed::Pod, &str) -> bool| {
-        move |node: &crate::observed::Node| {
+    let pod_is = |test: fn(&dtkv_operator_decide::observed::Pod, &str) -> bool| {
+        move |node: &dtkv_operator_decide::observed::Node| {
             node.pod.as_ref().is_some_and(|pod| test(pod, &observed.policy.revision))
         }
     };
@@ -160,7 +160,7 @@ pub fn cluster_status(
         .values()
         .filter(|node| matches!(node.state, NodeState::Serving | NodeState::Draining | NodeState::Drained));
     let groups = &decision.groups;
-    let least = |free: &dyn Fn(&crate::observed::Store) -> Option<u64>| {
+    let least = |free: &dyn Fn(&dtkv_operator_decide::observed::Store) -> Option<u64>| {
         let nodes = observed.nodes.values().filter(|node| node.object.is_some());
         nodes.filter_map(|node| node.store.answer().and_then(free)).min()
     };

@@ -4,7 +4,7 @@
 use super::affinity;
 use super::known::Seen;
 use super::taints::tolerates_all;
-use crate::quantity;
+use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::{Container, NodeSelector, PodSpec, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;

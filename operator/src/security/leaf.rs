@@ -1,7 +1,7 @@
 //! When the certificate of a node, a client or the operator is renewed.
 
 use super::DAY;
-use crate::observed::Seconds;
+use dtkv_operator_decide::observed::Seconds;
 use std::collections::BTreeSet;
 
 /// How long a certificate is valid.

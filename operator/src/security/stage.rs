@@ -1,8 +1,8 @@
 //! The way from plaintext to TLS and back. Nodes must be able to talk to each other at every moment, and clients are
 //! not locked out while they are still seen.
 
-use crate::observed::{Clients, Loaded, Seconds};
 use dtkv_crds::TlsStage::{self, Mixed, Plaintext, Required};
+use dtkv_operator_decide::observed::{Clients, Loaded, Seconds};
 use std::collections::BTreeSet;
 
 /// A way to connect is closed when no client has used it for this long.

@@ -1,8 +1,8 @@
 //! Replaces a static token without a gap: nodes accept the new one before clients get it, and the old one for a while
 //! after.
 
-use crate::observed::Seconds;
 use dtkv_credentials::token::hash;
+use dtkv_operator_decide::observed::Seconds;
 
 /// The tokens of one identity. It has no `Debug`, to keep them out of logs.
 pub struct Tokens {

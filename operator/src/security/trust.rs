@@ -1,7 +1,7 @@
 //! Which CAs are trusted, and which may sign. A new CA is trusted everywhere before it signs, and an old one stays
 //! until nothing uses it. The same steps apply wherever the new CA comes from.
 
-use crate::observed::{Loaded, Seconds};
+use dtkv_operator_decide::observed::{Loaded, Seconds};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,11 +2,11 @@
 //! controller. It evicts like `kubectl drain`, so it respects the disruption budget.
 
 use super::super::objects::Objects;
-use super::super::refusals::{Asked, Refusals};
 use super::in_place;
 use crate::api::Namespaced;
+use crate::cluster::problems::api_server::{Asked, Refusals};
 use crate::machines::Machines;
-use crate::observed::NodeId;
+use dtkv_operator_decide::observed::NodeId;
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;

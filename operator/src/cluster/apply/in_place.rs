@@ -2,7 +2,7 @@
 
 use crate::api::{Kind, Namespaced};
 use crate::failure::Failure;
-use crate::observed::NodeId;
+use dtkv_operator_decide::observed::NodeId;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

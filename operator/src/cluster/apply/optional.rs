@@ -3,10 +3,10 @@
 
 use super::super::build::Blueprint;
 use super::super::objects::Objects;
-use super::super::refusals::{Asked, Refusals};
 use super::metadata::{labels, of_metadata};
 use super::{evictable, in_place};
 use crate::api::Namespaced;
+use crate::cluster::problems::api_server::{Asked, Refusals};
 use crate::machines::Machines;
 use dtkv_crds::names;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};

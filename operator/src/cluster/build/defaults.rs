@@ -1,7 +1,7 @@
 //! Defaults for pods. They are not part of the revision, so a change of them reaches a pod when it is next created.
 
 use super::Blueprint;
-use crate::cluster::validate::is_qualified;
+use crate::cluster::specification::validate::is_qualified;
 use dtkv_crds::names;
 use k8s_openapi::api::core::v1::{ResourceRequirements, TopologySpreadConstraint};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;

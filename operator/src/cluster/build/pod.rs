@@ -1,8 +1,8 @@
 //! Builds the pod of a node.
 
 use super::{Blueprint, tolerations};
-use crate::observed::NodeId;
 use dtkv_crds::{DtKvNode, names};
+use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
     KeyToPath, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,

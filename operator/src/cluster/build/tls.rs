@@ -1,10 +1,10 @@
 //! What a node gets for TLS. Without TLS it gets nothing, so its pod is the same as under earlier operators.
 
 use super::Blueprint;
-use crate::observed::NodeId;
 use dtkv_crds::TlsStage;
 use dtkv_crds::names::{self, ACCESS_FILE, VOLUME_TLS};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
+use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::api::core::v1::{
     ConfigMapProjection, KeyToPath, ProjectedVolumeSource, SecretProjection, Volume, VolumeProjection,
 };

@@ -1,10 +1,10 @@
 //! Deletes the objects of nodes, and sets their zones.
 
 use super::Executor;
-use crate::cluster::{identity, purpose};
+use crate::cluster::{identity, never_served};
 use crate::failure::Failure;
-use crate::observed::NodeId;
 use dtkv_crds::{DtKvCluster, DtKvNode};
+use dtkv_operator_decide::observed::NodeId;
 use kube::ResourceExt;
 use serde_json::json;
 
@@ -13,7 +13,7 @@ impl Executor<'_> {
     /// forever.
     pub(super) async fn delete_node(&self, node: NodeId, cluster: &mut DtKvCluster) -> Result<(), Failure> {
         let object = self.node(node)?;
-        if let Some(generation) = purpose::failed_for(&object, cluster) {
+        if let Some(generation) = never_served::failed_for(&object, cluster) {
             let record = |kept: &mut identity::Kept| {
                 kept.record_failed(node, generation);
                 Ok(())

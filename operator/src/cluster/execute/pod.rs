@@ -4,7 +4,7 @@ use super::Executor;
 use crate::api::Namespaced;
 use crate::cluster::build::Blueprint;
 use crate::failure::Failure;
-use crate::observed::NodeId;
+use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 

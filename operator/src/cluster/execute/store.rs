@@ -3,11 +3,11 @@
 use super::Executor;
 use crate::cluster::identity::Kept;
 use crate::failure::Failure;
-use crate::observed::NodeId;
-use crate::step::Step;
 use dtkv_client::admin::NodeAdmin;
 use dtkv_client::v1::NodeAddress;
 use dtkv_crds::{DtKvCluster, names};
+use dtkv_operator_decide::observed::NodeId;
+use dtkv_operator_decide::step::Step;
 use kube::ResourceExt;
 use std::time::Duration;
 

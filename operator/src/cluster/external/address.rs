@@ -3,9 +3,9 @@
 use super::External;
 use super::services::Services;
 use crate::cluster::objects::Objects;
-use crate::draft;
-use crate::observed::NodeId;
 use dtkv_crds::{External as Wanted, ExternalType, names};
+use dtkv_operator_decide::draft;
+use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt;
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use super::super::objects::Objects;
 use super::super::observe::addresses;
 use crate::context::Context;
-use crate::observed::{Cluster, NodeId};
 use dtkv_client::v1::ExternalAddress;
+use dtkv_operator_decide::observed::{Cluster, NodeId};
 use futures::{StreamExt, stream};
 
 /// Nodes to ask at the same time.

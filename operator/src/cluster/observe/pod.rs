@@ -3,8 +3,8 @@
 use super::process::process;
 use super::seconds;
 use crate::machines::{self, Machine, Machines};
-use crate::observed::{Pod, Seconds};
 use dtkv_crds::names;
+use dtkv_operator_decide::observed::{Pod, Seconds};
 use k8s_openapi::api::core::v1::{Pod as KubePod, PodCondition};
 use kube::ResourceExt;
 

@@ -1,8 +1,8 @@
 //! Finds out whether the process of a pod runs, if its machine reports.
 
 use crate::machines::Machine;
-use crate::observed::Process;
 use dtkv_crds::names;
+use dtkv_operator_decide::observed::Process;
 use k8s_openapi::api::core::v1::Pod;
 
 /// The state of the process of a pod.

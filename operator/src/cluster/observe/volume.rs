@@ -3,9 +3,9 @@
 use super::super::objects::Objects;
 use crate::context::Context;
 use crate::machines::Machines;
-use crate::observed::{Binding, NodeId, Process, Volume};
-use crate::quantity;
 use dtkv_crds::names;
+use dtkv_operator_decide::observed::{Binding, NodeId, Process, Volume};
+use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;

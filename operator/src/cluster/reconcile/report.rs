@@ -2,10 +2,10 @@
 
 use super::{Picture, Reconcile};
 use crate::cluster::execute::Outcome;
-use crate::cluster::refusals::Refusals;
+use crate::cluster::problems::api_server::Refusals;
+use crate::cluster::problems::nodes::Stuck;
 use crate::cluster::security::report::Report;
-use crate::cluster::stuck::Stuck;
-use crate::cluster::{hindrance, status};
+use crate::cluster::{problems, status};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, condition};
 use jiff::Timestamp;
@@ -23,12 +23,12 @@ impl Reconcile<'_> {
         let Picture { objects, wanted, observed, decision, refusals, security, .. } = picture;
         let now = Timestamp::now();
         let stuck = Stuck::of(objects, observed, now);
-        let hindrances = hindrance::all(objects, refusals, &stuck, observed.policy.volume_bytes);
+        let hindrances = problems::all(objects, refusals, &stuck, observed.policy.volume_bytes);
         let security = Report::new(security, self.context, objects);
         security.add_to(decision);
-        hindrance::explain(decision, &stuck, observed.policy.paused);
-        hindrance::hold_ready(decision, refusals, wanted.fault.as_deref());
-        hindrance::degrade(decision, &hindrances);
+        problems::explain(decision, &stuck, observed.policy.paused);
+        problems::hold_ready(decision, refusals, wanted.fault.as_deref());
+        problems::degrade(decision, &hindrances);
         let metrics = &self.context.metrics;
         for (step, violation) in &decision.refused {
             tracing::error!(cluster = self.name, ?step, ?violation, "an invariant prevented this step");

@@ -4,11 +4,11 @@ use super::keeper::{Keeper, owner, seconds};
 use super::secret::{self, Stored};
 use super::trust::Trust;
 use crate::failure::Failure;
-use crate::observed::Seconds;
 use crate::security::DAY;
 use dtkv_crds::names::{self, ANNOTATION_ROTATE_CA};
 use dtkv_credentials::issue::Authority;
 use dtkv_credentials::{CERTIFICATE, KEY};
+use dtkv_operator_decide::observed::Seconds;
 use kube::ResourceExt;
 use std::time::{Duration, SystemTime};
 

@@ -2,9 +2,9 @@
 
 use super::keeper::Keeper;
 use crate::failure::Failure;
-use crate::observed::Seconds;
 use dtkv_crds::names;
 use dtkv_credentials::access_file::Issuer;
+use dtkv_operator_decide::observed::Seconds;
 use serde_json::{Value, json};
 
 const READ_EVERY: Seconds = 60;

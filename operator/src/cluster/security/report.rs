@@ -6,14 +6,14 @@ use crate::api::Namespaced;
 use crate::cluster::objects::Objects;
 use crate::cluster::{apply, status};
 use crate::context::Context;
-use crate::decision::{Condition, Decision, Event, Truth};
-use crate::draft::{list, nodes};
 use crate::failure::Failure;
-use crate::observed::{Loaded, NodeId};
 use crate::security::stage::{QUIET, Wait};
 use crate::security::trust::Phase;
 use dtkv_crds::condition::{self, ACCESS_READY, READY, TLS_DISABLED, TLS_READY};
 use dtkv_crds::{AccessMode, DtKvAccess, TlsMode, TlsStage};
+use dtkv_operator_decide::decision::{Condition, Decision, Event, Truth};
+use dtkv_operator_decide::draft::{list, nodes};
+use dtkv_operator_decide::observed::{Loaded, NodeId};
 use jiff::Timestamp;
 use kube::ResourceExt;
 

@@ -1,11 +1,11 @@
 //! Computes the status of a node.
 
 use super::super::convert;
-use super::super::trouble::Trouble;
-use crate::decision::{Decision, NodeState, NodeStatus};
-use crate::observed::{Cluster, Group, Node, NodeId, Reach};
+use crate::cluster::problems::pod::Trouble;
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvNode, DtKvNodeStatus, GROUPS_LISTED_MAX, HostedGroup, Role, names};
+use dtkv_operator_decide::decision::{Decision, NodeState, NodeStatus};
+use dtkv_operator_decide::observed::{Cluster, Group, Node, NodeId, Reach};
 use jiff::Timestamp;
 
 /// The status of a node, without its permanent fields.

@@ -1,12 +1,12 @@
 use super::*;
-use crate::cluster::tests::{at, empty_cluster};
-use crate::cluster::trouble::Trouble;
-use crate::decision::{
+use crate::cluster::problems::pod::Trouble;
+use crate::cluster::tests::at;
+use dtkv_crds::{DtKvClusterSpec, DtKvNodeSpec, GROUPS_LISTED_MAX, MESSAGE_MAX};
+use dtkv_operator_decide::decision::{
     Condition as Decided, Event, MovePhase, MoveStatus, NodeStatus, Operation, OperationKind,
 };
-use crate::memory::MoveReason;
-use crate::observed::{Node, NodeObject, Pod, Reach, Store};
-use dtkv_crds::{DtKvClusterSpec, DtKvNodeSpec, GROUPS_LISTED_MAX, MESSAGE_MAX};
+use dtkv_operator_decide::memory::MoveReason;
+use dtkv_operator_decide::observed::{Node, NodeObject, Pod, Reach, Store};
 use std::collections::BTreeMap;
 
 fn object() -> DtKvCluster {
@@ -32,7 +32,7 @@ fn node(version: &str) -> Node {
 #[test]
 fn status_does_not_differ_when_nothing_changed() {
     let decision = Decision { conditions: vec![decided(Truth::True)], ..Decision::default() };
-    let (mut object, observed) = (object(), empty_cluster());
+    let (mut object, observed) = (object(), Cluster::empty());
     let first = cluster_status(&object, &observed, &decision, None, at(100));
     object.status = Some(DtKvClusterStatus { cluster_id: Some("id".to_owned()), ..first.clone() });
     let second = cluster_status(&object, &observed, &decision, None, at(200));
@@ -47,7 +47,7 @@ fn status_does_not_differ_when_nothing_changed() {
 
 #[test]
 fn version_is_reported_once_all_nodes_run_it() {
-    let mut observed = empty_cluster();
+    let mut observed = Cluster::empty();
     observed.nodes = BTreeMap::from([(1, node("1")), (2, node("2"))]);
     let mut object = object();
     object.status = Some(DtKvClusterStatus { version: Some("1".to_owned()), ..DtKvClusterStatus::default() });
@@ -60,7 +60,8 @@ fn version_is_reported_once_all_nodes_run_it() {
 
 #[test]
 fn mistakes_in_a_specification_are_reported() {
-    let status = cluster_status(&object(), &empty_cluster(), &Decision::default(), Some("a is wrong"), at(1));
+    let status =
+        cluster_status(&object(), &Cluster::empty(), &Decision::default(), Some("a is wrong"), at(1));
     let valid = condition::get(&status.conditions, condition::VALID).expect("set");
     assert_eq!((valid.status.as_str(), valid.message.as_str()), ("False", "a is wrong"));
 }
@@ -93,7 +94,7 @@ fn fields_that_the_definitions_lack_are_read_off_the_refusal() {
 
 #[test]
 fn a_specification_below_what_exists_says_so() {
-    let mut observed = empty_cluster();
+    let mut observed = Cluster::empty();
     observed.identity.groups = 64;
     let status = cluster_status(&object(), &observed, &Decision::default(), None, at(1));
     let valid = condition::get(&status.conditions, condition::VALID).expect("set");
@@ -103,9 +104,13 @@ fn a_specification_below_what_exists_says_so() {
 
 #[test]
 fn a_size_can_be_taken_back_to_that_of_the_smallest_volume_in_use() {
-    let mut observed = empty_cluster();
+    let mut observed = Cluster::empty();
     let with = |capacity: u64, retired: bool| {
-        let volume = crate::observed::Volume { capacity: capacity << 30, retired, ..Default::default() };
+        let volume = dtkv_operator_decide::observed::Volume {
+            capacity: capacity << 30,
+            retired,
+            ..Default::default()
+        };
         Node { volume: Some(volume), ..node("1") }
     };
     let nodes = [with(20, false), with(10, false), with(5, true), with(0, false)];
@@ -120,7 +125,7 @@ fn a_cluster_shows_what_its_fullest_nodes_have_left() {
         let store = Store { disk_free: disk_free << 30, memory_free, ..Store::default() };
         Node { store: Reach::Answered(store), ..node("1") }
     };
-    let mut observed = empty_cluster();
+    let mut observed = Cluster::empty();
     observed.nodes = (1..).zip([with(9, None), with(3, Some(5 << 20)), with(0, Some(4 << 20))]).collect();
     let status = cluster_status(&object(), &observed, &Decision::default(), None, at(1));
     assert_eq!((status.disk_free.as_deref(), status.memory_free.as_deref()), (Some("3Gi"), Some("4Mi")));
@@ -130,7 +135,7 @@ fn a_cluster_shows_what_its_fullest_nodes_have_left() {
 fn a_node_says_why_its_pod_does_not_run() {
     let object = DtKvNode::new("orders-1", DtKvNodeSpec::new("orders", 1, None));
     let trouble = Trouble { reason: "Unschedulable", message: "too little memory".to_owned() };
-    let status = node_status(&object, 1, &empty_cluster(), &Decision::default(), Some(&trouble), at(1));
+    let status = node_status(&object, 1, &Cluster::empty(), &Decision::default(), Some(&trouble), at(1));
     let ready = condition::get(&status.conditions, condition::READY).expect("set");
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Unschedulable"));
     assert_eq!(ready.message, "too little memory");
@@ -155,10 +160,13 @@ fn the_largest_status_is_small() {
         conditions: vec![decided(Truth::True); 8],
         events: vec![Event { reason: "R", note: long, warning: true }],
         moves: vec![one_move; 1_000],
-        groups: crate::decision::GroupCounts { unhealthy: (0..10_000).collect(), ..Default::default() },
+        groups: dtkv_operator_decide::decision::GroupCounts {
+            unhealthy: (0..10_000).collect(),
+            ..Default::default()
+        },
         ..Decision::default()
     };
-    let status = cluster_status(&object(), &empty_cluster(), &decision, None, at(1));
+    let status = cluster_status(&object(), &Cluster::empty(), &decision, None, at(1));
     let bytes = serde_json::to_vec(&status).expect("JSON").len();
     assert!(bytes < 64 << 10, "{bytes}");
     assert_eq!(status.moves.len(), dtkv_crds::ITEMS_MAX);
@@ -166,12 +174,13 @@ fn the_largest_status_is_small() {
 
 #[test]
 fn a_node_lists_its_groups_and_keeps_them_while_no_node_answers() {
-    let mut observed = empty_cluster();
+    let mut observed = Cluster::empty();
     observed.nodes = BTreeMap::from([(1, node("1"))]);
-    let config = crate::observed::Config { voters: [1].into(), ..Default::default() };
+    let config = dtkv_operator_decide::observed::Config { voters: [1].into(), ..Default::default() };
     for group in 1..=1_000 {
-        let leader = crate::observed::Leader { node: 1, config: config.clone(), ..Default::default() };
-        let view = crate::observed::Group { leader: Some(leader), ..Default::default() };
+        let leader =
+            dtkv_operator_decide::observed::Leader { node: 1, config: config.clone(), ..Default::default() };
+        let view = dtkv_operator_decide::observed::Group { leader: Some(leader), ..Default::default() };
         observed.groups.insert(group, view);
     }
     let mut object = DtKvNode::new("orders-1", DtKvNodeSpec::new("orders", 1, None));
@@ -182,7 +191,7 @@ fn a_node_lists_its_groups_and_keeps_them_while_no_node_answers() {
     assert!(condition::is_true(&status.conditions, condition::READY));
     object.status = Some(status.clone());
     for view in observed.groups.values_mut() {
-        *view = crate::observed::Group::default();
+        *view = dtkv_operator_decide::observed::Group::default();
     }
     assert_eq!(node_status(&object, 1, &observed, &decision, None, at(9)), status);
     assert!(serde_json::to_vec(&status).expect("JSON").len() < 64 << 10);
@@ -200,7 +209,7 @@ fn that_a_node_once_served_stays_known() {
     ] {
         let status = NodeStatus { state, voters, learners: 0, leaders: 0 };
         let decision = Decision { nodes: BTreeMap::from([(1, status)]), ..Decision::default() };
-        let status = node_status(&object, 1, &empty_cluster(), &decision, None, at(1));
+        let status = node_status(&object, 1, &Cluster::empty(), &decision, None, at(1));
         assert_eq!(condition::is_true(&status.conditions, condition::SERVED), has_served, "{state:?}");
         object.status = Some(status);
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::build::pod::USER;
-use crate::users::PodUsers;
+use crate::cluster::build::users::PodUsers;
 use dtkv_crds::names;
 use k8s_openapi::api::core::v1::{ConfigMap, ServicePort};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;

@@ -5,9 +5,9 @@ mod defaults;
 mod rights;
 
 use super::*;
-use crate::observed::Loaded;
 use dtkv_crds::{DtKvAccess, TlsStage, names};
 use dtkv_credentials::{CA, CERTIFICATE, Credentials, Files, KEY, TOKEN, fingerprint};
+use dtkv_operator_decide::observed::Loaded;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 

@@ -1,0 +1,130 @@
+use crate::decide::decide;
+use crate::decision::Truth;
+use crate::observed::{
+    Cluster, Config, Group, Identity, Leader, Node, NodeId, NodeObject, Peer, Pod, Process, Reach, Recorded,
+    Replica, Store, Volume,
+};
+
+const NOW: u64 = 10_000;
+const SIZE: u64 = 10 << 30;
+
+fn node(id: NodeId) -> Node {
+    let incarnation = format!("disk-{id}");
+    let recorded = Recorded { volume: Some("v".to_owned()), incarnation: Some(incarnation.clone()) };
+    Node {
+        object: Some(NodeObject { recorded, ..NodeObject::default() }),
+        pod: Some(Pod {
+            revision: "r".to_owned(),
+            ready_since: Some(1),
+            process: Process::Runs,
+            ..Pod::default()
+        }),
+        volume: Some(Volume {
+            uid: "v".to_owned(),
+            cluster_id: Some("c".to_owned()),
+            capacity: SIZE,
+            requested: SIZE,
+            ..Volume::default()
+        }),
+        store: Reach::Answered(Store {
+            cluster_id: Some("c".to_owned()),
+            node_id: id,
+            incarnation,
+            replicas: 1,
+            knows: (1..=3).filter(|other| *other != id).collect(),
+            ..Store::default()
+        }),
+    }
+}
+
+/// Three nodes with one group, and everything as specified.
+fn cluster() -> Cluster {
+    let config = Config { index: 1, committed: true, voters: [1, 2, 3].into(), ..Config::default() };
+    let peer = Peer { matched: 9, contact_ms: 1 };
+    let leader =
+        Leader { node: 1, config: config.clone(), commit: 9, peers: [(2, peer), (3, peer)].into(), bytes: 1 };
+    let replica = Replica { config, leader: Some(1), ready: true, ..Replica::default() };
+    let replicas = (1..=3).map(|id| (id, replica.clone())).collect();
+    let mut cluster = Cluster::empty();
+    cluster.policy.groups = 1;
+    cluster.now = NOW;
+    cluster.identity = Identity {
+        cluster_id: Some("c".to_owned()),
+        bootstrapped: true,
+        next_node_id: 4,
+        groups: 1,
+        ..Identity::default()
+    };
+    cluster.nodes = (1..=3).map(|id| (id, node(id))).collect();
+    cluster.groups = [(1, Group { leader: Some(leader), replicas })].into();
+    cluster
+}
+
+/// Status, reason and message of the condition after a change.
+fn ready(change: impl FnOnce(&mut Cluster)) -> (Truth, &'static str, String) {
+    let mut cluster = cluster();
+    change(&mut cluster);
+    let conditions = decide(&cluster).conditions;
+    let ready =
+        conditions.into_iter().find(|condition| condition.kind == "Ready").expect("it is always there");
+    (ready.status, ready.reason, ready.message)
+}
+
+fn is_not_ready(reason: &str, message: &str, change: impl FnOnce(&mut Cluster)) {
+    let (status, found, said) = ready(change);
+    assert_eq!((status, found), (Truth::False, reason), "{said}");
+    assert!(said.contains(message), "{said}");
+}
+
+fn pod(cluster: &mut Cluster, id: NodeId) -> &mut Pod {
+    cluster.nodes.get_mut(&id).and_then(|node| node.pod.as_mut()).expect("a pod")
+}
+
+#[test]
+fn a_cluster_that_is_as_specified_is_ready() {
+    assert_eq!(ready(|_| ()).0, Truth::True);
+}
+
+#[test]
+fn every_difference_from_the_specification_is_named() {
+    is_not_ready("NotBootstrapped", "", |cluster| cluster.identity.bootstrapped = false);
+    is_not_ready("NodesNotReady", "node 2", |cluster| pod(cluster, 2).ready_since = None);
+    is_not_ready("Scaling", "has 3 nodes, and 5 are specified", |cluster| cluster.policy.nodes = 5);
+    is_not_ready("AddingGroups", "1 of 4 groups", |cluster| cluster.policy.groups = 4);
+    is_not_ready("ChangingReplicas", "groups 1 do not have 5", |cluster| cluster.policy.replicas = 5);
+    is_not_ready("RollingUpdate", "node 3", |cluster| pod(cluster, 3).revision = "old".to_owned());
+    is_not_ready("ResizingVolumes", "20Gi", |cluster| cluster.policy.volume_bytes = 2 * SIZE);
+}
+
+#[test]
+fn lasting_states_that_harm_no_client_do_not_count() {
+    let old = |cluster: &mut Cluster| pod(cluster, 3).revision = "old".to_owned();
+    let ready_with = |change: &dyn Fn(&mut Cluster)| assert_eq!(ready(change).0, Truth::True);
+    ready_with(&|cluster| {
+        old(cluster);
+        cluster.policy.upgrade.automatic = false;
+    });
+    ready_with(&|cluster| {
+        old(cluster);
+        cluster.policy.upgrade.max_nodes = Some(2);
+    });
+    ready_with(&|cluster| cluster.policy.paused = true);
+    ready_with(&|cluster| cluster.policy.volume_bytes = SIZE / 2);
+}
+
+#[test]
+fn a_paused_cluster_names_the_pause_as_the_cause() {
+    is_not_ready("Paused", "5 are specified; spec.paused", |cluster| {
+        cluster.policy.nodes = 5;
+        cluster.policy.paused = true;
+    });
+}
+
+#[test]
+fn a_node_that_only_the_operator_cannot_reach_is_unknown() {
+    let silence = |cluster: &mut Cluster| {
+        cluster.nodes.get_mut(&2).expect("a node").store = Reach::Silent;
+    };
+    let (status, reason, _) = ready(silence);
+    assert_eq!((status, reason), (Truth::Unknown, "NodesSilent"));
+}

@@ -1,0 +1,102 @@
+//! The operations of a reconcile, in their order.
+
+mod phase;
+mod report;
+
+use crate::decision::Decision;
+use crate::draft::Draft;
+use crate::facts::Facts;
+use crate::observed::Cluster;
+use crate::ops::{Outcome, balance::*, cluster::*, groups::*, nodes::*, scaling::*, zones::*};
+use Runs::{Always, AtRest, Beside, First, InTurn};
+use phase::Phase::{self, Bootstrap, Leaderless, Normal, Recovery};
+
+/// Every operation, the most urgent first. `status.operation` shows the first one that is working or blocked.
+#[rustfmt::skip]
+const OPERATIONS: &[Operation] = &[
+    // operation                         phases                            runs
+    (pause::run,                         ALL,                              First),
+    (record_identity::run,               ALL,                              First),
+
+    (maintain_nodes::run,                ALL,                              Always),
+    (delete_retired_nodes::run,          ALL,                              Always),
+    (advance_moves::run,                 &[Recovery, Bootstrap, Normal],   Always),
+
+    (adopt_nodes::run,                   ALL,                              Beside),
+    (replace_lost_nodes::run,            &[Bootstrap, Normal],             Beside),
+    (keep_needed_nodes::run,             &[Bootstrap, Normal],             InTurn),
+    (drain_on_request::run,              &[Bootstrap, Normal],             InTurn),
+    (resume_removals::run,               &[Bootstrap, Normal],             InTurn),
+    (remove_stranded_nodes::run,         &[Bootstrap, Normal],             InTurn),
+    (scale_out::run,                     &[Bootstrap, Normal],             InTurn),
+    (scale_in::run,                      &[Bootstrap, Normal],             InTurn),
+
+    (restart_broken_pods::run,           ALL,                              Beside),
+    (find_groups::run,                   &[Recovery],                      Beside),
+    (create_groups::run,                 &[Bootstrap, Leaderless, Normal], Beside),
+    (await_leaders::run,                 &[Leaderless],                    Always),
+    (drain_nodes::run,                   &[Normal],                        Beside),
+    (remove_nodes::run,                  &[Bootstrap, Normal],             Beside),
+
+    (resize_groups::run,                 &[Normal],                        InTurn),
+    (lay_out_groups::run,                &[Recovery, Bootstrap, Normal],   AtRest),
+    (repair_zones::run,                  &[Normal],                        InTurn),
+    (roll_out::run,                      &[Normal],                        InTurn),
+    (carry_out_rebalances::run,          &[Leaderless, Normal],            Beside),
+    (balance_replicas::run,              &[Normal],                        InTurn),
+    (balance_leaders::run,               &[Normal],                        AtRest),
+
+    // Last, because a step that the API server refuses must not hold up any other.
+    (record_zones::run,                  ALL,                              Always),
+    (choose_zones::run,                  ALL,                              Always),
+    (relocate_nodes::run,                ALL,                              Always),
+    (forget_failed_nodes::run,           ALL,                              Always),
+];
+
+type Operation = (fn(&mut Draft) -> Outcome, &'static [Phase], Runs);
+
+const ALL: &[Phase] = &[Recovery, Bootstrap, Leaderless, Normal];
+
+/// When an operation runs in its phases, and which others wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Runs {
+    /// Always, and nothing below runs until it is idle.
+    First,
+    /// Always, and nothing waits for it.
+    Always,
+    /// Always. While it works, those below wait that run `InTurn` or `AtRest`.
+    Beside,
+    /// While none above works. While it works, those below wait that run `InTurn` or `AtRest`.
+    InTurn,
+    /// The same, but only while no group changes its members.
+    AtRest,
+}
+
+/// Decides on the next steps of a cluster. Depends on nothing but its argument.
+pub fn decide(cluster: &Cluster) -> Decision {
+    let facts = Facts::of(cluster);
+    let mut draft = Draft::new(&facts);
+    if !cluster.deleting {
+        operate(&mut draft, Phase::of(&facts));
+    }
+    report::conclude(draft)
+}
+
+fn operate(draft: &mut Draft, phase: Phase) {
+    for (run, _, runs) in OPERATIONS.iter().filter(|(_, phases, _)| phases.contains(&phase)) {
+        let may_run = match runs {
+            First | Always | Beside => true,
+            InTurn => !draft.is_busy(),
+            AtRest => !draft.is_busy() && !draft.is_moving(),
+        };
+        if !may_run {
+            continue;
+        }
+        let outcome = run(draft);
+        let ends = *runs == First && outcome != Outcome::Idle;
+        draft.record(outcome, *runs != Always);
+        if ends {
+            return;
+        }
+    }
+}

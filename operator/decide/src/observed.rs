@@ -1,0 +1,430 @@
+//! One cluster as the operator observes it: plain data, read in every reconcile from the API server and from the store
+//! itself, never from a cache.
+
+mod empty;
+mod loaded;
+
+pub use loaded::{Clients, Loaded};
+
+use crate::memory::Memory;
+use crate::policy::{Policy, ZoneRule};
+use crate::rebalance::Rebalance;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A store node's id; ids begin at 1 and are never reused.
+pub type NodeId = u64;
+/// A group's id; ids begin at 1.
+pub type GroupId = u32;
+/// Seconds since the Unix epoch, or a duration. Only compared with times of the same clock.
+pub type Seconds = u64;
+
+/// A follower that lacks at most this many entries counts as caught up.
+pub const CAUGHT_UP_ENTRIES: u64 = 1_000;
+/// A member is unhealthy after this time without contact between its node and the leader's. Nodes ping each other
+/// twice a second, which also counts for parked groups.
+pub const CONTACT_MS: u64 = 5_000;
+
+/// After so many nodes in a row that were created and removed without ever having served, no more are created.
+pub const FAILED_NODES_MAX: usize = 3;
+
+/// One cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Cluster {
+    /// Name of the object.
+    pub name: String,
+    /// The specification.
+    pub policy: Policy,
+    /// The object is being deleted.
+    pub deleting: bool,
+    /// The parts of the status that are written once, or only increase.
+    pub identity: Identity,
+    /// The epoch that this operator's calls carry.
+    pub epoch: u64,
+    /// All nodes that have an object, a pod or a volume.
+    pub nodes: BTreeMap<NodeId, Node>,
+    /// All groups that are specified, recorded or reported by a replica.
+    pub groups: BTreeMap<GroupId, Group>,
+    /// Zones in which the cluster may have nodes; empty when machines have no zones.
+    pub zones: BTreeSet<String>,
+    /// What else Kubernetes says of the places of nodes.
+    pub ground: Ground,
+    /// The rebalance objects of this cluster, by name.
+    pub rebalances: BTreeMap<String, Rebalance>,
+    /// Notes of this operator's earlier reconciles. Losing them costs time, never safety.
+    pub memory: Memory,
+    /// The time of the observation.
+    pub now: Seconds,
+}
+
+/// Facts about machines and storage, apart from the zones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ground {
+    /// The operator's role does not permit it to read machines, so zones are not known.
+    pub are_machines_forbidden: bool,
+    /// New volumes are bound before their pods are scheduled, in a zone that the storage driver chooses.
+    pub do_volumes_choose: bool,
+    /// Pods are pinned to the zone of their node. A template with its own node affinity replaces that.
+    pub are_pods_pinned: bool,
+}
+
+/// What the cluster's status records permanently.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Identity {
+    /// Set once.
+    pub cluster_id: Option<String>,
+    /// Every group of the first layout had a leader.
+    pub bootstrapped: bool,
+    /// The lowest id that no node has had.
+    pub next_node_id: NodeId,
+    /// Groups `1..=groups` exist and are never bootstrapped again.
+    pub groups: u32,
+    /// The layout whose groups are being created now.
+    pub layout: Option<LayoutRecord>,
+    /// Nodes that were created for the current specification and removed without ever having served. Empty once a
+    /// newer node serves.
+    pub failed: BTreeSet<NodeId>,
+}
+
+/// The input of a layout of new groups, recorded before the first of them is created, so that another operator computes
+/// the same layout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LayoutRecord {
+    /// The first group of it.
+    pub first: GroupId,
+    /// The last group of it.
+    pub last: GroupId,
+    /// Voters of each group.
+    pub replicas: u32,
+    /// The zone rule at that time.
+    pub rule: ZoneRule,
+    /// The nodes that take them, with their zones and loads at that time.
+    pub nodes: Vec<LayoutNode>,
+    /// Of the resulting layout. If a later result differs, nothing is created.
+    pub hash: String,
+}
+
+/// A node of a layout.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LayoutNode {
+    /// The node.
+    pub node: NodeId,
+    /// Its zone.
+    pub zone: Option<String>,
+    /// Replicas that it had before.
+    pub replicas: u32,
+    /// Groups that it led before.
+    pub leaders: u32,
+}
+
+/// One store node, as far as it exists.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Node {
+    /// The `DtKvNode` object, whose spec says what is to happen with the node.
+    pub object: Option<NodeObject>,
+    /// Its pod.
+    pub pod: Option<Pod>,
+    /// Its volume claim.
+    pub volume: Option<Volume>,
+    /// The answer of its process.
+    pub store: Reach<Store>,
+}
+
+/// The `DtKvNode` object.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeObject {
+    /// Zone that the node is pinned to.
+    pub zone: Option<String>,
+    /// The node is to have no replicas.
+    pub offline: bool,
+    /// The node is to lead no group.
+    pub evict_leaders: bool,
+    /// The lost node that this one replaces.
+    pub replaces: Option<NodeId>,
+    /// It was made for a volume that was found, so the node may have replicas that no status records.
+    pub adopted: bool,
+    /// An annotation asks to drain the node and to keep it in the cluster.
+    pub drain_requested: bool,
+    /// An annotation asks to remove this node first when the cluster shrinks.
+    pub remove_first: bool,
+    /// It was created for the current specification, and the node has never had a serving replica.
+    pub never_served: bool,
+    /// The object is being deleted.
+    pub deleting: bool,
+    /// Written once.
+    pub recorded: Recorded,
+}
+
+/// The disk of a node, as its status records it. Any other disk under the same id has lost the node's data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recorded {
+    /// Uid of the volume claim.
+    pub volume: Option<String>,
+    /// Incarnation of the disk.
+    pub incarnation: Option<String>,
+}
+
+/// A pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pod {
+    /// Guard of every deletion.
+    pub uid: String,
+    /// Names the template that it was made of.
+    pub revision: String,
+    /// When it was created.
+    pub created: Seconds,
+    /// Since when it is ready.
+    pub ready_since: Option<Seconds>,
+    /// Since when it is not ready, unless it is.
+    pub unready_since: Option<Seconds>,
+    /// Whether its process runs.
+    pub process: Process,
+    /// It is being deleted.
+    pub terminating: bool,
+    /// It has ended, and Kubernetes will not restart it.
+    pub finished: bool,
+    /// Its machine is cordoned.
+    pub cordoned: bool,
+    /// Its machine no longer exists.
+    pub machine_gone: bool,
+    /// Zone of its machine.
+    pub zone: Option<String>,
+    /// The only zone that it may run in.
+    pub pinned_to: Option<String>,
+    /// Since when it waits for a machine. `None` for a pod that has one.
+    pub unplaced_since: Option<Seconds>,
+}
+
+/// The state of a pod's process, as its machine reports it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Process {
+    /// It runs, ready or not.
+    Runs,
+    /// It does not run: the pod waits for a machine, an image or a volume, or crashes repeatedly.
+    Absent,
+    /// Kubernetes has no contact with the machine. It reports the pod as not ready, but the process may serve.
+    #[default]
+    Unknown,
+}
+
+/// A volume claim.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Volume {
+    /// Guard of every deletion.
+    pub uid: String,
+    /// The cluster that it was created for.
+    pub cluster_id: Option<String>,
+    /// Its node was removed: it is kept for the user and never used again.
+    pub retired: bool,
+    /// The claim is lost, or its disk belongs to a machine that no longer exists.
+    pub lost: bool,
+    /// It is being deleted.
+    pub terminating: bool,
+    /// Its size in bytes; 0 while unknown.
+    pub capacity: u64,
+    /// Requested bytes.
+    pub requested: u64,
+    /// Its storage class lets it grow.
+    pub expandable: bool,
+    /// The one zone that it is bound to.
+    pub zone: Option<String>,
+    /// Zones in which it can be used; empty if all, or if they are unknown.
+    pub zones: BTreeSet<String>,
+    /// Whether it is bound.
+    pub binding: Binding,
+}
+
+/// Whether a volume claim has a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Binding {
+    /// It waits for a pod, or its state is unknown.
+    #[default]
+    Open,
+    /// It will be bound without a pod.
+    Awaited,
+    /// It is bound, and its zones are known.
+    Bound,
+}
+
+/// The result of a request to a node. `Silent` is distinct from an empty answer: unknown is not absent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Reach<T> {
+    /// The answer.
+    Answered(T),
+    /// No answer, or no address to ask.
+    #[default]
+    Silent,
+}
+
+impl<T> Reach<T> {
+    /// The answer, if there was one.
+    pub fn answer(&self) -> Option<&T> {
+        match self {
+            Reach::Answered(answer) => Some(answer),
+            Reach::Silent => None,
+        }
+    }
+}
+
+/// The state that a store process reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store {
+    /// `None` before it joined a cluster.
+    pub cluster_id: Option<String>,
+    /// Its own id.
+    pub node_id: NodeId,
+    /// Random id of its disk, new with every empty one.
+    pub incarnation: String,
+    /// Version of the binary.
+    pub version: String,
+    /// The highest operator epoch that it has seen.
+    pub epoch: u64,
+    /// It takes no new replicas.
+    pub draining: bool,
+    /// It hands its leaderships over and takes none.
+    pub evicting: bool,
+    /// Replicas that it has, running or not.
+    pub replicas: u32,
+    /// Groups that it leads.
+    pub leaders: u32,
+    /// Free bytes of its disk; 0 while unknown.
+    pub disk_free: u64,
+    /// Its disk is nearly full, so it refuses writes that need more space.
+    pub disk_low: bool,
+    /// Memory that it has left; `None` without a limit.
+    pub memory_free: Option<u64>,
+    /// Its memory is nearly full, so it refuses writes that need more.
+    pub memory_low: bool,
+    /// States of replicas that it has replaced, and keeps until a person removes them.
+    pub states_set_aside: u32,
+    /// Other nodes whose addresses it knows.
+    pub knows: BTreeSet<NodeId>,
+    /// Removed nodes that it never talks to again.
+    pub tombstones: BTreeSet<NodeId>,
+    /// Its certificates and access rules.
+    pub loaded: Box<Loaded>,
+}
+
+/// One group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// The answer of its leader, which a quorum has confirmed during this observation. `None` without such a leader.
+    pub leader: Option<Leader>,
+    /// The replica of each node that reports one. A node that answered and is not in here has none.
+    pub replicas: BTreeMap<NodeId, Replica>,
+}
+
+impl Group {
+    /// The configuration of the leader, or else the newest that a replica reports. A replica that was just created
+    /// reports none, with index 0 like the first real one.
+    pub fn config(&self) -> Option<&Config> {
+        let reported = self.replicas.values().map(|replica| &replica.config);
+        let newest = || reported.max_by_key(|config| (!config.voters.is_empty(), config.index));
+        self.leader.as_ref().map(|leader| &leader.config).or_else(newest)
+    }
+
+    /// The replicas of its members.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, &Replica)> {
+        let config = self.config();
+        let all = self.replicas.iter().map(|(node, replica)| (*node, replica));
+        all.filter(move |(node, _)| config.is_some_and(|config| config.names(*node)))
+    }
+
+    /// Whether its members differ without a majority that agrees.
+    pub fn is_disputed(&self) -> bool {
+        self.members().any(|(_, replica)| replica.doubt == Some(Doubt::Disputed))
+    }
+
+    /// Whether the state on a node may be wrong. In a dispute that is true of all: a move would copy one of the states
+    /// and give it a majority, or destroy the right one.
+    pub fn doubts(&self, node: NodeId) -> bool {
+        self.is_disputed() || self.replicas.get(&node).is_some_and(|replica| replica.doubt.is_some())
+    }
+}
+
+/// The members of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Config {
+    /// Its log index; the guard of the next change.
+    pub index: u64,
+    /// It is committed.
+    pub committed: bool,
+    /// Voters; in a joint configuration the new ones.
+    pub voters: BTreeSet<NodeId>,
+    /// Learners, which do not vote.
+    pub learners: BTreeSet<NodeId>,
+    /// The old voters of a joint configuration; empty otherwise.
+    pub outgoing: BTreeSet<NodeId>,
+}
+
+impl Config {
+    /// Whether a node is a member of any kind.
+    pub fn names(&self, node: NodeId) -> bool {
+        self.voters.contains(&node) || self.learners.contains(&node) || self.outgoing.contains(&node)
+    }
+}
+
+/// The state of a group, as its confirmed leader reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Leader {
+    /// The node that leads.
+    pub node: NodeId,
+    /// Its configuration.
+    pub config: Config,
+    /// The last committed index.
+    pub commit: u64,
+    /// Progress of every other member.
+    pub peers: BTreeMap<NodeId, Peer>,
+    /// Bytes of the tree and of the log.
+    pub bytes: u64,
+}
+
+/// Another member, as the leader sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Peer {
+    /// The last index that it has.
+    pub matched: u64,
+    /// Milliseconds since the last contact with its node; `u64::MAX` if there was none.
+    pub contact_ms: u64,
+}
+
+/// A node's replica of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Replica {
+    /// The configuration that it knows.
+    pub config: Config,
+    /// The node that it follows.
+    pub leader: Option<NodeId>,
+    /// It serves.
+    pub ready: bool,
+    /// Why it counts in no quorum: it has stopped, or its disk went back in time.
+    pub failure: Option<String>,
+    /// Why its state may be wrong, if anything was found.
+    pub doubt: Option<Doubt>,
+    /// Bytes of the tree and of the log.
+    pub bytes: u64,
+}
+
+/// What a check of a replica's state has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// It is wrong, for this reason. The replica votes, and copies the state of another by itself.
+    Damaged(String),
+    /// The replicas differ, and only a person can say which one is right.
+    Disputed,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_without_a_configuration_hides_none() {
+        let replica = |voters: &[u64]| {
+            let config = Config { voters: voters.iter().copied().collect(), ..Config::default() };
+            Replica { config, ..Replica::default() }
+        };
+        let replicas = [(1, replica(&[1, 2])), (2, replica(&[]))].into();
+        let group = Group { replicas, ..Group::default() };
+        assert_eq!(group.config().map(|config| config.voters.len()), Some(2));
+    }
+}

@@ -1,0 +1,37 @@
+//! The observation that tests of this crate and of the operator start from.
+
+use super::{Cluster, Identity};
+use crate::policy::{Policy, RebalancePolicy, RecoveryPolicy, UpgradePolicy, ZoneRule};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Cluster {
+    /// A cluster named `orders` without any objects, for tests.
+    pub fn empty() -> Cluster {
+        Cluster {
+            name: "orders".to_owned(),
+            policy: Policy {
+                nodes: 3,
+                groups: 16,
+                replicas: 3,
+                volume_bytes: 10 << 30,
+                delete_scaled_volumes: false,
+                zones: ZoneRule::Preferred,
+                rebalance: RebalancePolicy::default(),
+                upgrade: UpgradePolicy::default(),
+                recovery: RecoveryPolicy::default(),
+                paused: false,
+                revision: "r".to_owned(),
+            },
+            deleting: false,
+            identity: Identity::default(),
+            epoch: 0,
+            nodes: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            zones: BTreeSet::new(),
+            ground: Default::default(),
+            rebalances: BTreeMap::new(),
+            memory: crate::memory::Memory::default(),
+            now: 1,
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The operations: one file each, named by its verb, in a folder for its subject. `run` looks at the facts, adds steps
+//! to the draft and returns an [`Outcome`]; the list in [`crate::decide`] says when it runs. What several operations
+//! need is in `shared`.
+
+mod outcome;
+pub(crate) mod shared;
+
+pub(crate) mod balance;
+pub(crate) mod cluster;
+pub(crate) mod groups;
+pub(crate) mod nodes;
+pub(crate) mod scaling;
+pub(crate) mod zones;
+
+pub use outcome::{Activity, Outcome};

@@ -1,0 +1,4 @@
+//! Operations on the cluster as a whole.
+
+pub mod pause;
+pub mod record_identity;

@@ -1,0 +1,23 @@
+//! Changes nothing while the cluster is paused, or once another operator is in charge.
+
+use crate::decision::OperationKind::Frozen;
+use crate::draft::Draft;
+use crate::ops::Outcome;
+use crate::planted::{Mistake, has};
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    let cluster = draft.cluster();
+    let mut epochs = cluster.nodes.values().filter_map(|node| node.store.answer()).map(|store| store.epoch);
+    let newer = epochs.find(|epoch| *epoch > cluster.epoch);
+    if let Some(epoch) = newer.filter(|_| !has(Mistake::EpochIgnored)) {
+        let waiting_for = format!(
+            "this process to end: a node has seen epoch {epoch}, and this operator has {}",
+            cluster.epoch
+        );
+        return Outcome::blocked(Frozen, "another operator is in charge", waiting_for);
+    }
+    if cluster.policy.paused {
+        return Outcome::blocked(Frozen, "paused", "spec.paused to be false");
+    }
+    Outcome::Idle
+}

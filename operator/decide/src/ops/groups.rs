@@ -1,0 +1,8 @@
+//! Operations that create groups and change their members.
+
+pub mod advance_moves;
+pub mod await_leaders;
+pub mod create_groups;
+pub mod find_groups;
+pub mod lay_out_groups;
+pub mod resize_groups;

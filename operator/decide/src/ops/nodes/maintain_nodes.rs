@@ -1,0 +1,139 @@
+//! Gives every node its volume, its pod, its place in the cluster and the addresses of the other nodes, and applies the
+//! node's object to its process.
+
+use crate::decision::Problem;
+use crate::draft::Draft;
+use crate::facts::NodeFacts;
+use crate::observed::{Node, NodeId, NodeObject, Seconds, Store, Volume};
+use crate::ops::Outcome;
+use crate::ops::shared::volumes;
+use crate::quantity;
+use crate::step::{PodDeletion, Step};
+use std::collections::BTreeSet;
+
+/// How long a node leads nothing after one call.
+const EVICTION_TTL_MS: u64 = 300_000;
+/// How often the call is repeated.
+const EVICTION_RENEWAL: Seconds = 60;
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    let cluster = draft.cluster();
+    for (&id, facts) in &draft.facts.nodes {
+        let node = &cluster.nodes[&id];
+        if let Some(object) = node.object.as_ref().filter(|object| !object.deleting) {
+            objects(draft, id, node, object, *facts);
+            process(draft, id, node, object, *facts);
+        }
+    }
+    draft.memory.evictions.retain(|id, _| cluster.nodes.contains_key(id));
+    Outcome::Idle
+}
+
+fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, facts: NodeFacts) {
+    let leaves = draft.facts.has_tombstone(id) || (facts.departing && facts.blank);
+    match &node.volume {
+        None if !leaves && !facts.lost => {
+            draft.take(Step::CreateVolume { node: id });
+        }
+        Some(volume) if !leaves && !facts.lost && object.recorded.volume.is_none() => {
+            draft.take(Step::RecordVolume { node: id, uid: volume.uid.clone() });
+        }
+        _ => {}
+    }
+    match (&node.pod, &node.volume) {
+        (Some(pod), _) if (pod.finished || pod.machine_gone) && !pod.terminating => {
+            let uid = pod.uid.clone();
+            draft.take(Step::DeletePod { node: id, uid, why: PodDeletion::Finished });
+        }
+        (None, Some(_)) if !facts.lost && !leaves && !volumes::decides(draft, id) => {
+            draft.take(Step::CreatePod { node: id });
+        }
+        _ => {}
+    }
+    if let Some(volume) = &node.volume {
+        expand(draft, id, volume, facts);
+    }
+}
+
+fn expand(draft: &mut Draft, id: NodeId, volume: &Volume, facts: NodeFacts) {
+    let bytes = draft.cluster().policy.volume_bytes;
+    if volume.requested >= bytes || facts.lost || facts.departing {
+        return;
+    }
+    if volume.expandable {
+        draft.take(Step::ExpandVolume { node: id, bytes });
+        return;
+    }
+    if volume.capacity >= bytes {
+        return;
+    }
+    let size = quantity::of_bytes(bytes);
+    let note = format!(
+        "the storage class of the volume of node {id} does not let it grow to {size}; spec.storage.size can be set \
+         back to what status.volumeSize says"
+    );
+    draft.raise(Problem::VolumeCannotGrow, note);
+}
+
+fn process(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, facts: NodeFacts) {
+    let Some(store) = node.store.answer().filter(|store| store.node_id == id) else { return };
+    if facts.lost || draft.facts.has_tombstone(id) {
+        return;
+    }
+    if object.recorded.incarnation.is_none() {
+        let incarnation = store.incarnation.clone();
+        draft.take(Step::RecordIncarnation { node: id, incarnation });
+    }
+    if store.cluster_id.is_none() {
+        if object.recorded.incarnation.is_some() {
+            draft.take(Step::Join { node: id });
+        }
+        return;
+    }
+    if !facts.joined {
+        return;
+    }
+    let others = strangers(draft, id, store);
+    if !others.is_empty() {
+        draft.take(Step::AddNodes { node: id, others });
+    }
+    if store.draining != object.offline {
+        draft.take(Step::SetDraining { node: id, draining: object.offline });
+    }
+    let lead_nothing = object.evict_leaders || object.offline || is_early_eviction(draft, facts);
+    evict(draft, id, store, lead_nothing);
+}
+
+/// Nodes that have joined, have no tombstone, and are not known to this one.
+fn strangers(draft: &Draft, id: NodeId, store: &Store) -> BTreeSet<NodeId> {
+    let wanted = |other: &NodeId| {
+        *other != id
+            && !store.knows.contains(other)
+            && !store.tombstones.contains(other)
+            && !draft.facts.has_tombstone(*other)
+    };
+    draft.facts.nodes.iter().filter(|(_, facts)| facts.joined).map(|(id, _)| *id).filter(wanted).collect()
+}
+
+/// Whether the machine is about to be drained: leaders move before the pod is evicted, if other nodes can lead.
+fn is_early_eviction(draft: &Draft, facts: NodeFacts) -> bool {
+    facts.cordoned && draft.facts.picture.sites.values().any(|site| site.leads)
+}
+
+fn evict(draft: &mut Draft, id: NodeId, store: &Store, lead_nothing: bool) {
+    let now = draft.cluster().now;
+    if !lead_nothing {
+        if store.evicting {
+            draft.take(Step::EvictLeaders { node: id, ttl_ms: 0 });
+        }
+        draft.memory.evictions.remove(&id);
+        draft.memory.evicting_since.remove(&id);
+        return;
+    }
+    draft.memory.evicting_since.entry(id).or_insert(now);
+    let last = draft.memory.evictions.get(&id).copied();
+    let due = last.is_none_or(|last| now >= last + EVICTION_RENEWAL);
+    if (due || !store.evicting) && draft.take(Step::EvictLeaders { node: id, ttl_ms: EVICTION_TTL_MS }) {
+        draft.memory.evictions.insert(id, now);
+    }
+}

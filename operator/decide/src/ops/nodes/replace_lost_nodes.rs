@@ -1,0 +1,111 @@
+//! Gives up lost nodes, one at a time. Their groups then get replicas on other nodes, and `scale_out` creates a
+//! successor with a new id.
+
+use crate::decision::OperationKind::Replace;
+use crate::decision::Problem;
+use crate::draft::{Draft, nodes};
+use crate::facts::NodeFacts;
+use crate::observed::NodeId;
+use crate::ops::Outcome;
+use crate::ops::shared::nodes::is_gone;
+use crate::step::Step;
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    note_absences(draft);
+    let candidates = candidates(draft);
+    // A node that waits for another one to return must not keep that one from being given up.
+    let free = candidates.iter().find(|id| obstacle(draft, **id).is_none());
+    let Some(&next) = free.or(candidates.first()) else { return Outcome::Idle };
+    if let Some(why) = obstacle(draft, next) {
+        let text = format!("node {next} is lost and is not replaced: {why}");
+        return Outcome::Stuck(Problem::ReplacementHeld, text);
+    }
+    draft.warn("NodeLost", format!("node {next} is lost for good; its groups get replicas on other nodes"));
+    draft.begin(Replace, format!("give up node {next}"), Step::SetOffline { node: next, offline: true })
+}
+
+/// Notes since when each node is down.
+fn note_absences(draft: &mut Draft) {
+    let now = draft.cluster().now;
+    for (&id, node) in &draft.facts.nodes {
+        if !node.is_down() && !node.lost {
+            draft.memory.down_since.remove(&id);
+            continue;
+        }
+        let pod = draft.cluster().nodes[&id].pod.as_ref();
+        let reported = pod.and_then(|pod| pod.unready_since).unwrap_or(now);
+        let since = draft.memory.down_since.entry(id).or_insert(reported.min(now));
+        *since = (*since).min(reported);
+    }
+    let facts = draft.facts;
+    draft.memory.down_since.retain(|id, _| facts.nodes.contains_key(id));
+}
+
+/// Lost nodes that may be given up now: first those without replicas, then those without a disk.
+fn candidates(draft: &Draft) -> Vec<NodeId> {
+    let facts = draft.facts;
+    let replaced = facts.nodes.values().filter(|node| node.offline && node.lost).count();
+    let has_room = replaced < draft.cluster().policy.recovery.replacements.max(1) as usize || is_stuck(draft);
+    // A node without replicas costs nothing, and the removal of its predecessor may wait for a successor.
+    let is_free = |id: &NodeId| {
+        let object = draft.cluster().nodes[id].object.as_ref();
+        let predecessor = object.and_then(|object| object.replaces);
+        !facts.is_named(*id) || predecessor.is_some_and(|node| facts.nodes.contains_key(&node))
+    };
+    let is_candidate =
+        |id: &NodeId| is_gone(draft, *id) && !facts.nodes[id].offline && (has_room || is_free(id));
+    let mut candidates: Vec<NodeId> = facts.nodes.keys().copied().filter(is_candidate).collect();
+    candidates.sort_by_key(|id| (facts.is_named(*id), !facts.nodes[id].lost, *id));
+    candidates
+}
+
+/// Whether the replicas of the nodes that are being replaced have nowhere to go, so that another node is needed.
+fn is_stuck(draft: &Draft) -> bool {
+    let board = draft.board();
+    let nowhere = |(id, _): (&NodeId, &NodeFacts)| {
+        let mut hosted = draft.facts.hosted.get(id).into_iter().flatten();
+        hosted.all(|group| board.best_target(*group, Some(*id), |_| false).is_none())
+    };
+    let mut replaced = draft.facts.nodes.iter().filter(|(_, node)| node.offline && node.lost);
+    draft.memory.moves.is_empty() && replaced.all(nowhere)
+}
+
+/// Why a lost node is not given up now. When other nodes are away too, the operator itself may be cut off; and a group
+/// without a majority needs every node that it has.
+fn obstacle(draft: &Draft, next: NodeId) -> Option<String> {
+    let facts = draft.facts;
+    let away: Vec<NodeId> = facts.down().filter(|id| *id != next && !facts.nodes[id].lost).collect();
+    if !away.is_empty() {
+        return Some(format!("also down: {}", nodes(away)));
+    }
+    if !facts.most_answer(next) {
+        return Some("most of the other nodes do not answer".into());
+    }
+    let rest = facts.nodes.values().filter(|node| node.serving && !node.offline).count();
+    if rest == 0 && !facts.groups.is_empty() {
+        return Some("no other node serves".into());
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::policy::ReplaceRule;
+    use crate::simulation::{assert_wanted, policy, settle, settled};
+
+    #[test]
+    fn a_new_node_on_a_dead_machine_is_replaced() {
+        let mut policy = policy(3, 4, 3);
+        policy.recovery.replace = ReplaceRule::WhenDown;
+        let (mut world, mut operator) = settled(policy);
+        world.policy.nodes = 4;
+        while !world.pods.contains_key(&4) {
+            operator.reconcile(&mut world, usize::MAX);
+            world.tick(1);
+        }
+        world.part(4, u64::MAX, false);
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+        assert!(!world.objects.contains_key(&4));
+    }
+}

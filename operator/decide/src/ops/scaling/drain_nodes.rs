@@ -1,0 +1,124 @@
+//! Moves the replicas off nodes that are drained or removed, and replaces members that do not exist any more.
+
+use crate::decision::{OperationKind, Problem};
+use crate::draft::Draft;
+use crate::memory::MoveReason;
+use crate::observed::{GroupId, NodeId, Seconds};
+use crate::ops::Outcome;
+use crate::ops::groups::resize_groups;
+use crate::ops::shared::moves::{self, Budget, must_go};
+use crate::placement::Board;
+use crate::step::Step;
+
+/// A drain is stalled when the node has had the same number of replicas for this long.
+const STALLED_AFTER: Seconds = 900;
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    let leaving: Vec<NodeId> = leaving(draft);
+    let mut budget = Budget::of(draft, draft.cluster().policy.rebalance.moves);
+    let mut board = draft.board();
+    let mut left = 0;
+    let mut stalled = Vec::new();
+    for &node in &leaving {
+        let hosted = draft.facts.hosted.get(&node).cloned().unwrap_or_default();
+        left += hosted.len();
+        if !hosted.is_empty() && is_stalled(draft, node, hosted.len() as u32) {
+            stalled.push(node);
+        }
+        for group in hosted {
+            empty(draft, &mut budget, &mut board, group, node);
+        }
+    }
+    draft.memory.drains.retain(|node, _| leaving.contains(node));
+    if left == 0 {
+        return leftovers(draft);
+    }
+    if !stalled.is_empty() {
+        draft.raise(Problem::DrainStalled, explain(draft, &stalled));
+    }
+    let first = leaving.iter().find(|node| draft.facts.is_named(**node)).copied().unwrap_or_default();
+    let kind = match moves::reason_to_leave(draft, first) {
+        MoveReason::Repair => OperationKind::Replace,
+        _ => OperationKind::Drain,
+    };
+    let (text, waiting_for) = (format!("drain node {first}"), format!("{left} replicas to move"));
+    match stalled.len() < leaving.len() {
+        true => Outcome::waiting(kind, text, waiting_for),
+        false if draft.memory.moves.is_empty() => Outcome::Idle,
+        false => Outcome::blocked(kind, text, waiting_for),
+    }
+}
+
+/// Replicas that are in no configuration any more have to be destroyed, too.
+fn leftovers(draft: &Draft) -> Outcome {
+    let has_some = |id: &NodeId| {
+        let node = &draft.facts.nodes[id];
+        let store = draft.cluster().nodes[id].store.answer();
+        node.departing && node.joined && store.is_some_and(|store| store.replicas > 0)
+    };
+    let Some(node) = draft.facts.nodes.keys().copied().find(has_some) else { return Outcome::Idle };
+    let waiting_for = "its last replicas to be destroyed";
+    Outcome::waiting(OperationKind::Drain, format!("drain node {node}"), waiting_for)
+}
+
+/// First the nodes that do not serve, because their groups lack a replica.
+fn leaving(draft: &Draft) -> Vec<NodeId> {
+    let facts = draft.facts;
+    let mut leaving: Vec<NodeId> = facts.hosted.keys().copied().filter(|id| must_go(draft, *id)).collect();
+    leaving.sort_by_key(|id| (facts.nodes.get(id).is_some_and(|node| node.serving), *id));
+    leaving
+}
+
+fn empty(draft: &mut Draft, budget: &mut Budget, board: &mut Board, group: GroupId, node: NodeId) {
+    let Some(leader) = draft.facts.groups[&group].leader else { return };
+    let is_voter = leader.config.voters.contains(&node);
+    if budget.is_spent() || !is_voter || draft.memory.moves.contains_key(&group) {
+        return;
+    }
+    // A group with a voter too many gives this one up without a replacement, one group at a time.
+    if leader.config.voters.len() > draft.cluster().policy.replicas as usize {
+        let changes = draft.steps.iter().any(|step| matches!(step, Step::ChangeMembership { .. }));
+        if !changes && draft.facts.groups[&group].is_at_rest() {
+            resize_groups::shrink(draft, group);
+        }
+        return;
+    }
+    let refused = |to: NodeId| budget.is_full(to) || draft.memory.back_off.contains_key(&(group, to));
+    if let Some(add) = board.best_target(group, Some(node), refused) {
+        let reason = moves::reason_to_leave(draft, node);
+        if moves::begin(draft, budget, group, add, Some(node), reason) {
+            board.apply(group, Some(node), Some(add));
+        }
+    }
+}
+
+fn is_stalled(draft: &mut Draft, node: NodeId, hosted: u32) -> bool {
+    let now = draft.cluster().now;
+    let noted = draft.memory.drains.entry(node).or_insert((hosted, now));
+    if noted.0 != hosted {
+        *noted = (hosted, now);
+    }
+    now >= noted.1 + STALLED_AFTER
+}
+
+fn explain(draft: &Draft, stalled: &[NodeId]) -> String {
+    let mut reasons = Vec::new();
+    for &node in stalled {
+        let groups = draft.facts.hosted.get(&node).into_iter().flatten().take(8);
+        reasons.extend(
+            groups.map(|group| format!("group {group} on node {node}: {}", why(draft, *group, node))),
+        );
+    }
+    format!("draining has stalled: {}", reasons.join("; "))
+}
+
+fn why(draft: &Draft, id: GroupId, node: NodeId) -> &'static str {
+    let group = &draft.facts.groups[&id];
+    let nowhere = draft.board().best_target(id, Some(node), |_| false).is_none();
+    if draft.memory.moves.contains_key(&id) {
+        return "its new replica does not catch up";
+    }
+    let reason = moves::reason_to_leave(draft, node);
+    let obstacle = moves::obstacle(draft, id, group, Some(node), reason);
+    obstacle.unwrap_or(if nowhere { "no other node can take it" } else { "other moves come first" })
+}

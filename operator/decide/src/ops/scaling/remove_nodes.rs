@@ -1,0 +1,133 @@
+//! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod, its volume and its
+//! object are deleted, in this order. If its machine is out of contact, that is no obstacle: no node talks to the
+//! removed one again. A node that keeps a state set aside stays until a person has removed that.
+
+use crate::decision::{OperationKind, Problem};
+use crate::draft::Draft;
+use crate::observed::{Node, NodeId};
+use crate::ops::Outcome;
+use crate::ops::shared::nodes::away;
+use crate::planted::{Mistake, has};
+use crate::step::{PodDeletion, Step};
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    // A removal may have been cancelled in this very decision.
+    let stays = |id: &NodeId| draft.steps.contains(&Step::SetOffline { node: *id, offline: false });
+    let ready = |id: &NodeId| {
+        draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id) && !keeps_states(draft, *id)
+    };
+    let Some(node) = draft.facts.nodes.keys().copied().find(ready) else { return wait(draft) };
+    let (kind, text) = (kind(draft, node), format!("remove node {node}"));
+    if !draft.facts.most_answer(node) {
+        return Outcome::waiting(kind, text, "most of the other nodes to answer");
+    }
+    let unaware = unaware(draft, node);
+    if unaware.is_empty() {
+        dismantle(draft, node, &draft.cluster().nodes[&node]);
+    }
+    for other in unaware {
+        draft.take(Step::Tombstone { node: other, dead: node });
+    }
+    Outcome::working(kind, text)
+}
+
+/// A node that is in no group and does not confirm that it is empty may have to be waited for.
+fn wait(draft: &Draft) -> Outcome {
+    let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_named(*id);
+    let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return Outcome::Idle };
+    if keeps_states(draft, node) {
+        let text = format!(
+            "node {node} is not removed while it keeps states set aside; check and remove them with dtkv set-aside"
+        );
+        return Outcome::Stuck(Problem::ScaleInBlocked, text);
+    }
+    let longest = draft.cluster().policy.recovery.node_down;
+    let waiting_for = format!("node {node} to answer, or to be down for {longest} s");
+    Outcome::blocked(kind(draft, node), format!("remove node {node}"), waiting_for)
+}
+
+/// Whether its volume has states that were set aside, which may be the last copy of some keys.
+fn keeps_states(draft: &Draft, id: NodeId) -> bool {
+    let store = draft.cluster().nodes[&id].store.answer();
+    store.is_some_and(|store| store.states_set_aside > 0) && !draft.facts.has_tombstone(id)
+}
+
+fn kind(draft: &Draft, node: NodeId) -> OperationKind {
+    if draft.facts.nodes[&node].lost { OperationKind::Replace } else { OperationKind::Drain }
+}
+
+/// Whether no group names the node, and it has no replica or is lost.
+fn is_empty(draft: &Draft, id: NodeId) -> bool {
+    let facts = draft.facts;
+    if has(Mistake::RemovedWithoutProof) {
+        return true;
+    }
+    if !facts.all_confirmed() || facts.is_named(id) || draft.cluster().identity.layout.is_some() {
+        return false;
+    }
+    if draft.memory.moves.values().any(|note| note.add == id) {
+        return false;
+    }
+    let node = &facts.nodes[&id];
+    if !draft.cluster().identity.bootstrapped && !node.blank {
+        return false;
+    }
+    let gone = node.lost || node.blank || away(draft, id) >= draft.cluster().policy.recovery.node_down;
+    let store = draft.cluster().nodes[&id].store.answer();
+    match store {
+        Some(store) if store.node_id == id && !node.lost => store.replicas == 0,
+        _ => gone || facts.has_tombstone(id),
+    }
+}
+
+/// Nodes that answer and have no tombstone of this one yet. Lost nodes do not count: their old replicas may still
+/// name it.
+fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
+    let cluster = draft.cluster();
+    let is_unaware = |id: &NodeId| {
+        let store = cluster.nodes[id].store.answer();
+        let ours = store.filter(|store| store.cluster_id == cluster.identity.cluster_id);
+        *id != dead && ours.is_some_and(|store| !store.tombstones.contains(&dead))
+    };
+    let counting = draft.facts.nodes.iter().filter(|(_, node)| !node.lost);
+    counting.map(|(id, _)| *id).filter(is_unaware).collect()
+}
+
+fn dismantle(draft: &mut Draft, id: NodeId, node: &Node) {
+    if let Some(pod) = node.pod.as_ref().filter(|pod| !pod.terminating) {
+        let uid = pod.uid.clone();
+        draft.take(Step::DeletePod { node: id, uid, why: PodDeletion::Removal });
+        return;
+    }
+    match node.volume.as_ref().filter(|volume| !volume.terminating) {
+        Some(volume) if draft.cluster().policy.delete_scaled_volumes => {
+            draft.take(Step::DeleteVolume { node: id, uid: volume.uid.clone() });
+        }
+        Some(volume) => {
+            draft.take(Step::RetireVolume { node: id, uid: volume.uid.clone() });
+        }
+        None => {
+            draft.announce("NodeRemoved", format!("node {id} was removed"));
+            draft.take(Step::DeleteNode { node: id });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::policy::ReplaceRule;
+    use crate::simulation::{Event, policy, run};
+
+    #[test]
+    fn a_dead_machine_blocks_nothing() {
+        let mut policy = policy(4, 6, 3);
+        policy.recovery.replace = ReplaceRule::WhenDown;
+        run(
+            policy.clone(),
+            0,
+            7,
+            &[Event::Wait(30), Event::Dead(0), Event::Revision(true), Event::MoreGroups(3)],
+        );
+        run(policy, 0, 7, &[Event::Wait(30), Event::DeleteClaim(0), Event::Dead(0), Event::Revision(true)]);
+    }
+}

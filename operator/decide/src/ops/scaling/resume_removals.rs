@@ -1,0 +1,17 @@
+//! Resumes the removal of a node whose object was deleted in the meantime and created again. The node has a
+//! tombstone, so it was empty and cannot return.
+
+use crate::decision::OperationKind::Drain;
+use crate::draft::Draft;
+use crate::observed::NodeId;
+use crate::ops::Outcome;
+use crate::step::Step;
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    let facts = draft.facts;
+    let is_next =
+        |id: &NodeId| !facts.nodes[id].offline && facts.has_tombstone(*id) && facts.most_answer(*id);
+    let Some(node) = facts.nodes.keys().copied().find(is_next) else { return Outcome::Idle };
+    let text = format!("resume the removal of node {node}");
+    draft.begin(Drain, text, Step::SetOffline { node, offline: true })
+}

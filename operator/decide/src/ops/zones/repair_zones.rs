@@ -1,0 +1,38 @@
+//! Moves replicas of groups whose zones do not follow the placement rule.
+
+use crate::decision::OperationKind::Zones;
+use crate::draft::Draft;
+use crate::memory::MoveReason;
+use crate::observed::GroupId;
+use crate::ops::Outcome;
+use crate::ops::shared::moves::{self, Budget};
+use crate::policy::RebalanceMode;
+
+pub fn run(draft: &mut Draft) -> Outcome {
+    match draft.cluster().policy.rebalance.mode {
+        RebalanceMode::Manual => Outcome::Idle,
+        _ => repair(draft, draft.cluster().policy.rebalance.moves),
+    }
+}
+
+/// The same in every rebalance mode, with at most so many moves at a time.
+pub fn repair(draft: &mut Draft, moves: u32) -> Outcome {
+    let mut board = draft.board();
+    let misplaced: Vec<GroupId> = board.misplaced().collect();
+    let mut budget = Budget::of(draft, moves);
+    let mut possible = false;
+    for group in misplaced {
+        if draft.memory.moves.contains_key(&group) || budget.is_spent() {
+            continue;
+        }
+        let Some((from, to)) = board.zone_repair(group) else { continue };
+        if draft.memory.back_off.contains_key(&(group, to)) || !draft.facts.groups[&group].is_at_rest() {
+            continue;
+        }
+        possible = true;
+        if moves::begin(draft, &mut budget, group, to, Some(from), MoveReason::Zones) {
+            board.apply(group, Some(from), Some(to));
+        }
+    }
+    if possible { Outcome::working(Zones, "move replicas to other zones") } else { Outcome::Idle }
+}

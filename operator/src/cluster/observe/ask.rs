@@ -1,0 +1,197 @@
+//! Asks every node of a cluster and the leader of every group for its state. A node that does not answer in time is
+//! silent, which is distinct from absent.
+
+use crate::store::Stores;
+use dtkv_client::admin::NodeAdmin;
+use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrity, ListNodesResponse, Role};
+use dtkv_operator_decide::observed::{
+    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, NodeId, Peer, Reach, Replica, Store,
+};
+use futures::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Parallel requests for one cluster.
+const AT_ONCE: usize = 64;
+
+/// The answers of the nodes.
+#[derive(Debug, Default)]
+pub struct Answers {
+    /// State of each node.
+    pub stores: BTreeMap<NodeId, Reach<Store>>,
+    /// State of each group that has a replica on some node.
+    pub groups: BTreeMap<GroupId, Group>,
+}
+
+struct NodeAnswer {
+    identity: IdentityResponse,
+    groups: Vec<GroupStatus>,
+    nodes: ListNodesResponse,
+}
+
+/// Asks all nodes, by id and address. With `confirm`, every leader contacts a quorum before it answers, which wakes
+/// sleeping groups. Otherwise a leader counts as confirmed if it has heard from a quorum recently.
+pub async fn ask(
+    stores: &Stores,
+    cluster: &str,
+    addresses: &BTreeMap<NodeId, String>,
+    confirm: bool,
+) -> Answers {
+    let nodes: Vec<(NodeId, NodeAdmin)> = addresses
+        .iter()
+        .filter_map(|(node, address)| Some((*node, stores.node(cluster, *node, address, None).ok()?)))
+        .collect();
+    // Collected first, because a stream over a lazy iterator of borrowing futures is not `Send`.
+    let questions: Vec<_> =
+        nodes.iter().map(|(node, admin)| async { (*node, ask_node(stores, admin).await) }).collect();
+    let heard: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
+    let mut answers = Answers::default();
+    let mut claims: BTreeMap<GroupId, GroupStatus> = BTreeMap::new();
+    for (node, answer) in heard {
+        let Some(answer) = answer else {
+            answers.stores.insert(node, Reach::Silent);
+            continue;
+        };
+        for status in &answer.groups {
+            let group = answers.groups.entry(status.group_id).or_default();
+            group.replicas.insert(node, replica(status));
+            let is_newer = claims.get(&status.group_id).is_none_or(|claim| claim.term < status.term);
+            if status.role() == Role::Leader && is_newer {
+                claims.insert(status.group_id, status.clone());
+            }
+        }
+        answers.stores.insert(node, Reach::Answered(store(&answer)));
+    }
+    let nodes: BTreeMap<NodeId, NodeAdmin> = nodes.into_iter().collect();
+    for leader in leaders(stores, &nodes, claims, confirm).await {
+        answers.groups.entry(leader.0).or_default().leader = Some(leader.1);
+    }
+    answers
+}
+
+async fn ask_node(stores: &Stores, node: &NodeAdmin) -> Option<NodeAnswer> {
+    let identity = stores.count("Identity", node.identity()).await.ok()?;
+    if identity.cluster_id.is_empty() {
+        // It has not joined a cluster yet, so it has no groups.
+        return Some(NodeAnswer { identity, groups: Vec::new(), nodes: ListNodesResponse::default() });
+    }
+    let groups = stores.count("ListGroups", node.list_groups());
+    let nodes = stores.count("ListNodes", node.list_nodes());
+    let (groups, nodes) = futures::future::try_join(groups, nodes).await.ok()?;
+    Some(NodeAnswer { identity, groups: groups.groups, nodes })
+}
+
+async fn leaders(
+    stores: &Stores,
+    nodes: &BTreeMap<NodeId, NodeAdmin>,
+    claims: BTreeMap<GroupId, GroupStatus>,
+    confirm: bool,
+) -> Vec<(GroupId, Leader)> {
+    let question = |(group, claim): (GroupId, GroupStatus)| async move {
+        if !confirm {
+            return (claim.ready && claim.last_contact_ms < CONTACT_MS).then(|| (group, leader(&claim)));
+        }
+        let node = nodes.get(&claim.node_id)?;
+        let status = stores.count("GroupStatus", node.group_status(group, true)).await.ok()?;
+        (status.confirmed && status.role() == Role::Leader).then(|| (group, leader(&status)))
+    };
+    let questions: Vec<_> = claims.into_iter().map(question).collect();
+    stream::iter(questions).buffer_unordered(AT_ONCE).filter_map(|answer| async { answer }).collect().await
+}
+
+fn store(answer: &NodeAnswer) -> Store {
+    let identity = &answer.identity;
+    let known =
+        answer.nodes.nodes.iter().filter_map(|status| Some((status, status.address.as_ref()?.node_id)));
+    let (dead, others): (Vec<_>, Vec<_>) =
+        known.filter(|(status, _)| !status.self_).partition(|(status, _)| status.tombstone);
+    let ids = |nodes: Vec<(_, NodeId)>| nodes.into_iter().map(|(_, id)| id).collect::<BTreeSet<_>>();
+    let listed = u32::try_from(answer.groups.len()).unwrap_or(u32::MAX);
+    Store {
+        cluster_id: Some(identity.cluster_id.clone()).filter(|id| !id.is_empty()),
+        node_id: identity.node_id,
+        incarnation: identity.incarnation.clone(),
+        version: identity.version.clone(),
+        epoch: identity.operator_epoch,
+        draining: identity.draining,
+        evicting: identity.evicting_leaders,
+        replicas: identity.groups.max(listed),
+        leaders: identity.leaders,
+        disk_free: identity.disk_free_bytes,
+        disk_low: identity.disk_low,
+        memory_free: (identity.memory_limit_bytes > 0)
+            .then(|| identity.memory_limit_bytes.saturating_sub(identity.memory_bytes)),
+        memory_low: identity.memory_low,
+        states_set_aside: identity.states_set_aside,
+        knows: ids(others),
+        tombstones: ids(dead),
+        loaded: Box::new(loaded(identity)),
+    }
+}
+
+fn loaded(identity: &IdentityResponse) -> Loaded {
+    let (tls, access) =
+        (identity.tls.clone().unwrap_or_default(), identity.access.clone().unwrap_or_default());
+    let clients = |seen: ClientConnections| Clients { idle: seen.idle_ms / 1_000, addresses: seen.addresses };
+    Loaded {
+        certificate: tls.certificate,
+        issuer: tls.issuer,
+        authorities: tls.authorities,
+        tls_problem: Some(tls.problem).filter(|problem| !problem.is_empty()),
+        access_file: access.file_hash,
+        access_problem: Some(access.problem).filter(|problem| !problem.is_empty()),
+        plaintext: tls.plaintext.map(clients).unwrap_or_default(),
+        encrypted: tls.encrypted.map(clients).unwrap_or_default(),
+    }
+}
+
+fn config(status: &GroupStatus) -> Config {
+    Config {
+        index: status.config_index,
+        committed: status.config_committed,
+        voters: status.voters.iter().copied().collect(),
+        learners: status.learners.iter().copied().collect(),
+        outgoing: status.outgoing_voters.iter().copied().collect(),
+    }
+}
+
+fn replica(status: &GroupStatus) -> Replica {
+    Replica {
+        config: config(status),
+        leader: Some(status.leader_id).filter(|leader| *leader != 0),
+        ready: status.ready,
+        failure: Some(status.failure.clone())
+            .filter(|failure| !failure.is_empty())
+            .or_else(|| status.gone_back.then(|| "its disk went back in time".to_owned())),
+        doubt: match status.integrity() {
+            Integrity::Unspecified | Integrity::Sound => None,
+            Integrity::Damaged => Some(Doubt::Damaged(status.integrity_detail.clone())),
+            Integrity::Disputed => Some(Doubt::Disputed),
+        },
+        bytes: status.tree_bytes.saturating_add(status.log_bytes),
+    }
+}
+
+fn leader(status: &GroupStatus) -> Leader {
+    let peer = |peer: &dtkv_client::v1::PeerProgress| {
+        (peer.node_id, Peer { matched: peer.match_index, contact_ms: peer.last_contact_ms })
+    };
+    Leader {
+        node: status.node_id,
+        config: config(status),
+        commit: status.commit_index,
+        peers: status.peers.iter().map(peer).collect(),
+        bytes: status.tree_bytes.saturating_add(status.log_bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_whose_disk_went_back_has_failed_until_it_has_caught_up() {
+        let has_failed =
+            |gone_back| replica(&GroupStatus { gone_back, ..GroupStatus::default() }).failure.is_some();
+        assert_eq!([true, false].map(has_failed), [true, false]);
+    }
+}

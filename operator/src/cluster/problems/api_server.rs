@@ -1,0 +1,228 @@
+//! Recent refusals of the API server. Each request is retried separately with a growing delay, and does not delay
+//! anything else.
+
+use crate::backoff;
+use crate::failure::Failure;
+use dtkv_operator_decide::step::{Step, Subject};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::{Duration, Instant};
+
+/// Interval between retries of something that a cluster can do without.
+const SELDOM: Duration = Duration::from_secs(600);
+
+/// A request to the API server.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Asked {
+    /// Services, configuration, and the labels and owners of nodes and volumes.
+    Objects,
+    /// The labels of running pods.
+    PodLabels,
+    /// The tolerations of running pods.
+    Tolerations,
+    /// The annotation that lets the cluster autoscaler evict pods.
+    Evictable,
+    /// The annotation that makes the kubelet update the files of pods at once.
+    Refresh,
+    /// The annotation that keeps Argo CD from deleting volume claims.
+    SyncOptions,
+    /// The disruption budget.
+    Budget,
+    /// Lower requests of volume claims whose volumes could not grow.
+    LowerRequests,
+    /// Fields of the status that earlier definitions lack.
+    NewFields,
+    /// Services for clients outside the Kubernetes cluster.
+    External,
+    /// A step, as text for users.
+    Step(String),
+}
+
+impl fmt::Display for Asked {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Asked::Objects => out.write_str("services and configuration"),
+            Asked::PodLabels => out.write_str("labels of pods"),
+            Asked::Tolerations => out.write_str("tolerations of pods"),
+            Asked::Evictable | Asked::Refresh => out.write_str("annotations of pods"),
+            Asked::SyncOptions => out.write_str("sync options of volume claims"),
+            Asked::Budget => out.write_str("disruption budget"),
+            Asked::LowerRequests => out.write_str("lower requests of volume claims"),
+            Asked::NewFields => out.write_str("new fields of the status"),
+            Asked::External => out.write_str("access from outside"),
+            Asked::Step(step) => out.write_str(step),
+        }
+    }
+}
+
+impl Asked {
+    /// Whether a cluster can do without it. These requests only matter if a machine fails or a tool prunes objects, and
+    /// they are refused by earlier roles (changes of pods), earlier Kubernetes versions (lower volume requests) and
+    /// earlier definitions (new fields).
+    fn is_dispensable(&self) -> bool {
+        use Asked::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
+        matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Refusal {
+    failures: u32,
+    until: Instant,
+    why: String,
+}
+
+/// Refusals of one cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Refusals(BTreeMap<Asked, Refusal>);
+
+impl Refusals {
+    /// Whether there are no refusals that matter.
+    pub fn is_empty(&self) -> bool {
+        self.0.keys().all(Asked::is_dispensable)
+    }
+
+    /// Records a failure if the API server caused it.
+    pub fn note(&mut self, asked: Asked, failure: &Failure, now: Instant) {
+        if !failure.is_refusal() {
+            return;
+        }
+        let failures = self.0.get(&asked).map_or(0, |refusal| refusal.failures).saturating_add(1);
+        let is_seldom = asked.is_dispensable() && (failure.is_denial() || asked == Asked::NewFields);
+        let delay = if is_seldom { SELDOM } else { backoff::delay(failures, rand::random()) };
+        self.0.insert(asked, Refusal { failures, until: now + delay, why: failure.to_string() });
+    }
+
+    /// Does the work, unless it was refused recently and its delay has not passed.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub async fn attempt(
+        &mut self,
+        asked: Asked,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), String> {
+        if let Some(why) = self.held(&asked, Instant::now()) {
+            return Err(why.to_owned());
+        }
+        let Err(failure) = work.await else {
+            self.0.remove(&asked);
+            return Ok(());
+        };
+        let is_news = !asked.is_dispensable() || !self.0.contains_key(&asked);
+        match failure.is_not_permitted() {
+            _ if !is_news => {}
+            true => {
+                tracing::warn!(%asked, %failure, "cannot update; the role in the operator's chart permits it")
+            }
+            false => tracing::warn!(%asked, %failure, "cannot update"),
+        }
+        self.note(asked, &failure, Instant::now());
+        Err(failure.to_string())
+    }
+
+    /// The last refusal of a request whose delay has not passed.
+    pub fn held(&self, asked: &Asked, now: Instant) -> Option<&str> {
+        self.0.get(asked).filter(|refusal| now < refusal.until).map(|refusal| refusal.why.as_str())
+    }
+
+    /// The steps to carry out now. A delayed step also delays later steps for the same subject, as if it had failed.
+    /// Forgets refusals of steps that are no longer wanted.
+    pub fn pass(&mut self, steps: Vec<Step>, now: Instant) -> Vec<Step> {
+        let wanted: BTreeSet<Asked> = steps.iter().map(Asked::from).collect();
+        self.0.retain(|asked, _| !matches!(asked, Asked::Step(_)) || wanted.contains(asked));
+        let mut held = BTreeSet::new();
+        let mut is_free = |step: &Step| {
+            if self.held(&Asked::from(step), now).is_some() {
+                held.insert(step.subject());
+            }
+            !held.contains(&Subject::Cluster) && !held.contains(&step.subject())
+        };
+        steps.into_iter().filter(|step| is_free(step)).collect()
+    }
+
+    /// Ends all delays.
+    #[cfg(test)]
+    pub fn expire(&mut self) {
+        self.0.values_mut().for_each(|refusal| refusal.until = Instant::now());
+    }
+
+    /// Time until the next delay ends. Delays that have passed do not count.
+    pub fn next(&self, now: Instant) -> Option<Duration> {
+        self.0.values().filter_map(|refusal| refusal.until.checked_duration_since(now)).min()
+    }
+
+    /// Forgets the refusals of a request that succeeded.
+    pub fn granted(&mut self, asked: &Asked) {
+        self.0.remove(asked);
+    }
+
+    /// The refusals that matter while a cluster is paused, when only its status is written.
+    pub fn while_paused(mut self) -> Refusals {
+        self.0.retain(|asked, _| *asked == Asked::NewFields);
+        self
+    }
+
+    /// All repeated refusals that matter, as text.
+    pub fn lasting(&self) -> impl Iterator<Item = String> {
+        self.0.keys().filter(|asked| !asked.is_dispensable()).filter_map(|asked| self.lasting_of(asked))
+    }
+
+    /// The refusal of a request as text, if it was refused more than once.
+    pub fn lasting_of(&self, asked: &Asked) -> Option<String> {
+        let refusal = self.0.get(asked).filter(|refusal| refusal.failures > 1)?;
+        Some(format!("{asked}: {}", refusal.why))
+    }
+}
+
+impl From<&Step> for Asked {
+    fn from(step: &Step) -> Asked {
+        Asked::Step(step.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backoff::LONGEST;
+
+    fn refused() -> Failure {
+        Failure::Foreign("x".to_owned())
+    }
+
+    #[test]
+    fn a_refused_step_holds_back_what_is_about_the_same_and_nothing_else() {
+        let steps = [
+            Step::CreateVolume { node: 1 },
+            Step::CreatePod { node: 1 },
+            Step::EvictLeaders { node: 2, ttl_ms: 1 },
+        ];
+        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        refusals.note(Asked::from(&steps[0]), &refused(), now);
+        assert_eq!(refusals.pass(steps.to_vec(), now), steps[2..]);
+        assert_eq!(refusals.pass(steps.to_vec(), now + LONGEST), steps);
+        assert_eq!(refusals.pass(steps[1..].to_vec(), now), steps[1..]);
+        assert!(refusals.is_empty(), "{refusals:?}");
+    }
+
+    #[test]
+    fn a_refused_step_about_the_cluster_holds_back_those_behind_it() {
+        let make = Step::CreateNode { node: 4, zone: None, replaces: None };
+        let steps = [Step::CreatePod { node: 1 }, make.clone(), Step::DeleteNode { node: 2 }];
+        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        refusals.note(Asked::from(&make), &refused(), now);
+        assert_eq!(refusals.pass(steps.to_vec(), now), steps[..1]);
+    }
+
+    #[test]
+    fn repeated_refusals_are_reported_and_retried_every_minute() {
+        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        refusals.note(Asked::Budget, &refused(), now);
+        assert_eq!(refusals.lasting().count(), 0);
+        (0..20).for_each(|_| refusals.note(Asked::Budget, &refused(), now));
+        assert_eq!(refusals.lasting().collect::<Vec<_>>(), ["disruption budget: x"]);
+        assert!(refusals.next(now).is_some_and(|next| next <= LONGEST) && !refusals.is_empty());
+        refusals.note(Asked::Objects, &Failure::Waiting("x".to_owned()), now);
+        assert_eq!(refusals.0.len(), 1);
+    }
+}

@@ -1,0 +1,284 @@
+//! Checks of a specification that the schema and its rules cannot make, and its conversion to a policy.
+
+use dtkv_crds::{
+    DtKvCluster, DtKvClusterSpec, OnEvictionTimeout, ReplaceLostNodes, Retention, UpgradeStrategy,
+};
+use dtkv_operator_decide::policy::{
+    Policy, RebalanceMode, RebalancePolicy, RecoveryPolicy, ReplaceRule, UpgradePolicy,
+};
+use dtkv_operator_decide::quantity;
+use k8s_openapi::api::core::v1::PodSpec;
+use std::collections::BTreeMap;
+
+/// The files of a node need this much room.
+const VOLUME_BYTES_MIN: u64 = 64 << 20;
+/// Settings reserved for the operator.
+const OWN_SETTINGS: [&str; 5] = ["node.id", "node.data_dir", "tls.mode", "tls.dir", "access.file"];
+const OWN_SECTIONS: [&str; 2] = ["listen", "cluster"];
+const OWN_DOMAINS: [&str; 2] = ["dtkv.dev", "app.kubernetes.io"];
+
+/// The policy for a valid specification.
+///
+/// # Errors
+/// All mistakes in it.
+pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<String>> {
+    let mut faults = Vec::new();
+    check_size(&spec.storage.size.0, &mut faults);
+    check_counts(spec, &mut faults);
+    check_settings(&spec.settings, &mut faults);
+    check_resources(spec, &mut faults);
+    let metadata = &spec.pod_template.metadata;
+    check_keys("podTemplate.metadata.labels", &metadata.labels, true, &mut faults);
+    check_keys("podTemplate.metadata.annotations", &metadata.annotations, false, &mut faults);
+    if let Some(over) = &spec.pod_template.spec
+        && let Err(fault) = dtkv_crds::overlay(&PodSpec::default(), over)
+    {
+        faults.push(fault.to_string());
+    }
+    if faults.is_empty() { Ok(unchecked(spec, revision)) } else { Err(faults) }
+}
+
+/// The policy for any specification, even an invalid one.
+pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
+    Policy {
+        nodes: spec.nodes,
+        groups: spec.groups.count,
+        replicas: spec.groups.replicas,
+        volume_bytes: quantity::bytes(&spec.storage.size.0).unwrap_or_default(),
+        delete_scaled_volumes: spec.storage.when_scaled == Retention::Delete,
+        zones: crate::cluster::convert::zone_rule(spec.placement.enforcement),
+        rebalance: rebalance(spec),
+        upgrade: upgrade(spec),
+        recovery: recovery(spec),
+        paused: spec.paused,
+        revision: revision.to_owned(),
+    }
+}
+
+/// Checks that the version can follow the running one: a node can only read data of the previous minor version. If the
+/// image has its own tag, `spec.version` does not decide what runs, so it is not checked.
+///
+/// # Errors
+/// If the version cannot follow the running one.
+pub fn version(cluster: &DtKvCluster, repository: &str) -> Result<(), Vec<String>> {
+    let wanted = &cluster.spec.version;
+    let running = cluster.status.as_ref().and_then(|status| status.version.as_deref());
+    let is_tag = cluster.spec.image(repository).ends_with(&format!(":{wanted}"));
+    let Some(running) = running.filter(|running| is_tag && !may_follow(running, wanted)) else {
+        return Ok(());
+    };
+    Err(vec![format!(
+        "version {wanted} cannot follow the running {running}: upgrade one minor version at a time, and never downgrade"
+    )])
+}
+
+/// The next major version is always allowed, because the last minor version of the current one is unknown.
+fn may_follow(running: &str, wanted: &str) -> bool {
+    let parts = |version: &str| -> Option<(u64, u64)> {
+        let mut parts = version.split('.');
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    };
+    let (Some(running), Some(wanted)) = (parts(running), parts(wanted)) else { return true };
+    wanted == running || wanted == (running.0, running.1 + 1) || wanted == (running.0 + 1, 0)
+}
+
+fn rebalance(spec: &DtKvClusterSpec) -> RebalancePolicy {
+    let wanted = &spec.rebalance;
+    RebalancePolicy {
+        mode: match wanted.mode {
+            dtkv_crds::RebalanceMode::Automatic => RebalanceMode::Automatic,
+            dtkv_crds::RebalanceMode::OnScale => RebalanceMode::OnScale,
+            dtkv_crds::RebalanceMode::Manual => RebalanceMode::Manual,
+        },
+        moves: wanted.max_concurrent_moves,
+        moves_per_node: wanted.max_concurrent_moves_per_node,
+        leaders: wanted.balance_leaders,
+        tolerance_percent: wanted.tolerance_percent,
+        ..RebalancePolicy::default()
+    }
+}
+
+fn upgrade(spec: &DtKvClusterSpec) -> UpgradePolicy {
+    let wanted = &spec.upgrade;
+    UpgradePolicy {
+        automatic: wanted.strategy == UpgradeStrategy::RollingUpdate,
+        min_ready: wanted.min_ready_seconds.into(),
+        eviction_timeout: wanted.leader_eviction_timeout_seconds.into(),
+        proceed_with_leaders: wanted.on_eviction_timeout == OnEvictionTimeout::Proceed,
+        max_nodes: wanted.max_nodes,
+        ..UpgradePolicy::default()
+    }
+}
+
+fn recovery(spec: &DtKvClusterSpec) -> RecoveryPolicy {
+    let wanted = &spec.recovery;
+    RecoveryPolicy {
+        replace: match wanted.replace_lost_nodes {
+            ReplaceLostNodes::Never => ReplaceRule::Never,
+            ReplaceLostNodes::WhenVolumeLost => ReplaceRule::WhenVolumeLost,
+            ReplaceLostNodes::WhenDown => ReplaceRule::WhenDown,
+        },
+        node_down: wanted.node_down_seconds.into(),
+        replacements: wanted.max_concurrent_replacements,
+        ..RecoveryPolicy::default()
+    }
+}
+
+fn check_size(size: &str, faults: &mut Vec<String>) {
+    match quantity::bytes(size) {
+        Some(bytes) if bytes >= VOLUME_BYTES_MIN => {}
+        Some(_) => faults
+            .push(format!("storage.size {size:?} must be at least {}", quantity::of_bytes(VOLUME_BYTES_MIN))),
+        None => faults.push(format!("storage.size {size:?} must be a quantity like 10Gi")),
+    }
+}
+
+/// Repeats rules of the schema, because an object may be older than they are.
+fn check_counts(spec: &DtKvClusterSpec, faults: &mut Vec<String>) {
+    let replicas = spec.groups.replicas;
+    if replicas.is_multiple_of(2) {
+        faults.push(format!("groups.replicas must be odd, but is {replicas}"));
+    }
+    if spec.nodes < replicas {
+        faults.push(format!("nodes must be at least groups.replicas ({replicas}), but is {}", spec.nodes));
+    }
+    if spec.groups.count == 0 {
+        faults.push("groups.count must be at least 1".to_owned());
+    }
+}
+
+fn check_settings(settings: &BTreeMap<String, String>, faults: &mut Vec<String>) {
+    let is_word = |text: &str| {
+        !text.is_empty() && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+    };
+    for name in settings.keys() {
+        match name.split_once('.') {
+            Some((section, key)) if is_word(section) && is_word(key) => {
+                if OWN_SETTINGS.contains(&name.as_str()) || OWN_SECTIONS.contains(&section) {
+                    faults.push(format!("settings: {name} is reserved for the operator"));
+                }
+            }
+            _ => faults
+                .push(format!("settings: {name:?} must have the form section.key, like raft.park_after_ms")),
+        }
+    }
+}
+
+fn check_resources(spec: &DtKvClusterSpec, faults: &mut Vec<String>) {
+    let (requests, limits) = (&spec.resources.requests, &spec.resources.limits);
+    for (kind, quantities) in [("requests", requests), ("limits", limits)] {
+        for (name, amount) in quantities.iter().flatten() {
+            if quantity::parse(&amount.0).is_none_or(|amount| amount < 0.0) {
+                faults.push(format!("resources.{kind}.{name} {:?} is not a valid quantity", amount.0));
+            }
+        }
+    }
+    for (name, limit) in limits.iter().flatten() {
+        let request = requests.as_ref().and_then(|all| all.get(name));
+        let both =
+            request.and_then(|request| Some((quantity::parse(&request.0)?, quantity::parse(&limit.0)?)));
+        if both.is_some_and(|(request, limit)| request > limit) {
+            faults.push(format!("resources: the {name} request exceeds the limit of {}", limit.0));
+        }
+    }
+}
+
+fn check_keys(field: &str, entries: &BTreeMap<String, String>, are_labels: bool, faults: &mut Vec<String>) {
+    for (key, value) in entries {
+        let (domain, name) = key.rsplit_once('/').unwrap_or(("", key));
+        if OWN_DOMAINS.contains(&domain) {
+            faults.push(format!("{field}: {key} is reserved for the operator"));
+        } else if !is_qualified(name) || domain.len() > 253 || (key.contains('/') && domain.is_empty()) {
+            faults.push(format!("{field}: {key:?} is not a valid key"));
+        } else if are_labels && !value.is_empty() && !is_qualified(value) {
+            faults.push(format!("{field}: {key} has the value {value:?}, which is not valid for a label"));
+        }
+    }
+}
+
+/// Whether a text has at most 63 letters, digits, '-', '_' and '.', with a letter or digit at both ends.
+pub(crate) fn is_qualified(text: &str) -> bool {
+    let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
+    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    text.len() <= 63 && text.chars().all(fits) && ends(text.chars().next()) && ends(text.chars().last())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+
+    fn quantities(entries: &[(&str, &str)]) -> Option<BTreeMap<String, Quantity>> {
+        Some(entries.iter().map(|(k, v)| ((*k).to_owned(), Quantity((*v).to_owned()))).collect())
+    }
+
+    fn texts(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
+        entries.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_specification_of_defaults_is_a_policy_of_defaults() {
+        let policy = policy(&DtKvClusterSpec::new("0.1.0"), "r").expect("valid");
+        assert_eq!((policy.nodes, policy.groups, policy.replicas), (3, 16, 3));
+        assert_eq!(policy.volume_bytes, 10 << 30);
+        assert_eq!(policy.rebalance, RebalancePolicy::default());
+        assert_eq!(policy.upgrade, UpgradePolicy::default());
+        assert_eq!(policy.recovery, RecoveryPolicy::default());
+        assert!(!policy.delete_scaled_volumes && !policy.paused);
+    }
+
+    #[test]
+    fn a_version_follows_the_one_before_it_and_no_other() {
+        let check = |running: &str, wanted: &str, repository: &str| {
+            let status = dtkv_crds::DtKvClusterStatus { version: Some(running.into()), ..Default::default() };
+            let mut cluster = DtKvCluster::new("sample", DtKvClusterSpec::new(wanted));
+            cluster.status = Some(status);
+            version(&cluster, repository).is_ok()
+        };
+        for (wanted, fits) in
+            [("0.2.9", true), ("0.3.0-rc.1", true), ("1.0.0", true), ("0.1.0", false), ("0.4.0", false)]
+        {
+            assert_eq!(check("0.2.0", wanted, "registry:5000/node"), fits, "{wanted}");
+        }
+        assert!(check("0.2.0", "0.4.0", "registry/node:mine"), "the tag says what runs");
+        assert!(check("a build", "0.4.0", "registry/node"));
+    }
+
+    #[test]
+    fn all_mistakes_are_reported_together() {
+        let mut spec = DtKvClusterSpec::new("0.1.0");
+        spec.storage.size = Quantity("1Mi".to_owned());
+        spec.groups.replicas = 4;
+        spec.nodes = 2;
+        spec.settings =
+            texts(&[("node.id", "7"), ("listen.peer", "x"), ("park", "1"), ("raft.log_bytes_max", "1GiB")]);
+        spec.resources.requests = quantities(&[("memory", "2Gi"), ("cpu", "many")]);
+        spec.resources.limits = quantities(&[("memory", "1Gi")]);
+        spec.pod_template.metadata.labels =
+            texts(&[("dtkv.dev/cluster", "x"), ("a b", "c"), ("team", "-"), ("/x", "")]);
+        spec.pod_template.metadata.annotations =
+            texts(&[("note", "anything: goes"), ("app.kubernetes.io/name", "x")]);
+        let over = serde_json::json!({ "hostname": "x" });
+        spec.pod_template.spec = over.as_object().cloned();
+        let faults = policy(&spec, "r").expect_err("must be refused").join("\n");
+        for expected in [
+            "podTemplate.spec.hostname is reserved for the operator",
+            "storage.size \"1Mi\" must be at least 64Mi",
+            "groups.replicas must be odd",
+            "nodes must be at least",
+            "node.id is reserved for the operator",
+            "listen.peer is reserved for the operator",
+            "\"park\" must have the form section.key",
+            "resources.requests.cpu \"many\"",
+            "the memory request exceeds the limit of 1Gi",
+            "labels: dtkv.dev/cluster is reserved for the operator",
+            "\"a b\" is not a valid key",
+            "team has the value \"-\"",
+            "\"/x\" is not a valid key",
+            "annotations: app.kubernetes.io/name is reserved for the operator",
+        ] {
+            assert!(faults.contains(expected), "no {expected:?} in\n{faults}");
+        }
+        assert!(!faults.contains("raft.log_bytes_max") && !faults.contains("note"), "{faults}");
+    }
+}

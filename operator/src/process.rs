@@ -1,0 +1,6 @@
+//! The process around the controllers: its command line, its life cycle, leader election and its HTTP port.
+
+pub mod cli;
+pub mod http;
+pub mod lease;
+pub mod run;

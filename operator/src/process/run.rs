@@ -1,0 +1,180 @@
+//! The life cycle of the process: standby, leading, shutdown.
+
+use super::cli::{Namespaces, Options};
+use super::http::{self, Readiness};
+use super::lease::{self, Election};
+use crate::cluster::build::users::UserIds;
+use crate::cluster::events::Events;
+use crate::context::Context;
+use crate::machines::Machines;
+use crate::metrics::Metrics;
+use crate::store::Stores;
+use crate::{backoff::Backoff, controller};
+use anyhow::{Context as _, Result, bail};
+use kube::{Client, Config};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+/// For a connection to the API server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time to finish running reconciles at shutdown.
+const GRACE: Duration = Duration::from_secs(25);
+
+/// Runs the operator until a signal stops it or it loses the Lease.
+///
+/// # Errors
+/// If the operator cannot start or has lost the Lease. The process must exit then.
+pub fn run(options: Options) -> Result<()> {
+    // The runtime starts here and not in `main`, because all async functions would be compiled again there.
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let outcome = runtime.block_on(stand_by(options));
+    // Does not wait for tasks, because none may outlive the Lease.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn stand_by(options: Options) -> Result<()> {
+    let stop = stop_on_signals()?;
+    if let Some(warning) = options.failpoints.warning() {
+        tracing::warn!("{warning}");
+    }
+    let mut config = Config::infer().await.context("found neither a service account nor a kubeconfig")?;
+    config.connect_timeout = Some(CONNECT_TIMEOUT);
+    // Deadlines here are shorter than the client's own retries.
+    config.default_retry = false;
+    let client = Client::try_from(config).context("cannot create a client for the API server")?;
+    let (metrics, readiness) = (Metrics::default(), Readiness::default());
+    let listener = TcpListener::bind(options.http)
+        .await
+        .with_context(|| format!("cannot listen on --http {}", options.http))?;
+    let http =
+        tokio::spawn(http::serve(listener, metrics.clone(), readiness.clone(), CancellationToken::new()));
+    let identity = format!("{}_{}", options.identity, uuid::Uuid::new_v4());
+    let lease = lease::Options::new(&options.lease_namespace, &options.lease_name, &identity);
+    let mut election = Election::new(client.clone(), lease);
+    tokio::select! {
+        () = election.acquire() => {}
+        () = stop.cancelled() => return Ok(()),
+        ended = http => bail!("the HTTP server stopped unexpectedly: {ended:?}"),
+    }
+    tracing::info!(identity, lease = options.lease_name, "leading");
+    metrics.renewed();
+    lead(options, client, metrics, readiness, &mut election, stop).await
+}
+
+async fn lead(
+    options: Options,
+    client: Client,
+    metrics: Metrics,
+    readiness: Readiness,
+    election: &mut Election,
+    stop: CancellationToken,
+) -> Result<()> {
+    let step_down = CancellationToken::new();
+    let namespaces = options.namespaces.clone();
+    let (concurrency, user_ids) = (options.concurrency, options.user_ids);
+    let context = Arc::new(Context {
+        stores: Stores::new(metrics.clone()),
+        events: Events::new(client.clone(), &options.identity, metrics.clone()),
+        machines: Machines::watch(client.clone(), stop.clone()),
+        backoff: Backoff::default(),
+        failpoints: options.failpoints,
+        node_image: options.node_image,
+        ca_overlap: options.ca_overlap,
+        pod_users: Default::default(),
+        step_down: step_down.clone(),
+        clusters: Default::default(),
+        client,
+        metrics: metrics.clone(),
+        readiness,
+    });
+    let mut work = tokio::spawn(work(context, namespaces, concurrency, user_ids, stop.clone()));
+    let outcome = tokio::select! {
+        // Checked first, because a signal also ends the controllers.
+        biased;
+        () = stop.cancelled() => Ok(()),
+        lost = election.keep(|| metrics.renewed()) => Err(anyhow::anyhow!("lost leadership: {lost}")),
+        () = step_down.cancelled() => Err(anyhow::anyhow!("another operator has taken over a cluster")),
+        ended = &mut work => Err(anyhow::anyhow!("the controllers stopped unexpectedly: {ended:?}")),
+    };
+    metrics.leading.set(0);
+    if outcome.is_ok() {
+        finish(&mut work, election, &metrics).await?;
+        election.release().await;
+    } else {
+        // This process must not change anything more. Nodes refuse requests that are already sent, by their epoch.
+        work.abort();
+    }
+    outcome
+}
+
+/// Finishes running reconciles while it keeps the Lease.
+async fn finish(
+    work: &mut tokio::task::JoinHandle<()>,
+    election: &mut Election,
+    metrics: &Metrics,
+) -> Result<()> {
+    tracing::info!("stopping");
+    let finished = tokio::select! {
+        finished = tokio::time::timeout(GRACE, &mut *work) => finished.is_ok(),
+        lost = election.keep(|| metrics.renewed()) => bail!("lost leadership during shutdown: {lost}"),
+    };
+    if !finished {
+        tracing::warn!("reconciles did not finish within {GRACE:?} and are aborted");
+        work.abort();
+    }
+    Ok(())
+}
+
+async fn work(
+    context: Arc<Context>,
+    namespaces: Namespaces,
+    concurrency: u16,
+    user_ids: UserIds,
+    stop: CancellationToken,
+) {
+    let prepare = async {
+        controller::kinds_are_served(&context).await;
+        let pod_users = user_ids.resolve(&context.client).await;
+        *context.pod_users.lock() = pod_users;
+    };
+    tokio::select! {
+        () = prepare => {}
+        () = stop.cancelled() => return,
+    }
+    let scopes = match namespaces {
+        Namespaces::All => vec![None],
+        Namespaces::Named(named) => named.into_iter().map(Some).collect(),
+    };
+    let mut controllers = JoinSet::new();
+    for scope in scopes {
+        controllers.spawn(controller::run(context.clone(), scope, concurrency, stop.clone()));
+    }
+    let all = async { while controllers.join_next().await.is_some() {} };
+    tokio::select! {
+        () = all => {}
+        () = controller::keep_looking_for_kinds(&context) => {}
+    }
+}
+
+/// Cancelled by the first SIGTERM or SIGINT. A second signal ends the process immediately.
+fn stop_on_signals() -> Result<CancellationToken> {
+    let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot handle SIGINT")?;
+    let stop = CancellationToken::new();
+    let signalled = stop.clone();
+    tokio::spawn(async move {
+        for is_second in [false, true] {
+            tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
+            if is_second {
+                std::process::exit(130);
+            }
+            signalled.cancel();
+        }
+    });
+    Ok(stop)
+}
