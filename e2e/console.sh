@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tools for the console in node/console. They live in ~/.cache/dtkv/console, so the clone needs no node_modules.
+# The tools for the console in node/api/console. They live in ~/.cache/dtkv/console, so the clone needs no node_modules.
 #   e2e/console.sh            installs what the tests named `console` need: Node.js, Chromium and the npm packages
 #   e2e/console.sh --check    also checks types, lints and formatting, and runs the unit tests
 #   e2e/console.sh --format   formats the source and the tests
@@ -40,7 +40,7 @@ check_types() (
   cd "$copy" && "$tools/tsc"
 )
 
-cd node/console || exit
+cd node/api/console || exit
 install_programs
 install_tools
 case ${1:-} in

@@ -1,11 +1,14 @@
 //! The command line of `dtkv-node`.
 
-use crate::config::{Config, Faults, Sources};
 use crate::wiring::notices;
 use crate::wiring::open_files::raise_limit;
-use crate::{Node, access, config, dev, telemetry};
+use crate::{Node, dev};
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
+use dtkv_node_api::access;
+use dtkv_node_base::config;
+use dtkv_node_base::config::{Config, ConfigErrors, Sources};
+use dtkv_node_base::telemetry;
 use rustix::process::{Signal, getpid, kill_process};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -141,7 +144,7 @@ impl Cli {
     }
 }
 
-fn load(file: Option<&Path>, overrides: &Overrides) -> Result<Config, Faults> {
+fn load(file: Option<&Path>, overrides: &Overrides) -> Result<Config, ConfigErrors> {
     let mut sources = Sources::default();
     file.into_iter().for_each(|file| sources.path(file));
     sources.environment(std::env::vars_os());

@@ -4,14 +4,15 @@
 mod certificates;
 
 use crate::cli::{runtime, shutdown_signal};
-use crate::config::{Config, LogFilter, Sources};
-use crate::engine::foreign_files;
-use crate::{Node, NodeError, telemetry};
+use crate::{Node, NodeError};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use dtkv_client::Client;
 use dtkv_client::admin::{Admin, ClusterInit, InitProgress};
 use dtkv_client::placement;
+use dtkv_node_base::config::{Config, LogFilter, Sources};
+use dtkv_node_base::telemetry;
+use dtkv_node_engine::foreign_files;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

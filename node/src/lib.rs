@@ -2,45 +2,22 @@
 //!
 //! [`Node::build`] wires it together, and [`Node::run`] serves until shutdown.
 
-pub mod accept;
-pub mod access;
-pub mod audit;
 pub mod cli;
-pub mod clock;
-pub mod config;
 pub mod dev;
-pub mod engine;
-pub mod failure;
-pub mod group;
-pub mod ids;
-pub mod keyspace;
-pub mod machine;
-pub mod memory;
-pub mod peer_codec;
-mod planted;
-mod reload;
-pub mod service;
-pub mod session;
-pub mod store;
-pub mod tally;
-pub mod telemetry;
-pub mod tls;
-pub mod transport;
-pub mod tree;
-pub mod watch;
 mod wiring;
-mod work;
 
+pub use dtkv_node_base::config;
 pub use wiring::{Node, NodeError};
 
-/// The protocol between store nodes, and the format of log entries on disk.
-#[allow(missing_docs, clippy::unwrap_used, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
-pub mod peer_v1 {
-    tonic::include_proto!("dtkv.peer.v1");
-}
-
-/// The records on disk, except log entries and tree nodes.
-#[allow(missing_docs, clippy::unwrap_used, clippy::doc_lazy_continuation)]
-pub mod storage_v1 {
-    include!(concat!(env!("OUT_DIR"), "/storage/dtkv.storage.v1.rs"));
-}
+// The paths of 0.9.0, when the node was one crate.
+#[doc(hidden)]
+pub use {
+    dtkv_node_api::{access, service},
+    dtkv_node_base::{
+        clock, disk_format as keyspace, failure, ids, memory, peer_codec, peer_v1, storage_v1, telemetry,
+    },
+    dtkv_node_engine as engine,
+    dtkv_node_machine::{machine, session, tree, watch},
+    dtkv_node_net::{accept, audit, tls, transport},
+    dtkv_node_raft::{group, store},
+};

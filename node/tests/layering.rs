@@ -1,27 +1,53 @@
-//! Keeps the layers of this crate acyclic. `ARCHITECTURE.md` describes them and what each of them must not do.
+//! Keeps the layers of the node acyclic. Cargo does that between crates; these tests do it within each crate.
 
 use dtkv_checker::layers::Layers;
 use std::path::Path;
 
-const LAYERS: Layers<'static> = Layers(&[
-    &["ids", "clock", "planted", "work", "peer_v1", "storage_v1"],
-    &["failure", "config", "memory", "reload", "telemetry", "peer_codec", "tally"],
-    &["audit", "tls", "keyspace"],
-    &["accept", "tree", "session"],
-    &["access", "machine", "engine", "transport", "watch"],
-    &["group"],
-    &["store"],
-    &["service"],
-    &["lib", "main", "cli", "dev", "wiring"],
-]);
+/// The directory of each crate, and its modules from the lowest layer to the highest.
+const CRATES: [(&str, Layers<'static>); 5] = [
+    (
+        "base",
+        Layers(&[
+            &["ids", "clock", "planted", "peer_v1", "storage_v1"],
+            &["failure", "config", "memory", "reload", "telemetry", "peer_codec", "tally", "work"],
+            &["disk_format"],
+            &["lib"],
+        ]),
+    ),
+    ("machine", Layers(&[&["tree", "session"], &["machine", "watch"], &["lib"]])),
+    ("net", Layers(&[&["audit", "tls"], &["accept"], &["transport"], &["lib"]])),
+    ("raft", Layers(&[&["group"], &["store"], &["lib"]])),
+    ("api", Layers(&[&["access"], &["service"], &["lib"]])),
+];
+
+fn node() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
 
 #[test]
 fn every_module_uses_only_lower_layers() {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let violations = LAYERS.violations(&sources).expect("readable sources");
-    assert!(
-        violations.is_empty(),
-        "uses of modules in the same or a higher layer:\n{}",
-        violations.join("\n")
-    );
+    for (name, layers) in CRATES {
+        let violations = layers.violations(&node().join(name).join("src")).expect("readable sources");
+        assert!(
+            violations.is_empty(),
+            "uses of modules in the same or a higher layer:\n{}",
+            violations.join("\n")
+        );
+    }
+}
+
+#[test]
+fn one_crate_knows_rocksdb_and_one_knows_openraft() {
+    let users = |dependency: &str| {
+        let depends = |name: &&str| {
+            let manifest = std::fs::read_to_string(node().join(name).join("Cargo.toml")).expect("a manifest");
+            manifest.lines().any(|line| line.starts_with(dependency))
+        };
+        [".", "api", "base", "engine", "machine", "net", "raft"]
+            .into_iter()
+            .filter(depends)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(users("rocksdb"), ["engine"]);
+    assert_eq!(users("openraft"), ["raft"]);
 }

@@ -50,7 +50,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
 #[test]
 fn alerts_and_dashboard_name_metrics_that_there_are() {
     let mut code = String::new();
-    for directory in ["node/src", "operator/src"] {
+    for directory in ["node", "operator"] {
         sources(&root().join(directory), &mut code);
     }
     for file in ["files/alerts.yaml", "files/dashboards/dtkv.json"] {

@@ -23,6 +23,7 @@ pub mod leftover;
 pub mod locks;
 pub mod once;
 pub mod order;
+pub mod planted;
 pub mod promise;
 pub mod provenance;
 pub mod released;

@@ -1,4 +1,4 @@
-//! The console in Chromium. Each test provides a cluster for one script in `node/console/tests/browser`;
+//! The console in Chromium. Each test provides a cluster for one script in `node/api/console/tests/browser`;
 //! `e2e/console.sh` installs what the scripts need.
 
 use anyhow::{Context, Result, bail, ensure};
@@ -8,7 +8,7 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/console/tests/browser");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/api/console/tests/browser");
 
 const RULES: &str = r#"
 mode = "enforce"

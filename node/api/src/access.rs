@@ -18,14 +18,14 @@ pub use needs::{Need, needs};
 pub use pass::Pass;
 pub use writes::Writes;
 
-use crate::accept::Entrance;
-use crate::config::Config;
-use crate::reload::LastReading;
-use crate::telemetry::registered;
 use dtkv_client::input;
 use dtkv_contract::v1;
 use dtkv_credentials::access_file::{AccessFile, Mode};
 use dtkv_credentials::fingerprint;
+use dtkv_node_base::config::Config;
+use dtkv_node_base::reload::LastReading;
+use dtkv_node_base::telemetry::registered;
+use dtkv_node_net::accept::Entrance;
 use policy::Policy;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 use std::io::Read;

@@ -9,7 +9,7 @@ mod value;
 
 pub use address::is_host_and_port;
 pub use log_filter::LogFilter;
-pub use sources::{Fault, Faults, Sources};
+pub use sources::{ConfigError, ConfigErrors, Sources};
 pub use value::{ByteSize, Durability, LogFormat, TlsMode};
 
 use std::net::SocketAddr;
@@ -283,7 +283,7 @@ settings! {
     }
     /// The node's log output.
     log: LogConfig {
-        /// error, warn, info or off, or a list like "info,dtkv_node::group=warn". The Raft library logs
+        /// error, warn, info or off, or a list like "info,dtkv_node_raft=warn". The Raft library logs
         /// errors only, unless the list names it, like "info,openraft=info". debug and trace are accepted but
         /// log the same as info, because release builds contain no lines below info.
         level: LogFilter = "info".parse().expect("info is a level"),
@@ -347,7 +347,7 @@ mod tests {
     use std::ffi::OsString;
     use std::os::unix::ffi::OsStringExt;
 
-    fn load(file: &str, environment: &[(&str, &str)], flags: &[&str]) -> Result<Config, Faults> {
+    fn load(file: &str, environment: &[(&str, &str)], flags: &[&str]) -> Result<Config, ConfigErrors> {
         let mut sources = Sources::default();
         sources.file("dtkv.toml", file);
         sources.environment(environment.iter().map(|(k, v)| (k.into(), v.into())));
@@ -357,7 +357,7 @@ mod tests {
         sources.load()
     }
 
-    fn faults(file: &str, environment: &[(&str, &str)], flags: &[&str]) -> String {
+    fn errors(file: &str, environment: &[(&str, &str)], flags: &[&str]) -> String {
         load(file, environment, flags).expect_err("must be refused").to_string()
     }
 
@@ -400,7 +400,7 @@ mod tests {
     fn all_faults_are_told_at_once_with_key_value_and_origin() {
         let file = "[raft]\nheartbeat_interval_ms = 900\nelection_timeout_min_ms = \"soon\"\n\
                     [listen]\nclient = \"0.0.0.0:9332\"\n[log]\nfromat = \"json\"\n";
-        let text = faults(file, &[("DTKV_LIMITS_CONNECTIONS_MAX", "0")], &["node.id=0", "nonsense"]);
+        let text = errors(file, &[("DTKV_LIMITS_CONNECTIONS_MAX", "0")], &["node.id=0", "nonsense"]);
         for expected in [
             "raft.heartbeat_interval_ms = 900 (dtkv.toml)",
             "raft.election_timeout_min_ms = \"soon\" (dtkv.toml)",
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     fn the_connections_between_nodes_are_validated_with_everything_else() {
-        let text = faults(
+        let text = errors(
             "[node]\nid = 1\n[peers]\nping_interval_ms = 3000\nsilent_pings_max = 1\nqueue_bytes_max = \"1MiB\"\n\
              handshake_timeout_ms = 0\n",
             &[("DTKV_PEERS_CONNECTIONS_MAX", "1")],
@@ -442,19 +442,19 @@ mod tests {
     fn only_required_tls_replaces_insecure_plaintext() {
         let file = "[node]\nid = 1\n[listen]\nhttp = \"0.0.0.0:9333\"\n";
         load(file, &[], &["tls.mode=required", "tls.dir=tls"]).expect("valid");
-        assert!(faults(file, &[], &["tls.mode=peers", "tls.dir=tls"]).contains("insecure_plaintext"));
-        assert!(faults(file, &[], &["tls.mode=required"]).contains("tls.dir"));
+        assert!(errors(file, &[], &["tls.mode=peers", "tls.dir=tls"]).contains("insecure_plaintext"));
+        assert!(errors(file, &[], &["tls.mode=required"]).contains("tls.dir"));
     }
 
     #[test]
     fn a_missing_id_says_where_to_set_it() {
-        let text = faults("", &[], &[]);
+        let text = errors("", &[], &[]);
         assert!(text.contains("node.id") && text.contains("DTKV_NODE_ID") && text.contains("--id"), "{text}");
     }
 
     #[test]
     fn unknown_keys_are_faults_in_every_source() {
-        let text = faults(
+        let text = errors(
             "[rafft]\nx = 1\n",
             &[("DTKV_RAFT_HARTBEAT", "1")],
             &["node.id=1", "engine.writebuffer=1"],
@@ -474,7 +474,7 @@ mod tests {
             ("DTKV_NODE_NAME", ""),
         ];
         assert_eq!(load(file, &empty, &[]).expect("valid"), load(file, &[], &[]).expect("valid"));
-        let text = faults(file, &[("DTKV_RAFT_PARK_AFTER_MS", "soon")], &[]);
+        let text = errors(file, &[("DTKV_RAFT_PARK_AFTER_MS", "soon")], &[]);
         assert!(text.contains("(environment DTKV_RAFT_PARK_AFTER_MS): expected a whole number"), "{text}");
         let mut sources = Sources::default();
         sources.file("dtkv.toml", file);
@@ -498,13 +498,13 @@ mod tests {
 
     #[test]
     fn a_file_that_is_not_toml_is_a_fault_with_its_line() {
-        let text = faults("[node]\nid == 3\n", &[], &[]);
+        let text = errors("[node]\nid == 3\n", &[], &[]);
         assert!(text.contains("dtkv.toml") && text.contains("line 2"), "{text}");
     }
 
     #[test]
     fn addresses_that_nobody_can_use_are_refused() {
-        let text = faults(
+        let text = errors(
             "[node]\nid = 1\n[listen]\ninsecure_plaintext = true\npeer = \"0.0.0.0:9331\"\nhttp = \"127.0.0.1:9332\"\n",
             &[],
             &["listen.advertised_client=nowhere"],
@@ -523,7 +523,7 @@ mod tests {
             ("127.0.0.1:9332", "is also listen.client"),
             ("127.0.0.1:0", "needs a port"),
         ] {
-            let text = faults("", &[], &["node.id=1", &format!("listen.external={address}")]);
+            let text = errors("", &[], &["node.id=1", &format!("listen.external={address}")]);
             assert!(text.contains("listen.external = ") && text.contains(expected), "{address}: {text}");
         }
     }
@@ -539,7 +539,7 @@ mod tests {
             "cluster.nodes=2=n2:9331,::1:9332",
             "cluster.nodes=2=::1:9331,n2:9332",
         ] {
-            let text = faults("[node]\nid = 1\n", &[], &[flag]);
+            let text = errors("[node]\nid = 1\n", &[], &[flag]);
             assert!(text.contains("\"[::1]:933"), "{flag}: {text}");
         }
     }

@@ -1,9 +1,18 @@
-//! Faults that tests plant in the product, to prove that they would find them. In every build except that of
-//! the unit tests, all questions here are the constant `false`.
+//! Mistakes that tests plant in the product, to prove that they would find them. They exist only in builds with debug
+//! assertions: elsewhere every question here is the constant `false`, and the compiler drops what depends on it. A
+//! cargo feature would not do, because one test that needs it would switch it on in the programs, too.
+
+use parking_lot::Mutex;
+use std::cell::RefCell;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+/// Whether this build has planted mistakes and the other hooks for tests.
+pub const ENABLED: bool = cfg!(debug_assertions);
 
 /// A mistake that a programmer could make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum Mistake {
     /// Writes are acknowledged without having been synced.
     SyncSkipped,
     /// A lease read does not check the lease again after the read.
@@ -157,161 +166,134 @@ pub enum Spot {
     Installation,
 }
 
-#[cfg(test)]
-pub use plot::{Pause, assert_found};
-pub use plot::{Plot, apply_slowly, has, pause};
-
-#[cfg(not(test))]
-mod plot {
-    use super::{Fault, Spot};
-
-    /// Nothing is planted.
-    pub struct Plot;
-
-    impl Plot {
-        pub const fn here() -> Plot {
-            Plot
-        }
-
-        pub const fn enter(&self) {}
-    }
-
-    #[inline(always)]
-    pub const fn has(_: Fault) -> bool {
-        false
-    }
-
-    #[inline(always)]
-    pub const fn pause(_: Spot) {}
-
-    #[inline(always)]
-    pub async fn apply_slowly() {}
+thread_local! {
+    static HERE: RefCell<Plot> = RefCell::default();
 }
 
-#[cfg(test)]
-mod plot {
-    use super::{Fault, Spot};
-    use parking_lot::Mutex;
-    use proptest::strategy::Strategy;
-    use proptest::test_runner::{Config, RngAlgorithm, TestCaseResult, TestError, TestRng, TestRunner};
-    use std::cell::RefCell;
-    use std::sync::{Arc, mpsc};
-    use std::time::Duration;
+/// What is planted in one simulation. All of its threads enter it, and other threads are not affected.
+#[derive(Clone, Default)]
+pub struct Plot(Arc<Parts>);
 
-    thread_local! {
-        static HERE: RefCell<Plot> = RefCell::default();
+#[derive(Default)]
+struct Parts {
+    mistake: Mutex<Option<Mistake>>,
+    gate: Mutex<Option<Gate>>,
+    slow_applies: Mutex<(u32, Duration)>,
+}
+
+struct Gate {
+    spot: Spot,
+    reached: mpsc::Sender<()>,
+    released: mpsc::Receiver<()>,
+}
+
+/// Controls a thread that pauses at a spot.
+pub struct Pause {
+    reached: mpsc::Receiver<()>,
+    release: mpsc::Sender<()>,
+}
+
+/// Removes the mistake of this thread when it is dropped.
+#[must_use]
+pub struct Planted(());
+
+impl Mistake {
+    /// Plants the mistake in the plot of this thread.
+    pub fn plant(self) -> Planted {
+        Plot::here().plant(Some(self));
+        Planted(())
     }
+}
 
-    /// What is planted in one simulation. All of its threads enter it; others know nothing of it.
-    #[derive(Clone, Default)]
-    pub struct Plot(Arc<Parts>);
-
-    #[derive(Default)]
-    struct Parts {
-        fault: Mutex<Option<Fault>>,
-        gate: Mutex<Option<Gate>>,
-        slow_applies: Mutex<(u32, Duration)>,
-    }
-
-    struct Gate {
-        spot: Spot,
-        reached: mpsc::Sender<()>,
-        released: mpsc::Receiver<()>,
-    }
-
-    /// The other side of a gate.
-    pub struct Pause {
-        reached: mpsc::Receiver<()>,
-        release: mpsc::Sender<()>,
-    }
-
-    impl Plot {
-        /// That of this thread.
-        pub fn here() -> Plot {
-            HERE.with_borrow(Plot::clone)
-        }
-
-        /// Makes it that of this thread.
-        pub fn enter(&self) {
-            HERE.set(self.clone());
-        }
-
-        /// From now on there is this fault and no other.
-        pub fn plant(&self, fault: Option<Fault>) {
-            *self.0.fault.lock() = fault;
-        }
-
-        /// Pauses the next thread that reaches the spot.
-        pub fn pause_next(&self, spot: Spot) -> Pause {
-            let (reach, reached) = mpsc::channel();
-            let (release, released) = mpsc::channel();
-            *self.0.gate.lock() = Some(Gate { spot, reached: reach, released });
-            Pause { reached, release }
-        }
-
-        /// The next `count` times that a replica applies entries, it waits first.
-        pub fn slow_applies(&self, count: u32, time: Duration) {
-            *self.0.slow_applies.lock() = (count, time);
-        }
-    }
-
-    impl Pause {
-        /// Waits until a thread has paused; false if none does within a minute.
-        pub fn reached(&self) -> bool {
-            self.reached.recv_timeout(Duration::from_secs(60)).is_ok()
-        }
-
-        /// Lets the thread continue.
-        pub fn release(self) {
-            let _ = self.release.send(());
-        }
-    }
-
-    /// A property that holds, and that the fault breaks when it is planted on this thread.
-    pub fn assert_found<S: Strategy>(fault: Fault, cases: &S, property: impl Fn(S::Value) -> TestCaseResult) {
-        let run = |cases_max| {
-            let config = Config {
-                cases: cases_max,
-                max_shrink_iters: 0,
-                failure_persistence: None,
-                ..Config::default()
-            };
-            let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
-            TestRunner::new_with_rng(config, rng).run(cases, &property)
-        };
-        assert!(run(50).is_ok(), "nothing was planted, and something was found");
-        Plot::here().plant(Some(fault));
-        let found = run(10_000);
+impl Drop for Planted {
+    fn drop(&mut self) {
         Plot::here().plant(None);
-        match found {
-            Err(TestError::Fail(reason, _)) => println!("{fault:?}: {reason}"),
-            other => panic!("{fault:?} was not found: {other:?}"),
-        }
+    }
+}
+
+impl Plot {
+    /// The plot of this thread.
+    pub fn here() -> Plot {
+        HERE.with_borrow(Plot::clone)
     }
 
-    /// Whether this fault is planted.
-    pub fn has(fault: Fault) -> bool {
-        HERE.with_borrow(|plot| *plot.0.fault.lock() == Some(fault))
+    /// Makes this the plot of the current thread.
+    pub fn enter(&self) {
+        HERE.set(self.clone());
     }
 
-    /// Waits here if a script has asked for it.
-    pub fn pause(spot: Spot) {
-        let gate = HERE.with_borrow(|plot| plot.0.gate.lock().take_if(|gate| gate.spot == spot));
-        if let Some(gate) = gate {
-            let _ = gate.reached.send(());
-            let _ = gate.released.recv();
-        }
+    /// From now on there is this mistake and no other.
+    pub fn plant(&self, mistake: Option<Mistake>) {
+        require_hooks();
+        *self.0.mistake.lock() = mistake;
     }
 
-    /// Where a replica may take long to apply entries.
-    pub async fn apply_slowly() {
-        let time = HERE.with_borrow(|plot| {
-            let (count, time) = &mut *plot.0.slow_applies.lock();
-            *count = count.checked_sub(1)?;
-            Some(*time)
-        });
-        if let Some(time) = time {
-            tokio::time::sleep(time).await;
-        }
+    /// Pauses the next thread that reaches the spot.
+    pub fn pause_next(&self, spot: Spot) -> Pause {
+        require_hooks();
+        let (reach, reached) = mpsc::channel();
+        let (release, released) = mpsc::channel();
+        *self.0.gate.lock() = Some(Gate { spot, reached: reach, released });
+        Pause { reached, release }
     }
+
+    /// The next `count` times that a replica applies entries, it waits first.
+    pub fn slow_applies(&self, count: u32, time: Duration) {
+        require_hooks();
+        *self.0.slow_applies.lock() = (count, time);
+    }
+}
+
+impl Pause {
+    /// Waits until a thread has paused; false if none does within a minute.
+    pub fn reached(&self) -> bool {
+        self.reached.recv_timeout(Duration::from_secs(60)).is_ok()
+    }
+
+    /// Lets the thread continue.
+    pub fn release(self) {
+        let _ = self.release.send(());
+    }
+}
+
+/// Stops a test that needs hooks in a build without them.
+pub fn require_hooks() {
+    if !ENABLED {
+        panic!("this test needs a build with debug assertions: run it with `e2e/unit`, or without --release");
+    }
+}
+
+/// Whether this mistake is planted.
+#[inline(always)]
+pub fn has(mistake: Mistake) -> bool {
+    ENABLED && look(|parts| *parts.mistake.lock() == Some(mistake))
+}
+
+/// Waits here if a test has asked for it.
+#[inline(always)]
+pub fn pause(spot: Spot) {
+    if ENABLED && let Some(gate) = look(|parts| parts.gate.lock().take_if(|gate| gate.spot == spot)) {
+        let _ = gate.reached.send(());
+        let _ = gate.released.recv();
+    }
+}
+
+/// Marks where a replica may take long to apply entries.
+#[inline(always)]
+pub async fn apply_slowly() {
+    let next = |parts: &Parts| {
+        let (count, time) = &mut *parts.slow_applies.lock();
+        *count = count.checked_sub(1)?;
+        Some(*time)
+    };
+    if ENABLED && let Some(time) = look(next) {
+        tokio::time::sleep(time).await;
+    }
+}
+
+/// Every hook reads its plot through this function, so a program without the text below has no hook.
+fn look<T>(read: impl FnOnce(&Parts) -> T) -> T {
+    // `e2e/tests/released.rs` searches the programs for it.
+    std::hint::black_box("this program can have planted mistakes");
+    HERE.with_borrow(|plot| read(&plot.0))
 }

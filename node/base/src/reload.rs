@@ -16,6 +16,7 @@ pub struct LastReading {
 }
 
 impl LastReading {
+    /// No problem so far. Each failed reading is counted in `failures`.
     pub fn new(failures: IntCounter) -> LastReading {
         LastReading { failures, problem: Mutex::default() }
     }
@@ -34,6 +35,7 @@ impl LastReading {
         }
     }
 
+    /// Why the last reading failed, if it did.
     pub fn problem(&self) -> Option<String> {
         self.problem.lock().as_ref().map(|(problem, _)| problem.clone())
     }

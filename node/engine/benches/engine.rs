@@ -2,10 +2,10 @@
 //! `cargo bench --profile release --workspace --bench engine [-- DIRECTORY [SECONDS]]`.
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
-use dtkv_node::clock;
-use dtkv_node::engine::{Durability, Engine, EngineMetrics, EngineOptions, Write, WriteOp};
-use dtkv_node::ids::GroupId;
-use dtkv_node::keyspace::{Family, log_key, log_range};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{Family, log_key, log_range};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::{Durability, Engine, EngineMetrics, EngineOptions, Write, WriteOp};
 use std::path::Path;
 use std::time::{Duration, Instant};
 

@@ -6,9 +6,9 @@
 use super::flush::Flusher;
 use super::rocks::Rocks;
 use super::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Write, WriteOp};
-use crate::clock;
-use crate::keyspace::Family;
-use crate::planted::{self, Fault, Plot};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::planted::{self, Mistake, Plot};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
@@ -39,7 +39,6 @@ pub(super) struct Commit {
     /// Sequence number of the last write with a completion. It is raised before the completion runs.
     pub(super) acknowledged: Arc<AtomicU64>,
     room: tokio::sync::Notify,
-    #[cfg(test)]
     pub(super) faults: faults::Faults,
 }
 
@@ -107,7 +106,6 @@ impl Commit {
             durable: AtomicU64::new(durable),
             acknowledged: Arc::default(),
             room: tokio::sync::Notify::new(),
-            #[cfg(test)]
             faults: faults::Faults::default(),
         }
     }
@@ -245,7 +243,7 @@ impl Commit {
         if self.durability == Durability::Os && !done.is_empty() {
             self.acknowledged.fetch_max(sequence, Ordering::Release);
         }
-        if self.durability == Durability::Os || planted::has(Fault::SyncSkipped) {
+        if self.durability == Durability::Os || planted::has(Mistake::SyncSkipped) {
             done.drain(..).for_each(|done| done(Ok(())));
         }
         let mut state = self.state.lock();
@@ -264,7 +262,6 @@ impl Commit {
 
     /// Returns the sequence number of the last operation.
     fn write_batch(&self, batch: &[Write], bytes: usize) -> io::Result<u64> {
-        #[cfg(test)]
         self.faults.write()?;
         let size = self.rocks.write(batch, bytes)?;
         self.metrics.wal_bytes.inc_by(size as u64);
@@ -287,7 +284,7 @@ impl Commit {
         }
         self.metrics.sync_bytes.observe(written.bytes as f64);
         self.metrics.sync_writes.observe(written.writes as f64);
-        if !planted::has(Fault::SyncSkipped) {
+        if !planted::has(Mistake::SyncSkipped) {
             self.durable.store(written.sequence, Ordering::Release);
         }
         if !written.done.is_empty() {
@@ -301,9 +298,8 @@ impl Commit {
     }
 
     fn sync_log(&self) -> io::Result<()> {
-        #[cfg(test)]
         self.faults.sync()?;
-        if planted::has(Fault::SyncSkipped) {
+        if planted::has(Mistake::SyncSkipped) {
             return Ok(());
         }
         self.rocks.flush_log(true)
@@ -370,18 +366,18 @@ pub(super) fn spawn(commit: &Arc<Commit>) -> Vec<JoinHandle<()>> {
     (0..THREADS).map(one).collect()
 }
 
-#[cfg(test)]
 pub(super) mod faults {
     //! Disks that fail when a test says so.
 
+    use dtkv_node_base::planted::ENABLED;
     use std::io;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     #[derive(Default)]
-    pub(in super::super) struct Faults {
-        pub(in super::super) fail_write: AtomicBool,
-        pub(in super::super) fail_sync: AtomicBool,
-        pub(in super::super) hold_sync: AtomicBool,
+    pub(crate) struct Faults {
+        pub(crate) fail_write: AtomicBool,
+        pub(crate) fail_sync: AtomicBool,
+        pub(crate) hold_sync: AtomicBool,
     }
 
     impl Faults {
@@ -390,7 +386,7 @@ pub(super) mod faults {
         }
 
         pub(super) fn sync(&self) -> io::Result<()> {
-            while self.hold_sync.load(Ordering::SeqCst) {
+            while ENABLED && self.hold_sync.load(Ordering::SeqCst) {
                 std::thread::sleep(std::time::Duration::from_millis(1));
             }
             check(&self.fail_sync)
@@ -398,6 +394,6 @@ pub(super) mod faults {
     }
 
     fn check(fault: &AtomicBool) -> io::Result<()> {
-        if fault.load(Ordering::SeqCst) { Err(io::Error::other("injected")) } else { Ok(()) }
+        if ENABLED && fault.load(Ordering::SeqCst) { Err(io::Error::other("injected")) } else { Ok(()) }
     }
 }

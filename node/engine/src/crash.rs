@@ -1,4 +1,4 @@
-//! The content of a data directory after a power failure of its node.
+//! For tests: the content of a data directory after a power failure of its node.
 
 use super::manifest::DATABASES;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The FORMAT file, which says which builds can read the directory.
 
 use super::EngineError;
-use crate::keyspace::FORMAT_VERSION;
+use dtkv_node_base::disk_format::FORMAT_VERSION;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;

@@ -5,14 +5,14 @@ use super::manifest::{DATABASES, ManifestEnd};
 use super::rocks::{self, Content};
 use super::watermark::{Watermark, WatermarkFile};
 use super::{EngineError, EngineOptions};
-use crate::keyspace::{Family, STATE_APART};
-use crate::planted::{self, Fault};
+use dtkv_node_base::disk_format::{Family, STATE_APART};
+use dtkv_node_base::planted::{self, Mistake};
 use std::io::ErrorKind;
 use std::path::Path;
 
 /// Fails unless both databases have everything that was known to be durable.
 pub(super) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Result<(), EngineError> {
-    if planted::has(Fault::LossIgnored) {
+    if planted::has(Mistake::LossIgnored) {
         return Ok(());
     }
     let [log, state] = DATABASES.map(|name| options.path.join(name));

@@ -2,9 +2,9 @@
 //! groups. Everything that waits in the queue is written in one batch and made durable by one sync. Then the callers are
 //! notified, in order. State becomes durable later; see [`Engine::settled`].
 
-use crate::ids::GroupId;
-use crate::keyspace::Family;
 use bytes::Bytes;
+use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::ids::GroupId;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -12,6 +12,7 @@ use std::thread::JoinHandle;
 
 mod advice;
 mod commit;
+pub mod crash;
 mod cursor;
 mod error;
 mod flush;
@@ -30,9 +31,9 @@ mod stall;
 mod tuning;
 mod watermark;
 
-pub use crate::config::Durability;
 pub use advice::advice;
 pub use cursor::Cursor;
+pub use dtkv_node_base::config::Durability;
 pub use error::EngineError;
 pub use foreign::foreign_files;
 pub use metrics::EngineMetrics;
@@ -69,16 +70,16 @@ pub enum WriteOp {
     Put {
         /// The column family.
         family: Family,
-        /// Key, from `keyspace`.
+        /// Key, from `disk_format`.
         key: Vec<u8>,
-        /// Record, from `keyspace` or a codec of its own.
+        /// Record, from `disk_format` or a codec of its own.
         value: Bytes,
     },
     /// Removes a key.
     Delete {
         /// The column family.
         family: Family,
-        /// Key, from `keyspace`.
+        /// Key, from `disk_format`.
         key: Vec<u8>,
     },
     /// Removes the keys `from..to`.
@@ -104,7 +105,7 @@ impl WriteOp {
     }
 
     /// Removes a range of keys.
-    pub fn delete_range(family: Family, (from, to): crate::keyspace::KeyRange) -> WriteOp {
+    pub fn delete_range(family: Family, (from, to): dtkv_node_base::disk_format::KeyRange) -> WriteOp {
         WriteOp::DeleteRange { family, from, to }
     }
 
@@ -381,9 +382,9 @@ impl Engine {
         self.0.stall.is_stalled()
     }
 
-    /// Makes syncs wait, or lets them continue.
-    #[cfg(test)]
-    pub(crate) fn hold_syncs(&self, are_held: bool) {
+    /// For tests: makes syncs wait, or lets them continue.
+    pub fn hold_syncs(&self, are_held: bool) {
+        dtkv_node_base::planted::require_hooks();
         self.0.commit.faults.hold_sync.store(are_held, Ordering::SeqCst);
     }
 
@@ -406,7 +407,7 @@ impl Engine {
     }
 
     /// The records of a range as they are now, to be read in any order.
-    pub fn cursor(&self, family: Family, range: &crate::keyspace::KeyRange) -> Cursor<'_> {
+    pub fn cursor(&self, family: Family, range: &dtkv_node_base::disk_format::KeyRange) -> Cursor<'_> {
         self.0.rocks.cursor(family, range)
     }
 
@@ -465,7 +466,5 @@ impl Drop for Inner {
     }
 }
 
-#[cfg(test)]
-pub(crate) mod crash;
 #[cfg(test)]
 mod tests;

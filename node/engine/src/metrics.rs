@@ -1,6 +1,6 @@
 //! Metrics of the engine.
 
-use crate::keyspace::Family;
+use dtkv_node_base::disk_format::Family;
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry};
 

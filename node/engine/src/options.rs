@@ -1,7 +1,7 @@
 //! Options of the engine.
 
 use super::{DiskProbe, Durability, advice, disk_size};
-use crate::config::Config;
+use dtkv_node_base::config::Config;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +81,7 @@ fn abort(cause: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::ByteSize;
+    use dtkv_node_base::config::ByteSize;
 
     #[test]
     fn what_the_engine_can_be_told_reaches_it() {

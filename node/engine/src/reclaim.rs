@@ -7,9 +7,9 @@
 
 use super::rocks::Rocks;
 use super::tuning::RECYCLED_FILES;
-use crate::clock;
-use crate::ids::GroupId;
-use crate::keyspace::{Family, group_log_range, group_state_range};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{Family, group_log_range, group_state_range};
+use dtkv_node_base::ids::GroupId;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use super::inspect::incomplete;
 use super::manifest::DATABASES;
 use super::scan::Record;
 use super::{Cursor, EngineError, EngineOptions, Write, WriteOp, tuning};
-use crate::keyspace::{Family, KeyRange, MetaKey};
+use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
     Options, ReadOptions, WriteBatch,

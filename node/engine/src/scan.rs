@@ -1,8 +1,8 @@
 //! A consistent view of a range of keys that outlives the call which created it.
 
 use super::rocks::Rocks;
-use crate::keyspace::Family;
 use crossbeam_channel::{Receiver, bounded};
+use dtkv_node_base::disk_format::Family;
 use std::io;
 use std::sync::Arc;
 

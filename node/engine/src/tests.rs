@@ -1,7 +1,7 @@
 use super::crash::copy_unsynced_lost;
 use super::*;
-use crate::ids::GroupId;
-use crate::keyspace::log_key;
+use dtkv_node_base::disk_format::log_key;
+use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::mpsc::channel;
@@ -194,8 +194,8 @@ fn the_watermark_follows_and_stays_true_over_many_memtables() {
         copy_unsynced_lost(dir.path(), after.path());
         watermark::WatermarkFile::open(after.path(), false).unwrap().stored().durable
     };
-    let deadline = crate::clock::now() + Duration::from_secs(20);
-    while stored() != 600 && crate::clock::now() < deadline {
+    let deadline = dtkv_node_base::clock::now() + Duration::from_secs(20);
+    while stored() != 600 && dtkv_node_base::clock::now() < deadline {
         std::thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(stored(), 600);
@@ -226,7 +226,7 @@ fn a_directory_whose_creation_was_interrupted_is_created_again() {
 fn a_newer_format_is_refused_before_anything_is_touched() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
-    format::write(dir.path(), crate::keyspace::FORMAT_VERSION + 1).unwrap();
+    format::write(dir.path(), dtkv_node_base::disk_format::FORMAT_VERSION + 1).unwrap();
     let error = Engine::open(options(dir.path()), metrics()).err().unwrap();
     assert!(matches!(error, EngineError::NewerFormat { .. }), "{error}");
 }
@@ -321,7 +321,7 @@ fn writes_go_on_while_rocksdb_has_no_room_for_a_flush_of_the_log() {
     engine.0.rocks.hold_log_flushes(true);
     let (sender, receiver) = channel();
     // Almost a full memtable, then a purge, which triggers a flush, and more writes.
-    let purge = WriteOp::delete_range(Family::Log, crate::keyspace::group_log_range(GroupId(2)));
+    let purge = WriteOp::delete_range(Family::Log, dtkv_node_base::disk_format::group_log_range(GroupId(2)));
     for ops in [vec![put(2, &[1; 820_000])], vec![purge], vec![put(3, b"x")], vec![put(4, b"x")]] {
         let sender = sender.clone();
         let done: Completion = Box::new(move |result| {
@@ -381,7 +381,7 @@ fn a_snapshot_scan_shows_its_moment_however_late_it_is_read() {
     for chunk in keys.chunks(100) {
         write(&engine, chunk.iter().map(|k| WriteOp::put(Family::State, *k, vec![1; 1000])).collect());
     }
-    let (from, to) = crate::keyspace::group_log_range(GroupId(1));
+    let (from, to) = dtkv_node_base::disk_format::group_log_range(GroupId(1));
     let scan = engine.snapshot_scan(Family::State, from.clone(), to.clone()).unwrap();
     write(&engine, vec![WriteOp::delete_range(Family::State, (from, to))]);
     engine.0.rocks.flush_tables();
@@ -498,9 +498,9 @@ fn state_settles_by_itself_when_there_is_much_of_it_or_of_the_log_and_after_a_ti
                 .unwrap();
         let mark = engine.write_state_blocking([state(1, &vec![1; state_bytes])]).unwrap();
         engine.write_blocking(vec![put(1, &vec![1; log])]).unwrap();
-        let deadline = crate::clock::now() + Duration::from_secs(20);
+        let deadline = dtkv_node_base::clock::now() + Duration::from_secs(20);
         while engine.settled() < mark {
-            assert!(crate::clock::now() < deadline, "{interval:?} {log} {state_bytes}");
+            assert!(dtkv_node_base::clock::now() < deadline, "{interval:?} {log} {state_bytes}");
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -522,13 +522,13 @@ fn the_disk_space_of_a_destroyed_group_is_given_back() {
     let bytes = || families.map(|family| engine.0.rocks.sizes(family).1);
     assert!(bytes().iter().all(|bytes| *bytes > 20_000_000), "{:?}", bytes());
     // The keys of log and state are alike.
-    let range = crate::keyspace::group_log_range(group);
+    let range = dtkv_node_base::disk_format::group_log_range(group);
     write(&engine, families.map(|family| WriteOp::delete_range(family, range.clone())).into());
     engine.reclaim(group);
     // The group is created again at once.
     fill(group, 7);
-    let deadline = crate::clock::now() + Duration::from_secs(60);
-    while bytes().iter().any(|bytes| *bytes > 3_000_000) && crate::clock::now() < deadline {
+    let deadline = dtkv_node_base::clock::now() + Duration::from_secs(60);
+    while bytes().iter().any(|bytes| *bytes > 3_000_000) && dtkv_node_base::clock::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
     assert!(bytes().iter().all(|bytes| *bytes <= 3_000_000), "{:?}", bytes());
@@ -548,10 +548,10 @@ fn write_ahead_files_shrink_after_a_group_was_destroyed_and_lose_no_write() {
     let bytes =
         || log_files(dir.path()).iter().flat_map(std::fs::metadata).map(|file| file.len()).sum::<u64>();
     engine.reclaim(GroupId(5));
-    let deadline = crate::clock::now() + Duration::from_secs(60);
+    let deadline = dtkv_node_base::clock::now() + Duration::from_secs(60);
     let mut written = 40;
     while bytes() > 200_000 || written < 50 {
-        assert!(crate::clock::now() < deadline, "{} bytes", bytes());
+        assert!(dtkv_node_base::clock::now() < deadline, "{} bytes", bytes());
         engine.write_blocking(vec![put(written, b"meanwhile")]).unwrap();
         written += 1;
         std::thread::sleep(Duration::from_millis(2));

@@ -1,7 +1,7 @@
 //! How RocksDB is configured.
 
 use super::{EngineError, EngineOptions};
-use crate::keyspace::Family;
+use dtkv_node_base::disk_format::Family;
 use rocksdb::{
     BlockBasedOptions, Cache, DBCompactionStyle, DBCompressionType, DBRecoveryMode, Env, Options,
     UniversalCompactOptions,

@@ -8,7 +8,7 @@ use super::manifest::{DATABASES, ManifestEnd};
 use super::rocks::Rocks;
 use super::space::SpaceWatch;
 use super::{EngineError, EngineMetrics};
-use crate::keyspace::Family;
+use dtkv_node_base::disk_format::Family;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};

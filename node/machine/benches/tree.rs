@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op};
-use dtkv_node::keyspace::FORMAT_VERSION;
-use dtkv_node::machine::{Machine, Outcome};
-use dtkv_node::tree::{ApplyContext, Event, ListQuery, Tree};
+use dtkv_node_base::disk_format::FORMAT_VERSION;
+use dtkv_node_machine::machine::{Machine, Outcome};
+use dtkv_node_machine::tree::{ApplyContext, Event, ListQuery, Tree};
 use std::collections::VecDeque;
 
 #[global_allocator]

@@ -13,16 +13,16 @@ mod tests;
 pub use digest::{SortedRecords, Walked, walk_records};
 pub use record::BadState;
 
-use crate::keyspace::{self, StateKey};
-use crate::planted::{self, Fault};
 use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
-use crate::tally::Tally;
 use crate::tree::{Ahead, ApplyContext, Dirty, Meta, Tree};
 use bytes::Bytes;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, SESSION_BYTES_MAX};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
+use dtkv_node_base::disk_format::{self, StateKey};
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::Tally;
 use record::MachineRecord;
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ pub struct Changes {
     machine: Vec<u8>,
 }
 
-/// Key of a record: the part of a `keyspace` key after the epoch.
+/// Key of a record: the part of a `disk_format` key after the epoch.
 pub type Key = Arc<[u8]>;
 /// A key and its record.
 pub type Record = (Key, Bytes);
@@ -79,19 +79,19 @@ pub type Record = (Key, Bytes);
 impl Changes {
     /// The records to write, and the keys of the records to delete.
     pub fn into_records(self) -> (impl Iterator<Item = Record>, impl Iterator<Item = Key>) {
-        let session_key = |id: &_| Arc::from(keyspace::session_key(id).as_slice());
+        let session_key = |id: &_| Arc::from(disk_format::session_key(id).as_slice());
         let nodes = self.nodes.changed.into_iter().map(|(key, record)| {
             let mut bytes = Vec::with_capacity(record.encoded_len());
             record.encode(&mut bytes);
             (key, Bytes::from(bytes))
         });
         let sessions = self.sessions.changed.into_iter();
-        let sessions = sessions.filter(|_| !planted::has(Fault::SessionsNotSaved));
+        let sessions = sessions.filter(|_| !planted::has(Mistake::SessionsNotSaved));
         let sessions = sessions.map(move |(id, record)| (session_key(&id), Bytes::from(record)));
         // It comes with the last piece.
         let machine = Some(self.machine).filter(|record| !record.is_empty());
         let machine =
-            machine.map(|record| (Arc::from(keyspace::MACHINE_KEY.as_slice()), Bytes::from(record)));
+            machine.map(|record| (Arc::from(disk_format::MACHINE_KEY.as_slice()), Bytes::from(record)));
         let removed = self.sessions.removed.into_iter().map(move |id| session_key(&id));
         (nodes.chain(sessions).chain(machine), self.nodes.removed.into_iter().chain(removed))
     }
@@ -199,8 +199,8 @@ impl Machine {
         let is_new = self.tree.nearest(b"").meta() == Meta::default();
         let nodes = self.tree.records().skip(is_new.into()).map(|(key, record)| (key.to_vec(), record));
         let sessions =
-            self.sessions.records().map(|(id, record)| (keyspace::session_key(&id).to_vec(), record));
-        nodes.chain(sessions).chain([(keyspace::MACHINE_KEY.to_vec(), self.record().encode())])
+            self.sessions.records().map(|(id, record)| (disk_format::session_key(&id).to_vec(), record));
+        nodes.chain(sessions).chain([(disk_format::MACHINE_KEY.to_vec(), self.record().encode())])
     }
 
     /// Freezes what [`Machine::drain_frozen`] hands out: everything that changed since the last call, in its
@@ -226,7 +226,7 @@ impl Machine {
     pub fn tally(&self) -> Tally {
         let mut tally = self.tree.tally() + self.sessions.tally();
         if !self.frozen.is_empty() {
-            tally.add(&keyspace::MACHINE_KEY, &self.frozen);
+            tally.add(&disk_format::MACHINE_KEY, &self.frozen);
         }
         tally
     }
@@ -236,7 +236,7 @@ impl Machine {
     /// # Errors
     /// When the record is damaged or its key is unknown.
     pub fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), BadState> {
-        match keyspace::state_key_of(key).ok_or(BadState::Key(Box::from(key)))? {
+        match disk_format::state_key_of(key).ok_or(BadState::Key(Box::from(key)))? {
             StateKey::Node(key) => Ok(self.tree.load(key, record)?),
             StateKey::Session(id) => Ok(self.sessions.load(id, record)?),
             StateKey::Machine => {

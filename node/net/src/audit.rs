@@ -3,10 +3,10 @@
 
 mod sink;
 
-use crate::clock;
-use crate::config::AuditConfig;
-use crate::telemetry::registered;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use dtkv_node_base::clock;
+use dtkv_node_base::config::AuditConfig;
+use dtkv_node_base::telemetry::registered;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, Registry};
 use serde::Serialize;

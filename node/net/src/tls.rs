@@ -1,13 +1,13 @@
 //! The certificate of this node. New files replace it only if they are good, and nothing here stops the node.
 
-use crate::clock;
-use crate::config::{Config, TlsConfig, TlsMode};
-use crate::reload::LastReading;
-use crate::telemetry::registered;
 use dtkv_contract::v1;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::names::{Name, Role, cluster_label};
 use dtkv_credentials::{CA, CERTIFICATE, ClientCertificate, Credentials, Files, Problem};
+use dtkv_node_base::clock;
+use dtkv_node_base::config::{Config, TlsConfig, TlsMode};
+use dtkv_node_base::reload::LastReading;
+use dtkv_node_base::telemetry::registered;
 use prometheus::{IntCounter, IntGaugeVec, Opts, Registry};
 use rustls::ServerConfig;
 use std::path::Path;

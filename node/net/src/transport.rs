@@ -20,7 +20,7 @@ mod tests;
 
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
-pub use disks::Disks;
+pub use disks::{Disks, begin_run};
 pub use forward::ForwardHandler;
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
@@ -29,12 +29,12 @@ pub use server::{PeerServer, PeerService, ReplySender};
 pub use snapshot_stream::{Records, StreamSum, unpack_records};
 
 use crate::accept::Port;
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
 use crate::tls::PortKind;
 use bytes::Bytes;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
 use forward::ForwardLane;
 use futures::future::BoxFuture;
 use hello::Refusal;

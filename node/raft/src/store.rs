@@ -13,20 +13,20 @@ pub mod roll_call;
 mod sweep;
 pub mod ticker;
 
-use crate::engine::Engine;
-use crate::failure::Failure;
 use crate::group::integrity::set_aside::SetAside;
 use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::nodes::Nodes;
 use crate::group::{Group, GroupOptions};
-use crate::ids::{GroupId, NodeId};
-use crate::memory::MemoryWatch;
-use crate::storage_v1 as pb;
 use crate::store::identity::NodeIdentity;
 use crate::store::roll_call::RollCallOptions;
-use crate::transport::Transport;
 use dtkv_contract::v1;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::Engine;
+use dtkv_node_net::transport::Transport;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
@@ -74,7 +74,7 @@ pub enum StoreError {
     #[error("{0}")]
     Identity(String),
     /// The engine failed.
-    #[error("cannot open the store: {}. {}", .0, crate::engine::advice(&.0.to_string()))]
+    #[error("cannot open the store: {}. {}", .0, dtkv_node_engine::advice(&.0.to_string()))]
     Io(#[from] io::Error),
 }
 
@@ -128,7 +128,7 @@ impl Store {
             transport,
             options,
             metrics,
-            started: crate::clock::now(),
+            started: dtkv_node_base::clock::now(),
             nodes: Arc::default(),
             roles: Mutex::default(),
             identity: RwLock::new(identity),
@@ -334,7 +334,7 @@ impl Store {
 
     fn is_evicting_leaders(&self) -> bool {
         self.is_disk_stalled()
-            || self.0.evicting_until.lock().is_some_and(|until| crate::clock::now() < until)
+            || self.0.evicting_until.lock().is_some_and(|until| dtkv_node_base::clock::now() < until)
     }
 
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
@@ -367,9 +367,9 @@ impl Store {
 
     /// Hands over all leaderships: a few at a time, or more if there would not be enough time for all.
     async fn hand_over(&self, timeout: Duration) {
-        let deadline = crate::clock::now() + timeout;
+        let deadline = dtkv_node_base::clock::now() + timeout;
         let hand_over = async |group: Group| {
-            group.hand_over(deadline.saturating_duration_since(crate::clock::now())).await;
+            group.hand_over(deadline.saturating_duration_since(dtkv_node_base::clock::now())).await;
         };
         // The second time for those that other nodes were handing to this one.
         for _ in 0..2 {

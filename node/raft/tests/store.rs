@@ -17,7 +17,7 @@ mod once;
 
 use dtkv_contract::packed::delivery::DeliveryKind;
 use dtkv_contract::v1::{self, Code, Consistency};
-use dtkv_node::ids::GroupId;
+use dtkv_node_base::ids::GroupId;
 use harness::{Cluster, Options, Watches, eventually};
 use std::time::Duration;
 
@@ -219,7 +219,7 @@ async fn a_group_grows_shrinks_and_moves() {
     };
     let done = cluster.store(removed).destroy_replica(destroy(changed.config_index)).await.unwrap();
     assert!(done.destroyed);
-    assert!(cluster.store(removed).group(dtkv_node::ids::GroupId(1)).is_err());
+    assert!(cluster.store(removed).group(dtkv_node_base::ids::GroupId(1)).is_err());
     eventually("the new member has heard of it", || async {
         cluster.status(4, 1).config_index >= changed.config_index
     })
@@ -328,7 +328,7 @@ async fn an_operators_epoch_counts_once_it_is_on_disk_and_never_goes_back_there(
         };
         let (first, ()) = tokio::join!(add(epoch), second);
         first.unwrap();
-        let drain = |epoch, store: dtkv_node::store::Store| async move {
+        let drain = |epoch, store: dtkv_node_raft::store::Store| async move {
             store.set_draining(v1::SetDrainingRequest { epoch, draining: epoch % 2 == 0 }).await
         };
         let all = (epoch..epoch + 8).map(|epoch| tokio::spawn(drain(epoch, store.clone())));

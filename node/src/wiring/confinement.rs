@@ -4,9 +4,6 @@
 mod cases;
 
 use super::Node;
-use crate::access::AccessControl;
-use crate::config::Config;
-use crate::planted::{Fault, Plot};
 use cases::{Case, LEAVES, Rules, marker, random_key};
 use dtkv_client::admin::ClusterInit;
 use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
@@ -15,6 +12,9 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::kv_client::KvClient;
 use dtkv_contract::v1::{self, Code};
 use dtkv_credentials::{Credentials, Files, owner, token};
+use dtkv_node_api::access::AccessControl;
+use dtkv_node_base::config::Config;
+use dtkv_node_base::planted::{Mistake, Plot};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
@@ -104,7 +104,7 @@ impl Stage {
         let reply = replies.message().await.unwrap().unwrap();
         let codes = match &reply.failure {
             Some(failure) if failure.reason() == Reason::Forbidden => vec![Code::Forbidden; 3],
-            _ => crate::service::admission::codes(&ops, &reply.results),
+            _ => dtkv_node_api::service::admission::codes(&ops, &reply.results),
         };
         assert_eq!(codes.len(), 3, "{reply:?}");
         for (case, code) in cases.iter().zip(codes) {
@@ -230,7 +230,7 @@ async fn nothing_outside_the_granted_prefixes_is_returned_or_changed() {
 
 #[tokio::test]
 async fn a_watch_that_is_not_judged_again_is_found() {
-    Plot::here().plant(Some(Fault::WatchNotJudgedAgain));
+    Plot::here().plant(Some(Mistake::WatchNotJudgedAgain));
     let found = violations(0).await;
     for kind in ["packed watch", "plain watch"] {
         assert!(found.iter().any(|violation| violation.starts_with(kind)), "{kind}: {found:#?}");

@@ -1,9 +1,9 @@
 //! The ports of a node: taken before its replicas start, so that an address in use is noticed at once.
 
 use super::NodeError;
-use crate::accept::{AcceptLimits, AcceptMetrics, Entrance, Port};
-use crate::config::Config;
-use crate::tls::PortKind;
+use dtkv_node_base::config::Config;
+use dtkv_node_net::accept::{AcceptLimits, AcceptMetrics, Entrance, Port};
+use dtkv_node_net::tls::PortKind;
 use prometheus::{IntCounter, IntGauge, Registry};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Divides the memory of the node. Buffers, caches and histories shrink with it, so that there is room for the
 //! data.
 
-use crate::config::{ByteSize, Config};
-use crate::memory::memory_limit;
+use dtkv_node_base::config::{ByteSize, Config};
+use dtkv_node_base::memory::memory_limit;
 
 /// The memory of the logs that replicas keep at hand, at least.
 const LOG_BYTES_MIN: u64 = 8 << 20;

@@ -2,8 +2,8 @@
 //! open as a damaged disk, so connections never use the files that it needs.
 
 use super::NodeError;
-use crate::config::Config;
-use crate::engine::OPEN_TABLES_MAX;
+use dtkv_node_base::config::Config;
+use dtkv_node_engine::OPEN_TABLES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files other than tables and counted connections: write-ahead logs, listeners, the runtime, and a few

@@ -1,10 +1,10 @@
 //! Keeps the certificate and the rules of a node up to date, and warns of what its settings leave open.
 
-use crate::accept::Entrance;
-use crate::access::AccessControl;
-use crate::clock;
-use crate::config::{Config, TlsMode};
-use crate::store::Store;
+use dtkv_node_api::access::AccessControl;
+use dtkv_node_base::clock;
+use dtkv_node_base::config::{Config, TlsMode};
+use dtkv_node_net::accept::Entrance;
+use dtkv_node_raft::store::Store;
 use prometheus::Registry;
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{BatchPutRequest, Code, Failure, Frame, FrameReply, IdentityRequest, KeyValue};
-use dtkv_node::config::ByteSize;
-use dtkv_node::keyspace::RULES_IN_ENTRY;
+use dtkv_node_base::config::ByteSize;
+use dtkv_node_base::disk_format::RULES_IN_ENTRY;
 use futures::future::try_join_all;
 use std::time::Duration;
 

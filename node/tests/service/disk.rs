@@ -4,7 +4,7 @@
 use crate::harness::{GROUP, Running, failure};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node::config::ByteSize;
+use dtkv_node_base::config::ByteSize;
 use tonic::Status;
 
 /// More than any disk has.

@@ -2,11 +2,11 @@
 
 use super::grants::Grant;
 use super::{Need, Pass, Writes};
-use crate::audit::{Line, shortened};
-use crate::failure::Failure;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_credentials::owner;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
 
 /// The check of one call or frame.

@@ -2,10 +2,10 @@
 
 use super::check::Check;
 use super::{Need, Pass, Writes, needs};
-use crate::failure::Failure;
 use dtkv_contract::packed;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_credentials::access_file::{Mode, Verb};
+use dtkv_node_base::failure::Failure;
 
 impl Pass {
     /// Checks `count` well-formed operations that follow this scope. Returns the allowed writes, and the positions of

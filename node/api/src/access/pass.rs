@@ -2,15 +2,15 @@
 
 use super::policy::{Holder, Login, Policy};
 use super::{AccessControl, Right};
-use crate::accept::{EXPIRY_GRACE_SECONDS, Origin};
-use crate::audit::{Line, shortened};
-use crate::clock;
-use crate::failure::Failure;
 use axum::http::HeaderValue;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{ANYONE, Mode};
 use dtkv_credentials::{owner, token};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::accept::{EXPIRY_GRACE_SECONDS, Origin};
+use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -264,7 +264,7 @@ impl Pass {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use dtkv_node_base::config::Config;
 
     #[tokio::test]
     async fn a_stream_is_judged_again_a_while_after_its_token_has_expired() {

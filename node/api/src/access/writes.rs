@@ -2,9 +2,9 @@
 
 use super::Pass;
 use super::grants::Grant;
-use crate::audit::Line;
-use crate::failure::Failure;
 use dtkv_contract::v1::Code;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::audit::Line;
 use std::sync::Arc;
 
 /// Writes that rules have allowed.

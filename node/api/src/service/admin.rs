@@ -1,17 +1,17 @@
 //! Administration, which the store carries out.
 
 use crate::access::{Need, Pass};
-use crate::audit::{Line, shortened};
-use crate::failure::Failure;
-use crate::ids::GroupId;
 use crate::service::caller::Caller;
 use crate::service::rights::Row;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
-use crate::store::Store;
 use dtkv_contract::limits;
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
 use dtkv_credentials::names::cluster_label;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_net::audit::{Line, shortened};
+use dtkv_node_raft::store::Store;
 use futures::{FutureExt, TryFutureExt};
 use std::fmt::Debug;
 use std::future::Future;

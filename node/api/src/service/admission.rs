@@ -3,7 +3,6 @@
 
 pub mod txn;
 
-use crate::failure::Failure;
 use crate::service::rules::check_op;
 use crate::service::scope;
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Malformed, Op};
 use dtkv_contract::v1::Code;
+use dtkv_node_base::failure::Failure;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,8 +1,8 @@
 //! The clients of a port. Responses contain the node addresses that these clients can reach.
 
-use crate::ids::NodeId;
 use crate::service::Service;
 use dtkv_contract::v1::NodeAddress;
+use dtkv_node_base::ids::NodeId;
 use std::sync::Arc;
 
 /// The clients of one port.

@@ -1,14 +1,14 @@
 //! What the metadata of a call says about its caller: its deadline, whether it wants forwarding, and which errors it
 //! can read.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::service::status::{self, Details};
 use crate::service::unary::Once;
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use dtkv_contract::metadata::{ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
 use std::time::{Duration, Instant};
 use tonic::{Request, Status};
 

@@ -2,8 +2,6 @@
 //! same code.
 
 use crate::access::{Pass, Writes};
-use crate::failure::Failure;
-use crate::ids::GroupId;
 use crate::service::Service;
 use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::service::rights::{Audited, Guarded};
@@ -13,6 +11,8 @@ use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use prost::Message;
 use std::time::Instant;
 

@@ -1,12 +1,12 @@
 //! Refuses writes that would cost every replica far more than their size.
 
-use crate::failure::Failure;
-use crate::group::Group;
-use crate::keyspace::RULES_IN_ENTRY;
-use crate::memory::MemoryWatch;
 use crate::service::admission::{Hold, RETRY_AFTER_MS};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
+use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_raft::group::Group;
 
 /// Writes that can create no more than this are not worth a look at the tree or at the memory.
 const CREATED_BYTES_SMALL: usize = 512 << 10;

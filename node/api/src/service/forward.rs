@@ -9,17 +9,17 @@ mod route;
 pub(super) use directory::Directory;
 pub(super) use route::{Route, Target, may_retry};
 
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
 use crate::service::caller::{Caller, Forwarding, margin};
 use crate::service::calls::Call;
 use crate::service::unary::Once;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
 use prost::Message;
 use std::time::{Duration, Instant};
 

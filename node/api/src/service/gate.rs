@@ -2,10 +2,7 @@
 //! replaces the errors that tonic would return by itself, so that all errors come from the table in `status`.
 //! Requests other than gRPC go to `web`.
 
-use crate::accept::Origin;
 use crate::access::Need;
-use crate::clock;
-use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::rights::{self, Row};
@@ -13,6 +10,9 @@ use crate::service::status::{self, Details};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{Request, Response};
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::accept::Origin;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::pin::pin;

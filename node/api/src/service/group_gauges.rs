@@ -1,9 +1,9 @@
 //! Metrics of the node and of each of its replicas. They are collected when Prometheus asks, because groups
 //! come and go and nothing should be maintained between two scrapes.
 
-use crate::ids::GroupId;
-use crate::telemetry::register;
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, Role};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::telemetry::register;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
@@ -125,8 +125,8 @@ impl GroupGauges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::render;
     use dtkv_contract::v1::PeerProgress;
+    use dtkv_node_base::telemetry::render;
 
     fn look(per_group: bool, looks: &[Vec<GroupStatus>]) -> String {
         let registry = Registry::new();

@@ -1,9 +1,9 @@
 //! The standard health service. `""` and `dtkv.v1.Kv` are serving if every group of this node is, `group/7`
 //! if this group is, and `dtkv.v1.Admin` always.
 
-use crate::ids::GroupId;
 use crate::service::Service;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::ids::GroupId;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio_stream::wrappers::IntervalStream;

@@ -4,11 +4,11 @@ mod tally;
 
 pub(super) use tally::Tally;
 
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::NodeId;
 use crate::service::Service;
 use crate::service::admission::Access;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,17 +1,17 @@
 //! The HTTP port: metrics and probes for machines, the status page for people.
 
-use crate::accept::Port;
 use crate::service::Service;
 use crate::service::admin::statuses;
 use crate::service::group_gauges::GroupGauges;
 use crate::service::page::Page;
-use crate::telemetry;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use dtkv_node_base::telemetry;
+use dtkv_node_net::accept::Port;
 use prometheus::Registry;
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! The Kv service as gRPC sees it; `calls` and the modules of the streams do the work.
 
 use crate::access::Pass;
-use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::admission::Access;
 use crate::service::caller::Caller;
@@ -10,6 +9,7 @@ use crate::service::plain_watch::StateWatch;
 use crate::service::rights::Audited;
 use dtkv_contract::v1;
 use dtkv_contract::v1::kv_server::Kv;
+use dtkv_node_base::failure::Failure;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 

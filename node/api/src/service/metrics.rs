@@ -1,12 +1,12 @@
 //! Metrics of the service. The labels are methods and reasons, which are fixed sets.
 
-use crate::accept::AcceptMetrics;
-use crate::clock;
-use crate::failure::Failure;
 use crate::service::admission::Access;
 use crate::service::history::Tally;
 use crate::service::status;
-use crate::telemetry::register;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::telemetry::register;
+use dtkv_node_net::accept::AcceptMetrics;
 use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
@@ -239,7 +239,7 @@ fn histograms(name: &str, help: &str, label: &str) -> HistogramVec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::render;
+    use dtkv_node_base::telemetry::render;
 
     #[test]
     fn calls_and_frames_are_counted_by_outcome() {

@@ -7,14 +7,14 @@ mod problems;
 #[cfg(test)]
 mod tests;
 
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::NodeId;
 use crate::service::Service;
 use crate::service::admin::statuses;
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use groups::GroupStatus;
 use problems::Finding;
 use schemars::JsonSchema;

@@ -4,15 +4,15 @@
 //! frames in flight, and its bytes in the node's budget.
 
 use crate::access::Pass;
-use crate::clock;
-use crate::failure::Failure;
-use crate::group::reply::Answer;
-use crate::ids::GroupId;
 use crate::service::admission::{self, Access, Hold};
 use crate::service::caller::Caller;
 use crate::service::metrics::Gauged;
 use crate::service::{Service, Submission, scope};
 use dtkv_contract::v1::{Consistency, Frame, FrameReply};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::reply::Answer;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -1,11 +1,11 @@
 //! The call behind the listings of the HTTP API. It is not part of the gRPC contract, but nodes forward it like the others.
 
-use crate::failure::Failure;
-use crate::ids::GroupId;
 use crate::service::Service;
-use crate::tree::{ScanQuery, Tree};
 use bytes::Bytes;
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_machine::tree::{ScanQuery, Tree};
 use std::time::Instant;
 
 /// A [`ScanQuery`] for a group.
@@ -35,7 +35,7 @@ pub struct ScanRequest {
     pub bytes_before: u32,
 }
 
-/// A [`crate::tree::ScanPage`], and the directory at the same index.
+/// A [`dtkv_node_machine::tree::ScanPage`], and the directory at the same index.
 #[derive(prost::Message)]
 pub struct ScanResponse {
     #[prost(enumeration = "Code", tag = "1")]

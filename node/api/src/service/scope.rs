@@ -1,12 +1,12 @@
 //! Scopes of requests: the scope at the start of a frame's operations, and the scope of a unary call that
 //! has a sequence.
 
-use crate::failure::Failure;
-use crate::ids::GroupId;
 use crate::service::Service;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 
 impl Service {
     /// If these results refuse the scope, the lowest sequence that its session accepts. It is read after the entry was

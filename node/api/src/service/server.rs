@@ -1,14 +1,14 @@
 //! The client ports: their services and limits.
 
-use crate::accept::{AcceptLimits, Connection, Port};
-use crate::failure::Failure;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::gate::Gate;
 use crate::service::reflection;
-use crate::tls::PortKind;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::kv_server::KvServer;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::accept::{AcceptLimits, Connection, Port};
+use dtkv_node_net::tls::PortKind;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;

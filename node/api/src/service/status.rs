@@ -1,9 +1,9 @@
 //! Converts failures into gRPC statuses.
 
-use crate::failure::Failure;
-use crate::ids::NodeId;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::{details, v1};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -103,7 +103,7 @@ pub fn to_status(mut failure: v1::Failure, format: Details) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::GroupId;
+    use dtkv_node_base::ids::GroupId;
 
     const REASONS: [Reason; 14] = [
         Reason::Unspecified,

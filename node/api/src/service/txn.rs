@@ -1,8 +1,5 @@
 //! The unary call of a transaction: converts between messages and packed operations.
 
-use crate::failure::Failure;
-use crate::group::reply::Answer;
-use crate::ids::GroupId;
 use crate::service::Service;
 use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::service::unary::{Once, node, not_a_result, owned};
@@ -11,6 +8,9 @@ use dtkv_contract::check;
 use dtkv_contract::packed::txn::{self, Relation, Target, Txn, TxnResult};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::reply::Answer;
 use std::time::Instant;
 use v1::txn_op;
 

@@ -1,9 +1,6 @@
 //! How unary calls work: the request becomes packed operations, which take the same path as a frame, and the
 //! packed results become the response.
 
-use crate::failure::Failure;
-use crate::group::reply::Answer;
-use crate::ids::GroupId;
 use crate::service::admission::{Access, Hold};
 use crate::service::pipe::unknown_consistency;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, Submission, scope};
@@ -13,6 +10,9 @@ use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::reply::Answer;
 use std::time::Instant;
 
 /// A write of one operation, and the scope that makes it happen only once.

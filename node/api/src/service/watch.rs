@@ -2,16 +2,16 @@
 //! when the connection asks for them.
 
 use crate::access::{Need, Pass};
-use crate::failure::Failure;
-use crate::group::Group;
-use crate::ids::GroupId;
-use crate::planted::{self, Fault};
 use crate::service::caller::Caller;
 use crate::service::{Service, admission, status};
-use crate::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
+use dtkv_node_raft::group::Group;
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -151,7 +151,7 @@ impl Service {
 
     /// Ends the watches that the rules no longer allow.
     fn judge_again(&self, pass: &mut Pass, outbox: &Arc<Outbox>) -> Result<(), Failure> {
-        if pass.renew()? && !planted::has(Fault::WatchNotJudgedAgain) {
+        if pass.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) {
             outbox.forbid(|group, key| {
                 Some(status::to_v1(pass.require(group.0, Need::Read(key)).err()?, |_| None))
             });

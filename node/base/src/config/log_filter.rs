@@ -18,6 +18,15 @@ const SYNONYMS: [(&str, LevelFilter); 8] = [
 ];
 /// Log targets that may be given alone, without a level.
 const TARGETS: [&str; 3] = ["dtkv_node", "dtkv_client", "openraft"];
+/// The modules that were part of `dtkv_node` until 0.9.0, and where they are now. Filters may still name them so.
+const MOVED: [(&str, &[&str]); 6] = [
+    ("dtkv_node_api::", &["access"]),
+    ("dtkv_node_base::", &["config", "memory", "reload", "telemetry"]),
+    ("dtkv_node_machine::", &["machine", "session", "tree", "watch"]),
+    ("dtkv_node_net::", &["accept", "audit", "tls", "transport"]),
+    ("dtkv_node_raft::", &["group", "store"]),
+    ("dtkv_node_", &["engine"]),
+];
 
 /// A level, or a list of levels for parts of the program.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,6 +66,7 @@ impl FromStr for LogFilter {
         let (mut directives, mut is_lowered) = (Vec::new(), false);
         for part in parts {
             let (target, wanted) = split(part, is_for_all)?;
+            let target = current_name(target);
             is_lowered |= wanted.is_some_and(|wanted| wanted > STATIC_MAX_LEVEL);
             let level = wanted.unwrap_or(STATIC_MAX_LEVEL).min(STATIC_MAX_LEVEL);
             directives.push(if target.is_empty() { level.to_string() } else { format!("{target}={level}") });
@@ -74,7 +84,7 @@ impl FromStr for LogFilter {
 fn split(part: &str, is_for_all: bool) -> Result<(&str, Option<LevelFilter>), String> {
     let unknown = |name| {
         format!(
-            "expected error, warn, info or off, or a list like \"info,dtkv_node::group=warn\", found {name:?}"
+            "expected error, warn, info or off, or a list like \"info,dtkv_node_raft=warn\", found {name:?}"
         )
     };
     match part.rsplit_once('=').filter(|(_, name)| !name.contains(']')) {
@@ -84,6 +94,17 @@ fn split(part: &str, is_for_all: bool) -> Result<(&str, Option<LevelFilter>), St
         // Given alone, a misspelt level would be read as a target and silence everything.
         None if is_for_all || TARGETS.iter().any(|name| part.starts_with(name)) => Ok((part, None)),
         None => Err(unknown(part)),
+    }
+}
+
+/// The target under which a module logs now.
+fn current_name(target: &str) -> String {
+    let Some(path) = target.strip_prefix("dtkv_node::") else { return target.to_owned() };
+    let module = path.split([':', '[']).next().unwrap_or(path);
+    match MOVED.iter().find(|(_, modules)| modules.contains(&module)) {
+        Some((prefix, _)) => format!("{prefix}{path}"),
+        None if module == "service" => format!("dtkv_node_api{}", &path[module.len()..]),
+        None => target.to_owned(),
     }
 }
 
@@ -103,7 +124,9 @@ mod tests {
             ("Warn", "warn"),
             ("err", "error"),
             ("", "info"),
-            ("info, dtkv_node::group=Warning", "info,dtkv_node::group=warn"),
+            ("info, dtkv_node::group=Warning", "info,dtkv_node_raft::group=warn"),
+            ("dtkv_node::engine::commit=off", "dtkv_node_engine::commit=off"),
+            ("dtkv_node::service=warn,dtkv_node::dev=off", "dtkv_node_api=warn,dtkv_node::dev=off"),
             ("warn,h2", "warn,h2=info"),
             ("dtkv_node", "dtkv_node=info"),
             ("info,[request{id=1}]=warn", "info,[request{id=1}]=warn"),

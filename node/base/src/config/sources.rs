@@ -11,7 +11,7 @@ use toml::Value;
 
 /// One error in the configuration.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Fault {
+pub struct ConfigError {
     /// Key, value and origin.
     pub subject: String,
     /// The broken rule, and what to do.
@@ -20,23 +20,23 @@ pub struct Fault {
 
 /// All errors in the configuration.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Faults(pub Vec<Fault>);
+pub struct ConfigErrors(pub Vec<ConfigError>);
 
-impl fmt::Display for Faults {
+impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let n = self.0.len();
         write!(f, "the configuration has {n} error{}:", if n == 1 { "" } else { "s" })?;
-        self.0.iter().try_for_each(|fault| write!(f, "\n  {}: {}", fault.subject, fault.problem))
+        self.0.iter().try_for_each(|error| write!(f, "\n  {}: {}", error.subject, error.problem))
     }
 }
 
-impl std::error::Error for Faults {}
+impl std::error::Error for ConfigErrors {}
 
 /// Settings in the order in which they were added; later ones win.
 #[derive(Default)]
 pub struct Sources {
     found: Vec<Found>,
-    faults: Vec<Fault>,
+    errors: Vec<ConfigError>,
 }
 
 struct Found {
@@ -50,7 +50,7 @@ impl Sources {
     pub fn file(&mut self, name: &str, text: &str) {
         match text.parse::<toml::Table>() {
             Ok(table) => self.table(name, table),
-            Err(error) => self.fault(name, error.to_string().trim_end().replace('\n', "\n    ")),
+            Err(error) => self.error(name, error.to_string().trim_end().replace('\n', "\n    ")),
         }
     }
 
@@ -59,7 +59,7 @@ impl Sources {
         let name = path.display().to_string();
         match input::read_file(path) {
             Ok(text) => self.file(&name, &text),
-            Err(error) => self.fault(&name, error.to_string()),
+            Err(error) => self.error(&name, error.to_string()),
         }
     }
 
@@ -71,7 +71,7 @@ impl Sources {
                         self.add(format!("{section}.{key}"), value, origin.to_owned());
                     }
                 }
-                _ => self.fault(&format!("{section} ({origin})"), unknown("setting", &section)),
+                _ => self.error(&format!("{section} ({origin})"), unknown("setting", &section)),
             }
         }
     }
@@ -86,10 +86,10 @@ impl Sources {
             match (by_variable.get(&variable), value.into_string()) {
                 (_, Ok(value)) if value.is_empty() => {}
                 (Some(setting), Ok(value)) => self.add(setting.name(), Value::String(value), origin),
-                (Some(_), Err(_)) => self.fault(&origin, "is not UTF-8".to_owned()),
+                (Some(_), Err(_)) => self.error(&origin, "is not UTF-8".to_owned()),
                 (None, _) if looks_like_a_setting(&variable) => {
                     let close = closest(&variable, by_variable.keys().map(String::as_str));
-                    self.fault(&origin, format!("no such setting{}", suggestion(close)));
+                    self.error(&origin, format!("no such setting{}", suggestion(close)));
                 }
                 (None, _) => {}
             }
@@ -100,7 +100,7 @@ impl Sources {
     pub fn flag(&mut self, assignment: &str) {
         match assignment.split_once('=') {
             Some((name, value)) => self.option("--set", name.trim(), value),
-            None => self.fault(&format!("--set {assignment}"), "expected section.key=value".to_owned()),
+            None => self.error(&format!("--set {assignment}"), "expected section.key=value".to_owned()),
         }
     }
 
@@ -113,17 +113,17 @@ impl Sources {
         self.found.push(Found { name, value, origin });
     }
 
-    fn fault(&mut self, subject: &str, problem: String) {
-        self.faults.push(Fault { subject: subject.to_owned(), problem });
+    fn error(&mut self, subject: &str, problem: String) {
+        self.errors.push(ConfigError { subject: subject.to_owned(), problem });
     }
 
     /// Builds and validates the configuration.
     ///
     /// # Errors
     /// All errors together.
-    pub fn load(self) -> Result<Config, Faults> {
+    pub fn load(self) -> Result<Config, ConfigErrors> {
         let mut config = Config::default();
-        let mut faults = self.faults;
+        let mut errors = self.errors;
         let mut subjects = HashMap::new();
         for Found { name, value, origin } in self.found {
             let subject = format!("{name} = {} ({origin})", shown(&value));
@@ -133,14 +133,14 @@ impl Sources {
             };
             match set {
                 Ok(()) => drop(subjects.insert(name, subject)),
-                Err(problem) => faults.push(Fault { subject, problem }),
+                Err(problem) => errors.push(ConfigError { subject, problem }),
             }
         }
         for (name, problem) in config.validate() {
             let subject = subjects.get(name).cloned().unwrap_or_else(|| name.to_owned());
-            faults.push(Fault { subject, problem });
+            errors.push(ConfigError { subject, problem });
         }
-        if faults.is_empty() { Ok(config) } else { Err(Faults(faults)) }
+        if errors.is_empty() { Ok(config) } else { Err(ConfigErrors(errors)) }
     }
 }
 

@@ -1,7 +1,7 @@
 use super::*;
-use crate::engine::crash::copy_unsynced_lost;
-use crate::engine::{Engine, EngineMetrics, WriteOp};
-use crate::keyspace::MetaKey;
+use crate::crash::copy_unsynced_lost;
+use crate::{Engine, EngineMetrics, WriteOp};
+use dtkv_node_base::disk_format::MetaKey;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;

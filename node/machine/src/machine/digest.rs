@@ -1,9 +1,9 @@
 //! The digest of a machine, from memory or from its records. Both are the same, in every release.
 
 use super::Machine;
-use crate::keyspace::{self, MACHINE_KEY, StateKey};
-use crate::tally::Tally;
 use crate::tree::{Digest, NodeRecord, TreeHasher};
+use dtkv_node_base::disk_format::{self, MACHINE_KEY, StateKey};
+use dtkv_node_base::tally::Tally;
 use std::io;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -78,9 +78,9 @@ pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
         nodes += 1;
     })?;
     let mut hasher = Hasher::new(tree.finish(), &own_record);
-    let mut from = keyspace::session_key(&[0; 16]).to_vec();
+    let mut from = disk_format::session_key(&[0; 16]).to_vec();
     while let Some((key, record)) = records.seek(&from)?
-        && let Some(StateKey::Session(id)) = keyspace::state_key_of(key)
+        && let Some(StateKey::Session(id)) = disk_format::state_key_of(key)
     {
         hasher.add_session(&id, record);
         tally.add(key, record);
@@ -93,7 +93,7 @@ pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
 /// here, because it is below `a`.
 fn walk_nodes(records: &mut impl SortedRecords, mut visit: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
     // The directory that is being walked, with its dot, and where its next child may be.
-    let (mut dir, mut from) = (Vec::new(), vec![keyspace::NODE_KEY_BYTE_MIN]);
+    let (mut dir, mut from) = (Vec::new(), vec![disk_format::NODE_KEY_BYTE_MIN]);
     loop {
         let Some((key, record)) = records.seek(&from)?.filter(|(key, _)| key.starts_with(&dir)) else {
             if dir.pop().is_none() {

@@ -2,15 +2,16 @@ mod cost;
 mod together;
 
 use super::*;
-use crate::planted::{Fault, assert_found};
+use dtkv_checker::planted::assert_found;
 use dtkv_contract::packed::{PackedResult, txn::TxnResult};
+use dtkv_node_base::planted::Mistake;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ME: [u8; 16] = [1; 16];
 
 fn at(index: u64) -> ApplyContext {
-    ApplyContext { index, time_ms: index, clock_ms: 1000 * index, format: keyspace::FORMAT_VERSION }
+    ApplyContext { index, time_ms: index, clock_ms: 1000 * index, format: disk_format::FORMAT_VERSION }
 }
 
 fn scope(sequence: u64, operations: u16) -> Scope {
@@ -265,7 +266,7 @@ fn restore_and_replay((before, after, checkpoints, piece): Course) -> Result<(),
 
 #[test]
 fn sessions_that_are_not_saved_are_found() {
-    assert_found(Fault::SessionsNotSaved, &course(), restore_and_replay);
+    assert_found(|| Mistake::SessionsNotSaved.plant(), &course(), restore_and_replay);
 }
 
 proptest! {

@@ -4,8 +4,8 @@
 //! change, its old state is set aside first.
 
 use super::{ClientId, Sessions, record};
-use crate::keyspace::session_key;
-use crate::tally::{Checksum, Tally};
+use dtkv_node_base::disk_format::session_key;
+use dtkv_node_base::tally::{Checksum, Tally};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Records to write, and clients whose records must be deleted.

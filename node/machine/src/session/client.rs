@@ -1,8 +1,8 @@
 //! One client's session: what it has acknowledged, and the answers after that.
 
 use super::{Bounds, Moment, Verdict};
-use crate::planted::{self, Fault};
 use dtkv_contract::packed::scope::Scope;
+use dtkv_node_base::planted::{self, Mistake};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ impl Client {
     }
 
     pub(super) fn verdict(&self, scope: &Scope) -> Verdict<'_> {
-        if planted::has(Fault::SessionIgnored) {
+        if planted::has(Mistake::SessionIgnored) {
             return Verdict::Fresh;
         }
         if scope.sequence < self.acknowledged_below {
@@ -103,7 +103,7 @@ impl Client {
         let is_lost = scope.sequence < self.lost_below;
         let is_earlier =
             scope.is_retry && (scope.sequence < self.began_at || self.used.clock_ms < self.doubtful_until_ms);
-        let is_doubtful = (is_lost || is_earlier) && !planted::has(Fault::DoubtfulWriteApplied);
+        let is_doubtful = (is_lost || is_earlier) && !planted::has(Mistake::DoubtfulWriteApplied);
         if is_doubtful { Verdict::Expired } else { Verdict::Fresh }
     }
 

@@ -1,5 +1,6 @@
 use super::*;
-use crate::planted::{Fault, assert_found};
+use dtkv_checker::planted::assert_found;
+use dtkv_node_base::planted::Mistake;
 use proptest::prelude::*;
 
 const ME: ClientId = [1; 16];
@@ -307,28 +308,28 @@ fn compare(steps: Vec<(Scope, u64, usize)>) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-fn model_finds(fault: Fault) {
-    assert_found(fault, &prop::collection::vec(step(), 1..120), compare);
+fn model_finds(mistake: Mistake) {
+    assert_found(|| mistake.plant(), &prop::collection::vec(step(), 1..120), compare);
 }
 
 #[test]
 fn a_write_that_is_applied_again_is_found() {
-    model_finds(Fault::SessionIgnored);
+    model_finds(Mistake::SessionIgnored);
 }
 
 #[test]
 fn a_write_that_is_applied_on_suspicion_is_found() {
-    model_finds(Fault::DoubtfulWriteApplied);
+    model_finds(Mistake::DoubtfulWriteApplied);
 }
 
 #[test]
 fn a_retry_that_an_earlier_session_may_have_applied_is_found() {
-    model_finds(Fault::DoubtEndsEarly);
+    model_finds(Mistake::DoubtEndsEarly);
 }
 
 #[test]
 fn a_session_that_is_dropped_for_large_answers_is_found() {
-    model_finds(Fault::SessionDroppedForBytes);
+    model_finds(Mistake::SessionDroppedForBytes);
 }
 
 proptest! {

@@ -2,9 +2,9 @@
 //!
 //! An entry of several calls never reaches these limits; see `dtkv_contract::cost`.
 
-use crate::keyspace::RULES_IN_ENTRY;
-use crate::planted::{self, Fault};
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FAILED_REMOVES_MAX};
+use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::planted::{self, Mistake};
 
 /// A remove or transaction that visits more nodes below directories is large. Changing this changes the results of
 /// entries.
@@ -24,7 +24,7 @@ pub(super) struct Allowance {
 impl Allowance {
     /// The allowance of a whole entry. Earlier formats had no limits.
     pub(super) fn of_entry(format: u32) -> Allowance {
-        let is_limited = format >= RULES_IN_ENTRY && !planted::has(Fault::EntryUnlimited);
+        let is_limited = format >= RULES_IN_ENTRY && !planted::has(Mistake::EntryUnlimited);
         let limit = |max| if is_limited { max } else { usize::MAX };
         Allowance {
             read_bytes: limit(ANSWER_BYTES_MAX),
@@ -43,7 +43,7 @@ impl Allowance {
         if !self.has_visited {
             let left = SMALL_VISIT_NODES_MAX - self.visited_nodes;
             let nodes = count(left + 1);
-            if nodes <= left && !planted::has(Fault::SmallRemovesCharged) {
+            if nodes <= left && !planted::has(Mistake::SmallRemovesCharged) {
                 self.visited_nodes += nodes;
                 return true;
             }

@@ -7,7 +7,7 @@
 use super::node::Body;
 use super::slab::Slot;
 use super::{ApplyContext, Tree};
-use crate::planted::{self, Fault};
+use dtkv_node_base::planted::{self, Mistake};
 
 impl Tree {
     /// Whether [`Tree::free_detached`] has work. Until it is done, detached nodes count for the size of the tree.
@@ -41,7 +41,7 @@ impl Tree {
 
     #[cold]
     pub(super) fn is_detached(&self, slot: Slot) -> bool {
-        self.find_nearest(&self.slab[slot].key) != slot && !planted::has(Fault::DetachedNodeFound)
+        self.find_nearest(&self.slab[slot].key) != slot && !planted::has(Mistake::DetachedNodeFound)
     }
 
     /// Frees a detached node, and leaves its children for later.

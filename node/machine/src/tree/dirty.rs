@@ -10,8 +10,8 @@ use super::Tree;
 use super::node::Node;
 use super::record::NodeRecord;
 use super::slab::Slot;
-use crate::planted::{self, Fault};
-use crate::tally::{Checksum, Tally};
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::{Checksum, Tally};
 use std::sync::Arc;
 
 /// A piece ends early if its records are larger than this on average, because they are hashed while the tree is locked.
@@ -133,7 +133,7 @@ impl Tree {
     /// the last call, and of everything not drained before. Detached nodes are freed first, which takes long if there
     /// are many.
     pub fn freeze_dirty(&mut self) {
-        if !planted::has(Fault::DetachedNodeSaved) {
+        if !planted::has(Mistake::DetachedNodeSaved) {
             self.free_detached(usize::MAX);
         }
         // Nodes that were put aside have changed since, so they are in `dirty`.

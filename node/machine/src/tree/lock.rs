@@ -8,12 +8,12 @@
 use super::node::NewNode;
 use super::slab::Slot;
 use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
-use crate::keyspace::RULES_IN_ENTRY;
-use crate::planted::{self, Fault};
 use dtkv_contract::limits::{check_lock_key, check_lock_times};
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::v1::Code;
+use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::planted::{self, Mistake};
 
 /// The result code, and the fencing token of the caller's grant; 0 if the caller does not hold the lock.
 pub(super) type Grant = (Code, u64);
@@ -27,7 +27,7 @@ impl Tree {
 
     /// Whether the guard of a write matches the current holder of the lock.
     pub(super) fn passes(&self, (token, lock): (u64, &[u8])) -> bool {
-        token != 0 && self.lock_token(lock) == token || planted::has(Fault::FencingIgnored)
+        token != 0 && self.lock_token(lock) == token || planted::has(Mistake::FencingIgnored)
     }
 
     fn holder(&self, lock: Slot) -> Option<Slot> {
@@ -50,7 +50,7 @@ impl Tree {
             Err(parent) => self.insert(at, parent, op.key, NewNode::lock(None, None)),
         };
         let own = self.find(&name).and_then(|slot| Some((slot, self.slab[slot].lock_entry()?)));
-        let holder = self.holder(lock).filter(|_| own.is_some() || !planted::has(Fault::LockGrantedTwice));
+        let holder = self.holder(lock).filter(|_| own.is_some() || !planted::has(Mistake::LockGrantedTwice));
         match (holder, own) {
             (None, _) => Ok((Code::Success, self.enter_free_lock(at, lock, &name, held))),
             (Some(holder), Some((slot, entry))) if holder == slot => {
@@ -63,7 +63,7 @@ impl Tree {
             (Some(_), own) => {
                 let waiting = Ttl { ttl_ms: wait_ms, ..held };
                 match own {
-                    Some((slot, _)) if planted::has(Fault::QueuePlaceLost) => {
+                    Some((slot, _)) if planted::has(Mistake::QueuePlaceLost) => {
                         self.unlink(at, slot);
                         let entry = LockEntry { hold_ms, ticket: self.next_ticket(), token: 0 };
                         self.insert_entry(at, lock, &name, entry, waiting);
@@ -83,7 +83,7 @@ impl Tree {
 
     /// A request to wait may have been sent before the grant, and so must not shorten the hold that its client relies on.
     fn least_hold_ms(&self, at: ApplyContext, holder: Slot, wait_ms: u64) -> u64 {
-        let is_kept = wait_ms > 0 && at.format >= RULES_IN_ENTRY && !planted::has(Fault::HoldShortened);
+        let is_kept = wait_ms > 0 && at.format >= RULES_IN_ENTRY && !planted::has(Mistake::HoldShortened);
         self.slab[holder].ttl.as_ref().filter(|_| is_kept).map_or(0, |ttl| ttl.ttl_ms)
     }
 
@@ -198,7 +198,7 @@ impl Tree {
 
     /// Returns a higher token for every grant, even for several grants in one log entry.
     fn next_token(&mut self, at: ApplyContext) -> u64 {
-        let last = if planted::has(Fault::TokenGoesBack) { 0 } else { self.counters.last_token };
+        let last = if planted::has(Mistake::TokenGoesBack) { 0 } else { self.counters.last_token };
         self.counters.last_token = at.index.max(last + 1);
         self.counters.last_token
     }

@@ -5,10 +5,10 @@ use super::record::NodeRecord;
 use super::segment::Children;
 use super::slab::Slot;
 use super::ttl::Ttl;
-use crate::tally::Checksum;
 use bytes::Bytes;
 use dtkv_contract::packed::PackedNode;
 use dtkv_contract::v1;
+use dtkv_node_base::tally::Checksum;
 use std::sync::Arc;
 
 /// Raft index and leader's wall clock at a node's creation and at its last change. The last change of a

@@ -3,10 +3,10 @@
 use super::node::NewNode;
 use super::slab::Slot;
 use super::{ApplyContext, ClientId, ROOT, Tree};
-use crate::planted::{self, Fault};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
 use dtkv_contract::v1::Code;
+use dtkv_node_base::planted::{self, Mistake};
 
 /// Where a write puts its node.
 pub(super) enum Place {
@@ -72,7 +72,7 @@ impl Tree {
     pub(super) fn check_expected(&self, op: &Op<'_>, found: Option<Slot>) -> Result<(), Code> {
         let Some(expected) = op.expect_index else { return Ok(()) };
         let index = found.map_or(0, |slot| self.slab[slot].meta.update_index);
-        let is_expected = index == expected || planted::has(Fault::IndexGuardIgnored);
+        let is_expected = index == expected || planted::has(Mistake::IndexGuardIgnored);
         if is_expected { Ok(()) } else { Err(Code::CasMismatch) }
     }
 

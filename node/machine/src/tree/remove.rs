@@ -3,10 +3,10 @@
 use super::slab::Slot;
 use super::walk::Walk;
 use super::{ApplyContext, ClientId, Tree};
-use crate::work;
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
 use dtkv_contract::v1::Code;
+use dtkv_node_base::work;
 
 /// The nodes below a directory.
 pub(super) enum Below {

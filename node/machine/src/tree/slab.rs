@@ -1,7 +1,7 @@
 //! Storage of the nodes, and the hash index from full keys to nodes.
 
 use super::node::Node;
-use crate::work;
+use dtkv_node_base::work;
 use hashbrown::HashTable;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{Index, IndexMut};

@@ -5,11 +5,11 @@ use super::node::NewNode;
 use super::place::Place;
 use super::slab::Slot;
 use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
-use crate::planted::{self, Fault};
 use dtkv_contract::limits::{check_key, check_value};
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::expiry::{Expired, expired};
 use dtkv_contract::v1::Code;
+use dtkv_node_base::planted::{self, Mistake};
 
 impl Tree {
     pub(super) fn put_temp(
@@ -103,7 +103,7 @@ impl Tree {
         let slot = self.find(named.key)?;
         let ttl = self.slab[slot].ttl.as_ref()?;
         let is_meant = ttl.ttl_index == named.ttl_index && ttl.is_over(at.clock_ms);
-        (is_meant || planted::has(Fault::ExpiryUnguarded)).then_some(slot)
+        (is_meant || planted::has(Mistake::ExpiryUnguarded)).then_some(slot)
     }
 
     /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it.

@@ -117,7 +117,7 @@ pub(super) fn context(index: u64) -> ApplyContext {
         index,
         time_ms: 1_000_000 + index,
         clock_ms: 5_000,
-        format: crate::keyspace::FORMAT_VERSION,
+        format: dtkv_node_base::disk_format::FORMAT_VERSION,
     }
 }
 

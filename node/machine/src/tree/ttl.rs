@@ -4,11 +4,11 @@
 use super::slab::Slot;
 use super::walk::Walk;
 use super::{ApplyContext, Tree};
-use crate::planted::{self, Fault};
-use crate::work;
 use dtkv_contract::limits::check_ttl;
 use dtkv_contract::packed::lock::LockEntry;
 use dtkv_contract::v1::Code;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::work;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Ttl {
 }
 
 fn is_behind(clock_ms: u64, deadline_ms: u64) -> bool {
-    clock_ms > deadline_ms || clock_ms == deadline_ms && planted::has(Fault::TtlEndsEarly)
+    clock_ms > deadline_ms || clock_ms == deadline_ms && planted::has(Mistake::TtlEndsEarly)
 }
 
 /// A node whose TTL has expired and which is still to be removed.
@@ -140,7 +140,7 @@ impl Tree {
     /// Returns nodes whose TTL has expired, earliest deadline first; only those that come `after` this one. To
     /// remove them is about as much work as to remove `limit` nodes.
     pub fn due(&self, clock_ms: u64, after: Option<&Due>, limit: usize) -> Vec<Due> {
-        let from = after.map_or(Bound::Unbounded, |last| match planted::has(Fault::DueSkipped) {
+        let from = after.map_or(Bound::Unbounded, |last| match planted::has(Mistake::DueSkipped) {
             true => Bound::Included((last.deadline_ms + 1, Slot(0))),
             false => Bound::Excluded((last.deadline_ms, last.slot)),
         });
@@ -207,7 +207,7 @@ impl Tree {
             let before = current.deadline_ms();
             **current = ttl;
             self.ttls.deadlines.remove(&(before, slot));
-            if !planted::has(Fault::TtlNeverEnds) {
+            if !planted::has(Mistake::TtlNeverEnds) {
                 self.ttls.deadlines.insert((deadline, slot));
             }
         }

@@ -8,7 +8,7 @@ use super::dirty::{ChangesLen, Mark};
 use super::node::{Body, Meta, Node};
 use super::slab::Slot;
 use super::{Counters, Tree, Ttl};
-use crate::planted::{self, Fault};
+use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
 
 /// The state of a node before a change. The children of a directory are noted separately.
@@ -133,7 +133,7 @@ impl Tree {
     /// Undoes all changes since the savepoint and closes it.
     pub(super) fn roll_back(&mut self, savepoint: Savepoint) {
         let notes = self.undo.0.take().unwrap_or_default();
-        if planted::has(Fault::TxnNotUndone) {
+        if planted::has(Mistake::TxnNotUndone) {
             return;
         }
         notes.into_iter().rev().for_each(|note| self.take_back(note));

@@ -4,7 +4,7 @@ use super::node::Node;
 use super::segment::ChildIter;
 use super::slab::Slot;
 use super::{ROOT, Tree};
-use crate::work;
+use dtkv_node_base::work;
 
 /// Yields the children of a directory, sorted by segment. A deep walk yields everything below the
 /// directory, each subdirectory before its children.

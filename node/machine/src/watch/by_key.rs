@@ -3,7 +3,7 @@
 //! The hash of a key is the hash of its directory, mixed with one more segment. Hashing each directory from
 //! the start would take quadratic time for a deep key.
 
-use crate::work;
+use dtkv_node_base::work;
 use hashbrown::HashTable;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;

@@ -4,11 +4,11 @@
 //! entries wait for their dispatch in a separate reserve, and an entry that is larger than the share stays in the history
 //! without its large values or, if that is not enough, without any.
 
-use crate::clock;
-use crate::planted::{self, Fault};
 use crate::tree::{Event, EventKind};
 use bytes::Bytes;
 use dtkv_contract::limits::REQUEST_BYTES_MAX;
+use dtkv_node_base::clock;
+use dtkv_node_base::planted::{self, Mistake};
 use prometheus::IntGauge;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -167,7 +167,7 @@ impl History {
     /// Adds an entry. If it awaits a dispatch, call [`History::settle`] afterwards.
     pub(super) fn push(&mut self, batch: Batch, awaits_dispatch: bool) {
         self.applied = batch.index;
-        let may_wait = awaits_dispatch && !planted::has(Fault::DroppedBeforeDispatch);
+        let may_wait = awaits_dispatch && !planted::has(Mistake::DroppedBeforeDispatch);
         if may_wait && self.node.reserve(batch.bytes) {
             self.waiting.push_back(Arc::new(batch));
         } else {
@@ -188,7 +188,7 @@ impl History {
         // What the group could keep if it had nothing else.
         let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
         if batch.bytes > share
-            && !planted::has(Fault::LargeEntryDropped)
+            && !planted::has(Mistake::LargeEntryDropped)
             && let Some(smaller) =
                 [SMALL_VALUE_BYTES, 0].into_iter().find_map(|bytes| batch.without_values_above(bytes, share))
         {

@@ -1,15 +1,15 @@
 //! The watches of one group. Finds the watches that an event concerns.
 
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::GroupId;
 use crate::tree::Event;
 use crate::watch::ahead::Ahead;
 use crate::watch::by_key::ByKey;
 use crate::watch::history::{Batch, Compacted, History};
 use crate::watch::outbox::Outbox;
 use crate::watch::{WatchMetrics, WatchOptions};
-use crate::work;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::work;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;

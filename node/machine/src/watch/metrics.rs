@@ -1,6 +1,6 @@
 //! Metrics of watches, for the whole node.
 
-use crate::telemetry::register;
+use dtkv_node_base::telemetry::register;
 use prometheus::{IntCounter, IntGauge, Registry};
 
 /// Shared by every hub and every stream of a node. Cheap to clone.

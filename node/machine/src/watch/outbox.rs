@@ -13,15 +13,15 @@ mod build;
 mod catch_up;
 mod queue;
 
-use crate::failure::Failure;
-use crate::ids::GroupId;
-use crate::planted::{self, Fault};
 use crate::watch::ahead::Ahead;
 use crate::watch::history::Batch;
 use crate::watch::{Hub, Source};
 use catch_up::{CatchUp, Position};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use queue::{Queue, Queued};
@@ -260,7 +260,7 @@ impl Outbox {
         match &mut watch.mode {
             Mode::State { .. } => state.marked.push_back(id),
             Mode::Events { next, .. } => {
-                let first = if planted::has(Fault::RegistrationGap) { applied + 2 } else { applied + 1 };
+                let first = if planted::has(Mistake::RegistrationGap) { applied + 2 } else { applied + 1 };
                 *next = Position::of_entry(from.unwrap_or(first).max(1));
                 state.catch_up(id);
             }
@@ -510,7 +510,7 @@ impl State {
             Mode::State { .. } => self.mark(id),
             Mode::Events { is_live: false, .. } => false,
             Mode::Events { next, kinds, .. }
-                if here < *next && !planted::has(Fault::EventDoubled)
+                if here < *next && !planted::has(Mistake::EventDoubled)
                     || *kinds & bit(batch.events[at as usize].kind as i32) == 0 =>
             {
                 false
@@ -521,7 +521,7 @@ impl State {
                     || batch.lacks_value(at) && !watch.keys_only =>
             {
                 *is_live = false;
-                *next = if planted::has(Fault::EventLost) { here.behind_event() } else { here };
+                *next = if planted::has(Mistake::EventLost) { here.behind_event() } else { here };
                 watch.hub.metrics().fallbacks.inc();
                 self.catch_up(id);
                 if self.keeps_order {

@@ -7,15 +7,15 @@ mod model;
 mod short_history;
 
 use super::*;
-use crate::failure::Failure;
-use crate::ids::GroupId;
-use crate::planted::{Fault, Plot};
 use crate::tree::ApplyContext;
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{Mistake, Plot};
 use futures::task::noop_waker;
 use parking_lot::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,7 +95,7 @@ impl Fixture {
             index: self.index,
             time_ms: self.index * 10,
             clock_ms: 0,
-            format: crate::keyspace::FORMAT_VERSION,
+            format: dtkv_node_base::disk_format::FORMAT_VERSION,
         };
         tree.apply(at, &packed, &mut Vec::new()).unwrap();
         let events = tree.take_events();
@@ -182,13 +182,13 @@ impl Stream {
     }
 }
 
-/// A property that holds, but not with this fault.
-fn holds_unless(fault: Fault, property: impl Fn() -> bool) {
+/// A property that holds, but not with this mistake.
+fn holds_unless(mistake: Mistake, property: impl Fn() -> bool) {
     assert!(property(), "nothing was planted");
-    Plot::here().plant(Some(fault));
+    Plot::here().plant(Some(mistake));
     let holds = property();
     Plot::here().plant(None);
-    assert!(!holds, "{fault:?} was not found");
+    assert!(!holds, "{mistake:?} was not found");
 }
 
 fn delivery(kind: DeliveryKind, key: &str, index: u64) -> Delivered {
@@ -292,7 +292,7 @@ fn a_resumed_watch_rests_although_the_last_entry_has_no_events() {
             self.0.store(true, Ordering::SeqCst);
         }
     }
-    holds_unless(Fault::LiveOnlyAfterEvent, || {
+    holds_unless(Mistake::LiveOnlyAfterEvent, || {
         let (mut fixture, mut stream) = (Fixture::new(), Stream::new());
         fixture.apply(&[put("a")]);
         fixture.apply(&[]);

@@ -1,10 +1,10 @@
 //! The open connections of all ports.
 
 use super::Origin;
-use crate::clock;
-use crate::telemetry::registered;
 use crate::tls::PortKind;
 use dtkv_contract::v1;
+use dtkv_node_base::clock;
+use dtkv_node_base::telemetry::registered;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 use rustc_hash::FxHashMap;

@@ -1,8 +1,8 @@
 //! Where the lines of the audit go.
 
 use super::Line;
-use crate::clock;
-use crate::config::AuditConfig;
+use dtkv_node_base::clock;
+use dtkv_node_base::config::AuditConfig;
 use jiff::Timestamp;
 use prometheus::IntCounter;
 use serde::Serialize;
@@ -97,7 +97,7 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::ByteSize;
+    use dtkv_node_base::config::ByteSize;
 
     #[test]
     fn losses_are_reported_once_and_one_old_file_is_kept() {

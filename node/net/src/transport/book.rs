@@ -1,7 +1,7 @@
 //! The address book: all known nodes and where they listen.
 
-use crate::failure::Failure;
-use crate::ids::NodeId;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,11 +3,11 @@
 
 use super::peer_stream::Link;
 use super::queue::{Outbound, PushError, keep_waker};
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::VecDeque;

@@ -1,11 +1,11 @@
 //! Opens connections to peers.
 
 use super::TransportOptions;
-use crate::ids::NodeId;
-use crate::peer_v1::peer_client::PeerClient;
 use crate::tls::PortKind;
 use dtkv_credentials::connect::{Connector, Refusal};
 use dtkv_credentials::names::{Name, Role};
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::peer_client::PeerClient;
 use tonic::transport::{Channel, Endpoint};
 
 /// Why a peer cannot be reached.

@@ -4,9 +4,9 @@
 //! acknowledgement also gets a stamp that covers it. The peer returns the last one in its next hello, before any other
 //! message. If the disk has never been at that stamp, it has gone back, and a new era begins.
 
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1::DiskStamp;
-use crate::storage_v1::{DiskHistory, DiskRun, PeerDisks};
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::DiskStamp;
+use dtkv_node_base::storage_v1::{DiskHistory, DiskRun, PeerDisks};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,13 +36,11 @@ struct Own {
     acknowledged: Arc<AtomicU64>,
 }
 
-impl DiskHistory {
-    /// Adds a run, whose writes come after number `began`. Its random id distinguishes them from lost writes with the
-    /// same numbers.
-    pub fn begin_run(&mut self, began: u64) {
-        self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX - 1));
-        self.runs.push(DiskRun { id: rand::random(), began });
-    }
+/// Adds a run, whose writes come after number `began`. Its random id distinguishes them from lost writes with the same
+/// numbers.
+pub fn begin_run(history: &mut DiskHistory, began: u64) {
+    history.runs.drain(..history.runs.len().saturating_sub(RUNS_MAX - 1));
+    history.runs.push(DiskRun { id: rand::random(), began });
 }
 
 impl Own {
@@ -73,8 +71,7 @@ impl Disks {
         *self.own.write() = Some(Own { history, acknowledged });
     }
 
-    /// Sends no more stamps, like a node without power.
-    #[cfg(test)]
+    /// For tests: sends no more stamps, like a node without power.
     pub fn close(&self) {
         *self.own.write() = None;
     }
@@ -157,7 +154,7 @@ mod tests {
 
     /// Starts on a disk that ends at write `found`, and writes up to `upto`.
     fn run(mut history: DiskHistory, found: u64, upto: u64) -> Disks {
-        history.begin_run(found);
+        begin_run(&mut history, found);
         let disks = Disks::default();
         disks.open(history, PeerDisks::default(), Arc::new(upto.into()));
         disks

@@ -4,10 +4,10 @@
 use super::call::unreachable;
 use super::peer_stream::Link;
 use super::{Peer, ReplySender, Shared, Transport};
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::NodeId;
-use crate::peer_v1 as pb;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};

@@ -1,9 +1,9 @@
 //! The hello with which every stream begins: both nodes check whether they may communicate.
 
 use super::book::{AddressBook, NodeAddress};
-use crate::ids::NodeId;
-use crate::keyspace::{FORMAT_VERSION, OWNER_APART};
-use crate::peer_v1 as pb;
+use dtkv_node_base::disk_format::{FORMAT_VERSION, OWNER_APART};
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
 
 /// Never changes. A new ability gets a new field in the hello; see `peer.proto`.
 const PROTOCOL_VERSION: u32 = 1;

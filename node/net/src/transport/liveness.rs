@@ -2,8 +2,8 @@
 
 use super::Shared;
 use super::peer_stream::ping;
-use crate::clock;
-use crate::ids::NodeId;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};

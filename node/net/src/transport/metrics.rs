@@ -1,8 +1,8 @@
 //! Metrics of the transport.
 
 use crate::accept::AcceptMetrics;
-use crate::ids::NodeId;
-use crate::peer_v1::Lane;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::Lane;
 use prometheus::core::Collector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 

@@ -2,7 +2,7 @@
 
 use super::queue::QueueLimits;
 use crate::accept::{AcceptLimits, Entrance};
-use crate::config::Config;
+use dtkv_node_base::config::Config;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,7 +105,7 @@ impl TransportOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::ByteSize;
+    use dtkv_node_base::config::ByteSize;
 
     #[test]
     fn what_the_transport_can_be_told_reaches_it() {

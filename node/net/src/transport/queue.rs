@@ -2,7 +2,7 @@
 
 use super::Disks;
 use super::metrics::LaneMetrics;
-use crate::peer_v1 as pb;
+use dtkv_node_base::peer_v1 as pb;
 use futures::Stream;
 use parking_lot::Mutex;
 use prost::Message;

@@ -4,11 +4,12 @@ use super::hello::{Refusal, judge};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
 use super::{Shared, snapshot_stream};
 use crate::accept::Origin;
-use crate::ids::NodeId;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::peer_v1::peer_server::{Peer, PeerServer as Generated};
 use crate::tls::PortKind;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::peer_server::{Peer, PeerServer as Generated};
+use dtkv_node_base::planted;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,15 +28,16 @@ pub struct PeerService(pub(super) Arc<Shared>);
 
 /// Sends answers back on the stream that a message came from. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct ReplySender(Arc<Connection>, #[cfg(test)] Option<Tap>);
+pub struct ReplySender(Arc<Connection>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Connection {
     from: NodeId,
     lane: pb::Lane,
     outbound: Arc<Outbound>,
     /// Cancelled to close the stream.
     cut: CancellationToken,
+    tap: Option<Tap>,
 }
 
 impl ReplySender {
@@ -52,8 +54,9 @@ impl ReplySender {
     /// Sends an answer; does nothing if the stream has closed. If a peer does not read its answers, its
     /// stream is closed.
     pub fn send(&self, message: pb::Message) {
-        #[cfg(test)]
-        if let Some(tap) = &self.1 {
+        if planted::ENABLED
+            && let Some(tap) = &self.0.tap
+        {
             return (tap.0)(message);
         }
         if self.0.outbound.push(message).is_err() {
@@ -71,22 +74,21 @@ impl ReplySender {
 }
 
 /// Intercepts answers before they reach their stream, for a simulated network.
-#[cfg(test)]
 #[derive(Clone)]
 struct Tap(Arc<dyn Fn(pb::Message) + Send + Sync>);
 
-#[cfg(test)]
 impl std::fmt::Debug for Tap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Tap")
     }
 }
 
-#[cfg(test)]
+/// Hooks for tests.
 impl ReplySender {
     /// The same stream, but all answers go to `take`.
     pub fn tapped(&self, take: impl Fn(pb::Message) + Send + Sync + 'static) -> ReplySender {
-        ReplySender(self.0.clone(), Some(Tap(Arc::new(take))))
+        planted::require_hooks();
+        ReplySender(Arc::new(Connection { tap: Some(Tap(Arc::new(take))), ..Connection::clone(&self.0) }))
     }
 
     /// Breaks the stream, like a network that loses part of it.
@@ -143,7 +145,7 @@ impl PeerService {
         outbound.open();
         // Both ends watch whether the other one is alive.
         shared.watch(from);
-        Ok(Arc::new(Connection { from, lane, outbound, cut: shared.stop.child_token() }))
+        Ok(Arc::new(Connection { from, lane, outbound, cut: shared.stop.child_token(), tap: None }))
     }
 }
 
@@ -206,11 +208,7 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
     let bytes = messages.iter().map(Message::encoded_len).sum();
     shared.metrics.lane(connection.lane).received.batch(messages.len(), bytes);
     shared.heard(connection.from);
-    let reply = ReplySender(
-        connection.clone(),
-        #[cfg(test)]
-        None,
-    );
+    let reply = ReplySender(connection.clone());
     if connection.lane == pb::Lane::Forward
         && let Some(handle) = shared.forward_handler.read().clone()
     {

@@ -5,14 +5,14 @@ use super::dial::{describe, dial};
 use super::hello::hello;
 use super::{Shared, SnapshotSink};
 use crate::accept::Origin;
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
-use crate::keyspace;
-use crate::peer_v1 as pb;
-use crate::peer_v1::snapshot_chunk::Part;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::snapshot_chunk::Part;
 use futures::Stream;
 use parking_lot::Mutex;
 use std::fmt;
@@ -240,7 +240,7 @@ pub(super) async fn send(
     let address = shared.book.peer_address(to).ok_or_else(|| unreachable(to, "its address is not known"))?;
     let identity = shared.identity();
     header.hello = Some(hello(&identity, to, pb::Lane::Control));
-    header.format = keyspace::named_format(shared.own_format.load(Ordering::Relaxed));
+    header.format = disk_format::named_format(shared.own_format.load(Ordering::Relaxed));
     // The receiver of a snapshot sends no hello, so only its other streams show that it knows the format.
     if header.format > 0 && !shared.watch(to).append.is_connected() {
         return Err(unreachable(to, "it is not connected"));

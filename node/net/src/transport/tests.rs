@@ -6,9 +6,9 @@ mod tls;
 
 use super::dial::dial;
 use super::*;
-use crate::peer_v1::message::Body;
-use crate::peer_v1::snapshot_chunk::Part;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::snapshot_chunk::Part;
 use futures::FutureExt;
 use std::future::poll_fn;
 use std::task::Poll;

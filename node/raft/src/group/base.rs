@@ -4,15 +4,15 @@
 //! All bases were beside the log once. A new one is written there only until every node of the cluster knows the place
 //! that it has now; then it moves with the next checkpoint.
 
-use crate::engine::{Engine, Mark, WriteOp};
-use crate::ids::GroupId;
-use crate::keyspace::{self, Family, GroupKind, MetaKey, STATE_APART};
-use crate::machine::Machine;
-use crate::planted::{self, Fault};
-use crate::storage_v1::Applied;
-use crate::tally::Tally;
-use crate::tree::Spares;
 use bytes::Bytes;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey, STATE_APART};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1::Applied;
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Engine, Mark, WriteOp};
+use dtkv_node_machine::machine::Machine;
+use dtkv_node_machine::tree::Spares;
 use std::io;
 
 /// Bytes that are copied at once.
@@ -65,14 +65,14 @@ impl Place {
     fn progress_key(self, id: GroupId) -> (Family, Vec<u8>) {
         match self {
             Place::BesideLog => (Family::Meta, MetaKey::Group(id, GroupKind::Applied).encode()),
-            Place::Apart => (Family::State, keyspace::progress_key(id).to_vec()),
+            Place::Apart => (Family::State, disk_format::progress_key(id).to_vec()),
         }
     }
 
     /// Sets the progress, and so the valid epoch.
     pub fn progress_op(self, id: GroupId, progress: &Applied) -> WriteOp {
         let (family, key) = self.progress_key(id);
-        WriteOp::put(family, key, keyspace::encode_record(progress))
+        WriteOp::put(family, key, disk_format::encode_record(progress))
     }
 
     /// The progress of a replica; None if there is no base here.
@@ -81,7 +81,7 @@ impl Place {
     /// When the engine fails or the record is damaged.
     pub fn progress(self, engine: &Engine, id: GroupId) -> io::Result<Option<Applied>> {
         let (family, key) = self.progress_key(id);
-        engine.get(family, &key)?.map(|bytes| keyspace::decode_record(&bytes)).transpose()
+        engine.get(family, &key)?.map(|bytes| disk_format::decode_record(&bytes)).transpose()
     }
 
     /// Writes a part of a base, all of it or nothing. The result says when it will be durable.
@@ -113,7 +113,7 @@ impl Place {
     /// When the engine fails.
     pub fn write_base(self, engine: &Engine, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
         match self {
-            Place::Apart if !planted::has(Fault::StateAheadOfLog) => engine.write_state_after_log(ops),
+            Place::Apart if !planted::has(Mistake::StateAheadOfLog) => engine.write_state_after_log(ops),
             _ => self.write_blocking(engine, ops),
         }
     }
@@ -125,7 +125,7 @@ impl Place {
         id: GroupId,
         epoch: u64,
     ) -> impl Iterator<Item = io::Result<(Bytes, Bytes)>> {
-        let (from, to) = keyspace::state_range(id, epoch);
+        let (from, to) = disk_format::state_range(id, epoch);
         let records = engine.scan(self.family(), &from, &to);
         records.map(move |item| {
             item.map(|(key, record)| (Bytes::from(key).split_off(from.len()), record.into()))
@@ -137,7 +137,7 @@ impl Place {
     /// # Errors
     /// When the engine fails.
     pub fn spares(self, engine: &Engine, id: GroupId, epoch: u64, old: Machine) -> io::Result<Spares> {
-        let (from, to) = keyspace::state_range(id, epoch);
+        let (from, to) = disk_format::state_range(id, epoch);
         let mut spares = Spares::default();
         // A new replica has only its root.
         if old.tree.node_count() > 1 {
@@ -154,7 +154,7 @@ impl Place {
     /// # Errors
     /// When the engine fails or a record is damaged.
     pub fn load(self, engine: &Engine, id: GroupId, epoch: u64, spares: Spares) -> io::Result<Machine> {
-        let (from, to) = keyspace::state_range(id, epoch);
+        let (from, to) = disk_format::state_range(id, epoch);
         let mut machine = Machine::default();
         machine.tree.set_spares(spares);
         for item in engine.scan(self.family(), &from, &to) {
@@ -170,12 +170,12 @@ impl Place {
 
     /// Deletes the records of an epoch.
     pub fn delete_op(self, id: GroupId, epoch: u64) -> WriteOp {
-        WriteOp::delete_range(self.family(), keyspace::state_range(id, epoch))
+        WriteOp::delete_range(self.family(), disk_format::state_range(id, epoch))
     }
 
     /// Deletes the records of earlier epochs. A later one may belong to a snapshot that is being received.
     pub fn delete_before_op(self, id: GroupId, epoch: u64) -> WriteOp {
-        WriteOp::delete_range(self.family(), keyspace::epochs_before(id, epoch))
+        WriteOp::delete_range(self.family(), disk_format::epochs_before(id, epoch))
     }
 }
 
@@ -208,11 +208,11 @@ impl Base {
         // A snapshot is received where new bases belong, which need not be the place of this one.
         let elsewhere = if self.place == Place::Apart { Place::BesideLog } else { Place::Apart };
         let leftovers = [
-            (self.place, keyspace::epochs_before(id, self.epoch)),
-            (self.place, keyspace::epochs_after(id, self.epoch)),
-            (elsewhere, keyspace::epochs_after(id, 0)),
+            (self.place, disk_format::epochs_before(id, self.epoch)),
+            (self.place, disk_format::epochs_after(id, self.epoch)),
+            (elsewhere, disk_format::epochs_after(id, 0)),
         ];
-        let is_kept = |place| place == elsewhere && planted::has(Fault::EpochUsedTwice);
+        let is_kept = |place| place == elsewhere && planted::has(Mistake::EpochUsedTwice);
         for (place, range) in leftovers.into_iter().filter(|(place, _)| !is_kept(*place)) {
             if engine.scan(place.family(), &range.0, &range.1).next().transpose()?.is_some() {
                 place.write_blocking(engine, [WriteOp::delete_range(place.family(), range)])?;
@@ -230,7 +230,7 @@ impl Base {
 /// Deletes the base beside the log, once this epoch is durable in the other place.
 pub fn leave_log_ops(id: GroupId, epoch: u64) -> Vec<WriteOp> {
     let (family, progress) = Place::BesideLog.progress_key(id);
-    let first_kept = if planted::has(Fault::MoveDeletesSnapshot) { u64::MAX } else { epoch + 1 };
+    let first_kept = if planted::has(Mistake::MoveDeletesSnapshot) { u64::MAX } else { epoch + 1 };
     vec![Place::BesideLog.delete_before_op(id, first_kept), WriteOp::delete(family, progress)]
 }
 
@@ -248,7 +248,7 @@ pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
         let (key, record) = item?;
         tally.add(key.as_ref(), record.as_ref());
         bytes += key.as_ref().len() + record.as_ref().len();
-        ops.push(WriteOp::put(place.family(), keyspace::state_key(id, epoch, key.as_ref()), record));
+        ops.push(WriteOp::put(place.family(), disk_format::state_key(id, epoch, key.as_ref()), record));
         if bytes >= COPIED_AT_ONCE {
             place.write_blocking(engine, std::mem::take(&mut ops))?;
             bytes = 0;

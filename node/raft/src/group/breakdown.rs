@@ -1,8 +1,8 @@
 //! Notices when the Raft core of a replica stops by itself. The replica then accepts no more requests.
 
-use crate::clock;
 use crate::group::Group;
 use crate::group::raft::TypeConfig;
+use dtkv_node_base::clock;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Followers that get a snapshot. What was written since stays in the log until they have it, or the log would be gone
 //! when they have the snapshot, and the next one would begin.
 
-use crate::clock;
-use crate::ids::NodeId;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;

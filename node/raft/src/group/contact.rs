@@ -4,7 +4,6 @@
 //! message of this leader, and a leader must have been confirmed by a quorum. From then on, the messages between the
 //! nodes count, whatever group they are for: a group may be silent for long.
 
-use crate::clock;
 use crate::group::core::Core;
 use crate::group::heard::{Heard, Mark};
 use crate::group::nodes::Nodes;
@@ -12,8 +11,9 @@ use crate::group::quorum_clock::{QuorumClock, reached_by_quorum};
 use crate::group::raft::Membership;
 use crate::group::replica::Replica;
 use crate::group::state_machine::StateMachine;
-use crate::ids::NodeId;
-use crate::planted::{self, Fault};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
 use openraft::async_runtime::WatchReceiver;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl Contact {
     /// Maximum age of the data: everything that was committed that long ago has been applied here. None: not
     /// known yet.
     pub fn data_age(&self) -> Option<Duration> {
-        if planted::has(Fault::SilenceForAge) {
+        if planted::has(Mistake::SilenceForAge) {
             return self.silence();
         }
         self.note_progress().map(|mark| mark.at.elapsed())

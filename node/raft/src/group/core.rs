@@ -7,8 +7,8 @@
 use crate::group::raft::TypeConfig;
 use crate::group::snapshot::SnapshotHandle;
 use crate::group::state_machine::LetGo;
-use crate::ids::NodeId;
-use crate::planted::{self, Fault};
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
@@ -159,7 +159,7 @@ where
     ) -> Rest {
         let Some((raft, let_go)) = self.begin_rest(is_used) else { return Rest::NotBegun };
         let _ = raft.shutdown().await;
-        if !planted::has(Fault::StartedTooEarly) {
+        if !planted::has(Mistake::StartedTooEarly) {
             let _ = let_go.await;
         }
         {

@@ -1,13 +1,13 @@
 //! What a replica says about the cost of operations before they are applied.
 
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::raft::Entry;
 use crate::group::replica::Replica;
-use crate::keyspace::RULES_IN_ENTRY;
-use crate::memory::{MemoryState, MemoryWatch};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::CREATED_BYTES_MAX;
+use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::memory::{MemoryState, MemoryWatch};
 use openraft::EntryPayload;
 use std::io;
 

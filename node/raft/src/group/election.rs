@@ -7,13 +7,13 @@
 //! The voters take turns, in an order that differs from group to group: so they do not compete, and the groups of a lost
 //! node spread over those that remain.
 
-use crate::clock;
 use crate::group::quorum_clock::reached_by_quorum;
 use crate::group::raft::{LogId, Membership, Vote, log_id_to_pb};
 use crate::group::{Group, Inner};
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;

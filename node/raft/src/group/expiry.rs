@@ -14,18 +14,18 @@
 //! `expiry_pace`), and the next entry is on its way while the previous one is replicated. The writes of clients
 //! take their turns in between, so a renewal still saves what no entry names yet.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::propose::WriteFrame;
 use crate::group::raft::TypeConfig;
 use crate::group::reply::Answer;
 use crate::group::{Group, Inner};
-use crate::planted::{self, Fault, Spot};
-use crate::tree::Due;
 use bytes::Bytes;
 use dtkv_contract::packed::expiry::Expired;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::Consistency;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_machine::tree::Due;
 use futures::channel::oneshot;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -85,7 +85,7 @@ async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             () = earlier.notified() => {}
-            changed = roles.changed(), if !planted::has(Fault::ExpiryNotTakenOver) => {
+            changed = roles.changed(), if !planted::has(Mistake::ExpiryNotTakenOver) => {
                 if changed.is_err() {
                     return;
                 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 const ENTRY_TIME: Duration = Duration::from_millis(1);
 /// Fewer nodes in an entry would cost more than they save, however slow the replica is.
 pub const NODES_MIN: usize = 64;
-/// Bounds the bytes of an entry, too; see [`Tree::due`](crate::tree::Tree::due).
+/// Bounds the bytes of an entry, too; see [`Tree::due`](dtkv_node_machine::tree::Tree::due).
 const NODES_MAX: usize = 2_000;
 /// Assumed until the first measurement.
 const NODE_TIME: Duration = Duration::from_micros(4);

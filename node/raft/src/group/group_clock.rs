@@ -11,7 +11,7 @@
 //! `propose`). So no clock is ever ahead of the clock of the leader under which a TTL began: a TTL may expire
 //! late, but never early.
 
-use crate::planted::{self, Fault};
+use dtkv_node_base::planted::{self, Mistake};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ impl GroupClock {
     /// thread at a time.
     pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) {
         let base_ms = self.base_for(clock_ms, now);
-        if self.term.swap(term, Ordering::AcqRel) == term || planted::has(Fault::ClockNotSetBack) {
+        if self.term.swap(term, Ordering::AcqRel) == term || planted::has(Mistake::ClockNotSetBack) {
             self.base_ms.fetch_max(base_ms, Ordering::AcqRel);
         } else {
             self.base_ms.store(base_ms, Ordering::Release);
@@ -63,24 +63,25 @@ impl GroupClock {
         let wanted_ms = (clock_ms as i64).saturating_sub(self.base_ms.load(Ordering::Acquire));
         let wanted = Duration::from_millis(wanted_ms.max(0) as u64);
         let rest = wanted.saturating_sub(self.elapsed(now));
-        if planted::has(Fault::ClockRunsAhead) { rest / 2 } else { rest }
+        if planted::has(Mistake::ClockRunsAhead) { rest / 2 } else { rest }
     }
 
     fn elapsed(&self, now: Instant) -> Duration {
         let elapsed = now.saturating_duration_since(self.started);
-        if planted::has(Fault::ClockRunsAhead) { 2 * elapsed } else { elapsed }
+        if planted::has(Mistake::ClockRunsAhead) { 2 * elapsed } else { elapsed }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dtkv_checker::planted::assert_found;
     use proptest::prelude::*;
     use proptest::test_runner::TestCaseResult;
 
     #[test]
     fn within_a_term_it_goes_on_from_the_highest_that_was_seen() {
-        let start = crate::clock::now();
+        let start = dtkv_node_base::clock::now();
         let after = |ms: u64| start + Duration::from_millis(ms);
         let clock = GroupClock::new(500, start);
         assert_eq!((clock.at(start), clock.at(after(20))), (500, 520));
@@ -97,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_sets_it_back_even_before_its_own_beginning() {
-        let start = crate::clock::now();
+        let start = dtkv_node_base::clock::now();
         let clock = GroupClock::new(7_000, start);
         let later = start + Duration::from_secs(3_600);
         clock.observe(2, 7_100, later);
@@ -152,7 +153,7 @@ mod tests {
     /// A TTL that begins under one leader does not expire too soon under any other, and the clock never
     /// decreases from one entry to the next.
     fn no_ttl_expires_early(steps: Vec<(u64, Step)>) -> TestCaseResult {
-        let now = crate::clock::now();
+        let now = dtkv_node_base::clock::now();
         let replicas = std::array::from_fn(|_| (GroupClock::new(0, now), 0));
         let mut all = Replicas { now, term: 1, log: Vec::new(), replicas };
         let mut leader = Some(0);
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_not_set_back_is_found() {
-        planted::assert_found(Fault::ClockNotSetBack, &steps(), no_ttl_expires_early);
+        assert_found(|| Mistake::ClockNotSetBack.plant(), &steps(), no_ttl_expires_early);
     }
 
     proptest! {
@@ -198,7 +199,7 @@ mod tests {
         /// However the clock is passed on, no clock is ahead of the first one.
         #[test]
         fn no_replica_runs_ahead(hops in prop::collection::vec((0u64..5_000_000, 0u64..5_000_000), 1..50)) {
-            let start = crate::clock::now();
+            let start = dtkv_node_base::clock::now();
             let mut now = start;
             let mut clock = GroupClock::new(0, start);
             for (waited_ns, on_the_way_ns) in hops {

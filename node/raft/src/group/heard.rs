@@ -6,10 +6,10 @@
 //! neither a delayed heartbeat nor one of a replaced leader makes old data look new. Between heartbeats, a replica
 //! that serves stale reads asks its leader.
 
-use crate::clock;
 use crate::group::nodes::Nodes;
-use crate::ids::NodeId;
-use crate::peer_v1 as pb;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

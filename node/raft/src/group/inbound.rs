@@ -9,11 +9,11 @@ use super::raft::{
 };
 use super::snapshot::SnapshotHandle;
 use super::standing::Standing;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::transport::ReplySender;
 use bytes::Bytes;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::ReplySender;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;

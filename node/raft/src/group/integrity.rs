@@ -12,21 +12,21 @@ mod repair;
 pub mod set_aside;
 mod verdict;
 
-use crate::clock;
-use crate::engine::{Engine, Write, WriteOp};
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::replica::{Remedy, Replica};
-use crate::ids::{GroupId, NodeId};
-use crate::keyspace::{self, Family, GroupKind, MetaKey};
-use crate::machine::Walked;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::storage_v1::Verdict;
-use crate::storage_v1::verdict::Finding;
-use crate::tally::Tally;
-use crate::transport::ReplySender;
 use dtkv_contract::v1;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::storage_v1::Verdict;
+use dtkv_node_base::storage_v1::verdict::Finding;
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Engine, Write, WriteOp};
+use dtkv_node_machine::machine::Walked;
+use dtkv_node_net::transport::ReplySender;
 use parking_lot::Mutex;
 use set_aside::SetAside;
 use std::io;
@@ -97,7 +97,7 @@ impl Integrity {
         let (id, epoch) = (replica.id(), replica.epoch());
         let stored = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Verdict).encode())?;
         let mut verdict: Verdict =
-            stored.map(|bytes| keyspace::decode_record(&bytes)).transpose()?.unwrap_or_default();
+            stored.map(|bytes| disk_format::decode_record(&bytes)).transpose()?.unwrap_or_default();
         if is_new && (verdict.epoch, &*verdict.release) != (epoch, RELEASE) {
             // An empty state needs no comparison.
             verdict = Verdict { epoch, release: RELEASE.to_owned(), ..Verdict::default() };
@@ -133,7 +133,7 @@ fn verdict_op(id: GroupId, verdict: &Verdict) -> WriteOp {
     WriteOp::put(
         Family::Meta,
         MetaKey::Group(id, GroupKind::Verdict).encode(),
-        keyspace::encode_record(verdict),
+        disk_format::encode_record(verdict),
     )
 }
 

@@ -1,8 +1,5 @@
 //! How a replica starts and stops.
 
-use crate::clock;
-use crate::engine::{Engine, WriteOp};
-use crate::failure::Failure;
 use crate::group::catch_up::CatchUp;
 use crate::group::contact::Contact;
 use crate::group::core::Core;
@@ -28,12 +25,15 @@ use crate::group::standing::{Standing, appender};
 use crate::group::state_machine::StateMachine;
 use crate::group::upkeep::Upkeep;
 use crate::group::{Group, GroupOptions, Inner};
-use crate::ids::{GroupId, NodeId};
-use crate::keyspace::{self, Family};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
-use crate::transport::{ReplySender, Transport};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_engine::{Engine, WriteOp};
+use dtkv_node_net::transport::{ReplySender, Transport};
 use futures::FutureExt;
 use openraft::SnapshotPolicy;
 use openraft::errors::{InitializeError, RaftError};
@@ -151,7 +151,7 @@ impl Group {
         ));
         let metrics = parts.metrics.clone();
         let patience = ReadPatience {
-            lease: if planted::has(Fault::LeaseTooLong) { lease * 100 } else { lease },
+            lease: if planted::has(Mistake::LeaseTooLong) { lease * 100 } else { lease },
             round: Duration::from_millis(parts.options.heartbeat_interval_ms),
             rounds: Duration::from_millis(parts.options.election_timeout_max_ms),
         };
@@ -312,16 +312,16 @@ impl Group {
 /// together lose no time either, because none of them starts an election earlier.
 fn end_of_leases(log: &LogStore, election_timeout: Duration) -> Instant {
     let now = clock::now();
-    if log.has_vote() && !planted::has(Fault::LeaseForgotten) { now + election_timeout } else { now }
+    if log.has_vote() && !planted::has(Mistake::LeaseForgotten) { now + election_timeout } else { now }
 }
 
 /// Deletes everything that a replica stores, except its tombstone and the state in a database of its own. The replica
 /// must have stopped.
 pub fn delete_ops(id: GroupId) -> Vec<WriteOp> {
     let ranges = [
-        (Family::Log, keyspace::group_log_range(id)),
-        (Family::State1, keyspace::group_state_range(id)),
-        (Family::Meta, keyspace::group_meta_range(id)),
+        (Family::Log, disk_format::group_log_range(id)),
+        (Family::State1, disk_format::group_state_range(id)),
+        (Family::Meta, disk_format::group_meta_range(id)),
     ];
     ranges.into_iter().map(|(family, (from, to))| WriteOp::DeleteRange { family, from, to }).collect()
 }
@@ -329,7 +329,7 @@ pub fn delete_ops(id: GroupId) -> Vec<WriteOp> {
 /// Deletes the state of a replica after everything else. If it comes back after a crash, it belongs to epochs that no
 /// later replica uses.
 pub fn delete_state_op(id: GroupId) -> WriteOp {
-    WriteOp::delete_range(Family::State, keyspace::group_state_range(id))
+    WriteOp::delete_range(Family::State, disk_format::group_state_range(id))
 }
 
 /// How long a candidate waits for votes.

@@ -3,13 +3,13 @@
 //! Before it hears of its loss, such a replica may lead under an old configuration, and commit entries of its own. Raft
 //! never looks at committed entries again, so it would keep them. It may even have used the same terms as the group.
 
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::raft::log_id_to_pb;
-use crate::ids::NodeId;
-use crate::peer_v1::message::Body;
-use crate::peer_v1::{self as pb, EntryMark};
-use crate::transport::ReplySender;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{self as pb, EntryMark};
+use dtkv_node_net::transport::ReplySender;
 use openraft::async_runtime::WatchReceiver;
 use std::time::Duration;
 

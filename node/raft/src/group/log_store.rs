@@ -3,17 +3,17 @@
 //! Appends and votes of a group pass through the engine's single queue, so they reach the disk in the order
 //! in which openraft requested them.
 
-use crate::engine::{Completion, Engine, Write, WriteOp};
 use crate::group::raft::{
     Entry, LogId, TypeConfig, Vote, entry_from_pb, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb,
     vote_to_pb,
 };
-use crate::ids::GroupId;
-use crate::keyspace::{self, Family, GroupKind, MetaKey};
-use crate::peer_v1;
-use crate::planted::{self, Fault};
-use crate::storage_v1 as pb;
 use bytes::Bytes;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::{Completion, Engine, Write, WriteOp};
 use futures::{Stream, TryStreamExt, stream};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
@@ -124,7 +124,7 @@ impl LogStore {
         }
         // The base contains whatever such a log has that was committed. The rest is of an earlier term, and never will be.
         let is_overtaken =
-            |base: &LogId| log.window.last() < Some(*base) && !planted::has(Fault::StateAheadOfLog);
+            |base: &LogId| log.window.last() < Some(*base) && !planted::has(Mistake::StateAheadOfLog);
         let Some(base) = base.filter(is_overtaken) else { return Ok(()) };
         log.window.truncate(0);
         log.window.purge(base);
@@ -133,7 +133,7 @@ impl LogStore {
         let record = pb::LogMeta { purged: Some(log_id_to_pb(&base)) };
         self.0.engine.write_blocking(vec![
             self.0.meta_op(GroupKind::LogMeta, &record),
-            WriteOp::delete_range(Family::Log, keyspace::group_log_range(group)),
+            WriteOp::delete_range(Family::Log, disk_format::group_log_range(group)),
         ])
     }
 
@@ -222,7 +222,7 @@ impl LogStore {
 impl Shared {
     fn meta_op(&self, kind: GroupKind, record: &impl prost::Message) -> WriteOp {
         let key = MetaKey::Group(self.group, kind).encode();
-        WriteOp::put(Family::Meta, key, keyspace::encode_record(record))
+        WriteOp::put(Family::Meta, key, disk_format::encode_record(record))
     }
 
     fn committed_op(&self, log: &mut Log) -> Option<WriteOp> {
@@ -289,8 +289,8 @@ fn evict_written(log: &RwLock<Log>, upto: u64, truncations: u64) {
 }
 
 fn load(engine: &Engine, group: GroupId, log: &mut Log) -> io::Result<()> {
-    let (_, to) = keyspace::group_log_range(group);
-    let from = keyspace::log_key(group, log.window.first_index());
+    let (_, to) = disk_format::group_log_range(group);
+    let from = disk_format::log_key(group, log.window.first_index());
     for item in engine.scan(Family::Log, &from, &to) {
         let (key, record) = item?;
         let bytes = record.len();
@@ -312,21 +312,21 @@ fn load(engine: &Engine, group: GroupId, log: &mut Log) -> io::Result<()> {
 }
 
 fn read_disk(engine: &Engine, group: GroupId, range: Range<u64>) -> io::Result<Vec<Entry>> {
-    let (from, to) = keyspace::log_range(group, range.start, range.end);
+    let (from, to) = disk_format::log_range(group, range.start, range.end);
     let records = engine.scan(Family::Log, &from, &to);
     records.map(|item| item.and_then(|(key, record)| decode_entry(&key, record))).collect()
 }
 
 fn decode_entry(key: &[u8], record: Box<[u8]>) -> io::Result<Entry> {
-    let entry = entry_from_pb(keyspace::decode_shared_record(record.into())?)?;
-    match keyspace::decode_log_key(key) {
+    let entry = entry_from_pb(disk_format::decode_shared_record(record.into())?)?;
+    match disk_format::decode_log_key(key) {
         Some((_, index)) if index == entry.index() => Ok(entry),
         other => Err(broken(format!("the log record of {other:?} holds entry {}", entry.index()))),
     }
 }
 
 fn decode<M: prost::Message + Default>(record: Option<Vec<u8>>) -> io::Result<Option<M>> {
-    record.map(|bytes| keyspace::decode_record(&bytes)).transpose()
+    record.map(|bytes| disk_format::decode_record(&bytes)).transpose()
 }
 
 fn broken(what: String) -> io::Error {
@@ -335,7 +335,7 @@ fn broken(what: String) -> io::Error {
 
 /// The operation that stores an entry, and the entry to keep in memory.
 fn append_op(group: GroupId, mut entry: Entry) -> (WriteOp, Sized) {
-    let record = keyspace::log_record(&entry_to_pb(&entry));
+    let record = disk_format::log_record(&entry_to_pb(&entry));
     let bytes = record.len();
     if let EntryPayload::Normal(commands) = &mut entry.payload {
         // Sharing the memory of the record releases the network's buffer, which may be many times as large.
@@ -343,12 +343,12 @@ fn append_op(group: GroupId, mut entry: Entry) -> (WriteOp, Sized) {
             commands.ops = ops;
         }
     }
-    (WriteOp::put(Family::Log, keyspace::log_key(group, entry.index()), record), (entry, bytes))
+    (WriteOp::put(Family::Log, disk_format::log_key(group, entry.index()), record), (entry, bytes))
 }
 
 /// The operations in a record, without copying them.
 fn recorded_ops(record: &Bytes) -> Option<Bytes> {
-    let entry: peer_v1::Entry = keyspace::decode_shared_record(record.clone()).ok()?;
+    let entry: peer_v1::Entry = disk_format::decode_shared_record(record.clone()).ok()?;
     match entry.payload? {
         peer_v1::entry::Payload::Commands(commands) => Some(commands.ops),
         _ => None,
@@ -421,7 +421,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.0.log.write().vote = Some(*vote);
-        if planted::has(Fault::VoteNotPersisted) {
+        if planted::has(Mistake::VoteNotPersisted) {
             return Ok(());
         }
         self.0.engine.write(vec![self.0.meta_op(GroupKind::Vote, &vote_to_pb(vote))]).await
@@ -478,7 +478,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         // There is no need to wait: later appends are behind this write in the engine's queue, a base waits for the
         // queue, and entries that reappear after a crash are not committed.
-        let ops = vec![WriteOp::delete_range(Family::Log, keyspace::log_range(self.0.group, from, next))];
+        let ops = vec![WriteOp::delete_range(Family::Log, disk_format::log_range(self.0.group, from, next))];
         self.0.engine.submit(Write { ops, done: None });
         Ok(())
     }
@@ -495,7 +495,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             from
         };
         let record = pb::LogMeta { purged: Some(log_id_to_pb(&log_id)) };
-        let range = keyspace::log_range(self.0.group, from, log_id.index() + 1);
+        let range = disk_format::log_range(self.0.group, from, log_id.index() + 1);
         let ops =
             vec![self.0.meta_op(GroupKind::LogMeta, &record), WriteOp::delete_range(Family::Log, range)];
         self.0.engine.submit(Write { ops, done: None });

@@ -1,14 +1,14 @@
 //! Membership changes and transfers of leadership.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::election::precedence;
 use crate::group::propose::failure_of;
 use crate::group::raft::{LogId, TypeConfig};
-use crate::ids::NodeId;
-use crate::planted::{self, Fault};
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{ClientWriteResponse, Precondition};
@@ -323,7 +323,7 @@ impl Group {
 
     fn check_config_index(&self, current: &Config, expected: u64) -> Result<(), Failure> {
         let actual = current.log_id.index();
-        if expected == actual || planted::has(Fault::ConfigIndexIgnored) {
+        if expected == actual || planted::has(Mistake::ConfigIndexIgnored) {
             return Ok(());
         }
         Err(Failure::precondition(format!(

@@ -3,7 +3,7 @@
 //! All groups share the queue of the disk and the streams between nodes, in order of arrival. So a leader with such
 //! neighbours proposes only a little at a time, and its backlog waits where it delays nobody else.
 
-use crate::ids::GroupId;
+use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn a_group_has_neighbours_until_they_have_been_quiet_for_a_while() {
-        let (neighbours, start) = (Neighbours::default(), crate::clock::now());
+        let (neighbours, start) = (Neighbours::default(), dtkv_node_base::clock::now());
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {
             assert_eq!(

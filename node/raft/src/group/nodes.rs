@@ -1,8 +1,8 @@
 //! What this node knows about the other nodes of its groups: when each was last heard, and whether it counts as lost.
 //! All groups share it, so the cost of watching a node does not grow with the number of groups.
 
-use crate::clock;
-use crate::ids::NodeId;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;

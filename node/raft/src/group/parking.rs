@@ -5,12 +5,12 @@
 //!
 //! openraft rests as well. Writes are held back from the beginning of the rest until it works again.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::core::Rest;
 use dtkv_contract::v1::Consistency;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 

@@ -5,8 +5,8 @@
 //! from its followers, so it cannot be short for groups that are written once a second. Here, openraft gets only
 //! votes that the promise allows.
 
-use crate::clock;
-use crate::planted::{self, Fault};
+use dtkv_node_base::clock;
+use dtkv_node_base::planted::{self, Mistake};
 use futures::future::poll_fn;
 use parking_lot::Mutex;
 use std::pin::pin;
@@ -58,7 +58,7 @@ impl Promise {
         loop {
             let first = poll_fn(|cx| {
                 let until = self.until.lock();
-                let is_allowed = clock::now() >= *until || planted::has(Fault::PromiseBroken);
+                let is_allowed = clock::now() >= *until || planted::has(Mistake::PromiseBroken);
                 Poll::Ready(if is_allowed { Ok(vote.as_mut().poll(cx)) } else { Err(*until) })
             });
             match first.await {

@@ -8,22 +8,22 @@
 //! Frames that may not share an index (`dtkv_contract::sharing`) become several entries of one proposal. These go to Raft
 //! together, so many writers of one key do not wait for each other's replication.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::core::Core;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::raft::{Applied, Commands, Responder, TypeConfig};
 use crate::group::replica::Replica;
 use crate::group::reply::{Answer, Deadlines, Reply, ReplySlot};
 use crate::group::state_machine::StateMachine;
-use crate::ids::GroupId;
-use crate::machine::Outcome;
-use crate::planted::{self, Fault};
 use bytes::{Bytes, BytesMut};
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_TARGET};
 use dtkv_contract::packed::{self, Kind, PackedResult};
 use dtkv_contract::sharing::Company;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_machine::machine::Outcome;
 use futures::FutureExt;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
@@ -268,7 +268,7 @@ fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
 /// Divides the frames of a proposal into entries, in order. A large frame gains little from company, so its keys are not
 /// looked at.
 fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
-    if frames.len() == 1 || planted::has(Fault::FramesMergedBlindly) {
+    if frames.len() == 1 || planted::has(Mistake::FramesMergedBlindly) {
         return vec![frames];
     }
     let (mut entries, mut company) = (Vec::<Vec<Waiting>>::new(), Company::default());
@@ -414,9 +414,10 @@ pub fn failure_of(group: GroupId, error: &ClientWriteError<TypeConfig>) -> Failu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::Repeat;
+    use dtkv_checker::planted::assert_found;
     use dtkv_contract::packed::Op;
     use dtkv_contract::packed::scope::Scope;
+    use dtkv_node_machine::machine::Repeat;
     use proptest::prelude::*;
 
     fn waiting(count: u32, bytes: usize) -> Waiting {
@@ -467,7 +468,7 @@ mod tests {
     #[test]
     fn frames_that_share_an_entry_and_a_key_are_found() {
         let frames = prop::collection::vec((b'a'..b'f', prop::sample::select(vec![1, 1, 2, 40])), 1..30);
-        planted::assert_found(Fault::FramesMergedBlindly, &frames, entries_write_each_key_once);
+        assert_found(|| Mistake::FramesMergedBlindly.plant(), &frames, entries_write_each_key_once);
     }
 
     #[test]

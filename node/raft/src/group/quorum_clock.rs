@@ -6,9 +6,9 @@
 //! return values that others have overwritten meanwhile.
 
 use super::raft::{Membership, TypeConfig};
-use crate::clock;
-use crate::ids::NodeId;
-use crate::planted::{self, Fault};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
 use openraft::{Instant as _, RaftMetrics};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,7 @@ impl QuorumClock {
     /// Whether the leader of `term` may rely on a lease. Once it has offered its leadership, another node can
     /// be elected at any time.
     pub fn allows_lease(&self, term: u64) -> bool {
-        self.offered_term.load(Ordering::SeqCst) < term || planted::has(Fault::LeaseKeptAfterOffer)
+        self.offered_term.load(Ordering::SeqCst) < term || planted::has(Mistake::LeaseKeptAfterOffer)
     }
 
     /// The replica on `node` accepted a request that this replica sent at `sent` as the leader of `term`, and that
@@ -82,7 +82,7 @@ impl QuorumClock {
         if metrics.current_leader != Some(self.me) {
             return None;
         }
-        if planted::has(Fault::LaterRequestsConfirmed) {
+        if planted::has(Mistake::LaterRequestsConfirmed) {
             return metrics.last_quorum_acked.and_then(|at| clock::now().checked_sub(at.elapsed()));
         }
         let accepted = self.accepted.lock();

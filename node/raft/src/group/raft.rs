@@ -3,10 +3,10 @@
 //! `dtkv.peer.v1`.
 
 use crate::group::runtime::Runtime;
-use crate::ids::NodeId;
-use crate::machine::Outcome;
-use crate::peer_v1 as pb;
 use bytes::Bytes;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_machine::machine::Outcome;
 use openraft::EmptyNode;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;

@@ -1,7 +1,5 @@
 //! Reads: linearizable (all waiting reads share one confirmation by a quorum), by lease, or stale.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::contact::Contact;
 use crate::group::core::Core;
 use crate::group::metrics::ReplicaMetrics;
@@ -10,13 +8,15 @@ use crate::group::raft::TypeConfig;
 use crate::group::replica::Replica;
 use crate::group::reply::{Answer, Reply};
 use crate::group::state_machine::StateMachine;
-use crate::ids::GroupId;
-use crate::planted::{self, Fault, Spot};
 use bytes::Bytes;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
 use dtkv_contract::packed;
 use dtkv_contract::v1::Consistency;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake, Spot};
 use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, LinearizableReadError, RaftError};
@@ -114,7 +114,7 @@ impl Reads {
         let found = read();
         // The thread may have paused between the check and the read, and the lease may have run out
         // meanwhile.
-        (self.holds_lease() || planted::has(Fault::LeaseNotCheckedAgain)).then_some(found)
+        (self.holds_lease() || planted::has(Mistake::LeaseNotCheckedAgain)).then_some(found)
     }
 
     fn read_by_index(self: &Arc<Self>, frame: ReadFrame) {
@@ -201,7 +201,7 @@ impl Reads {
 
     async fn round(&self, deadline: Instant) -> Result<(), Failure> {
         self.metrics.read_rounds.inc();
-        if planted::has(Fault::ReadWithoutQuorum) {
+        if planted::has(Mistake::ReadWithoutQuorum) {
             return Ok(());
         }
         let began = clock::now();

@@ -1,19 +1,19 @@
 //! The receiving end of a snapshot.
 
-use crate::engine::{Engine, Mark, WriteOp};
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::base::Place;
 use crate::group::parking::InUse;
 use crate::group::raft::{SnapshotMeta, log_id_from_pb, stored_membership_from_pb, vote_from_pb, vote_to_pb};
 use crate::group::replica::read_back;
 use crate::group::snapshot::{Received, SnapshotHandle};
-use crate::keyspace;
-use crate::peer_v1 as pb;
-use crate::planted::{self, Fault};
-use crate::tally::Tally;
-use crate::transport::{SnapshotSink, StreamSum, unpack_records};
 use bytes::Bytes;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Engine, Mark, WriteOp};
+use dtkv_node_net::transport::{SnapshotSink, StreamSum, unpack_records};
 use futures::future::BoxFuture;
 use std::io;
 use tokio::runtime::Handle;
@@ -52,7 +52,7 @@ impl Group {
         header: pb::SnapshotHeader,
     ) -> Result<Box<dyn SnapshotSink>, Failure> {
         let turn = self.0.receiving.clone().try_lock_owned().ok();
-        if turn.is_none() && !planted::has(Fault::SecondSnapshotDeleted) {
+        if turn.is_none() && !planted::has(Mistake::SecondSnapshotDeleted) {
             let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
             return Err(Failure::overloaded(message, BUSY_RETRY_AFTER_MS));
         }
@@ -76,7 +76,7 @@ impl Group {
             mark: Mark::default(),
         });
         // Epochs count on from the valid one at every start, so this one may have been used before.
-        if !planted::has(Fault::EpochUsedTwice) {
+        if !planted::has(Mistake::EpochUsedTwice) {
             receiver.write(vec![place.delete_op(self.id(), epoch)]).await?;
         }
         Ok(receiver)
@@ -152,10 +152,10 @@ impl SnapshotSink for SnapshotReceiver {
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
             let (family, id, epoch) = (self.place.family(), self.group.id(), self.epoch);
             let put = |(key, record): (Bytes, Bytes)| {
-                WriteOp::put(family, keyspace::state_key(id, epoch, &key), record)
+                WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)
             };
             self.write(records.into_iter().map(put).collect()).await?;
-            if planted::has(Fault::SnapshotSwitchedEarly) {
+            if planted::has(Mistake::SnapshotSwitchedEarly) {
                 let (_, tally) = self.read_back().await.map_err(internal)?;
                 self.install(tally).await?;
             }
@@ -177,7 +177,7 @@ impl SnapshotSink for SnapshotReceiver {
 
 impl Drop for SnapshotReceiver {
     fn drop(&mut self) {
-        let is_offered = self.is_offered && !planted::has(Fault::OfferedSnapshotDeleted);
+        let is_offered = self.is_offered && !planted::has(Mistake::OfferedSnapshotDeleted);
         if !is_offered && self.group.0.replica.epoch() != self.epoch {
             // Without a runtime, the node stops, and the next start deletes them.
             let Ok(runtime) = Handle::try_current() else { return };

@@ -1,8 +1,8 @@
 //! Keeps stale reads recent: a replica that serves them asks the leader from time to time what is committed.
 
-use crate::clock;
 use crate::group::Group;
 use crate::group::heard::Mark;
+use dtkv_node_base::clock;
 use std::time::{Duration, Instant};
 
 /// How long a read waits for the leader's answer and what it leads to. Then the read reports the older age.

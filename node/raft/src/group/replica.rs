@@ -12,9 +12,6 @@ pub mod read_back;
 pub use checkpoint::Compared;
 pub use damage::{Damage, Remedy};
 
-use crate::clock;
-use crate::engine::{Engine, Mark};
-use crate::failure::Failure;
 use crate::group::base::{Base, Place, WrongRecords};
 use crate::group::expiry_pace::ExpiryPace;
 use crate::group::group_clock::GroupClock;
@@ -24,16 +21,19 @@ use crate::group::raft::{
     stored_membership_from_pb, stored_membership_to_pb,
 };
 use crate::group::snapshot::{Records, SnapshotHandle};
-use crate::ids::GroupId;
-use crate::keyspace;
-use crate::machine::{Machine, Outcome};
-use crate::planted::{self, Fault};
-use crate::storage_v1 as pb;
-use crate::tally::Tally;
-use crate::tree::{ApplyContext, Due, EventKind, Spares};
-use crate::watch::{Hub, WatchOptions};
 use checkpoint::Frozen;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Engine, Mark};
+use dtkv_node_machine::machine::{Machine, Outcome};
+use dtkv_node_machine::tree::{ApplyContext, Due, EventKind, Spares};
+use dtkv_node_machine::watch::{Hub, WatchOptions};
 use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
@@ -278,7 +278,7 @@ impl Replica {
         let mut settling = self.settling.lock();
         let settled = self.engine.settled();
         while let Some((mark, index)) = settling.waiting.front().copied()
-            && (mark <= settled || planted::has(Fault::LogPurgedEarly))
+            && (mark <= settled || planted::has(Mistake::LogPurgedEarly))
         {
             settling.index = index;
             settling.waiting.pop_front();
@@ -304,7 +304,7 @@ impl Replica {
 
     /// The format that the entries of this replica name when it leads.
     pub fn entry_format(&self) -> u32 {
-        keyspace::named_format(self.engine.format())
+        disk_format::named_format(self.engine.format())
     }
 
     /// Notified when the next deadline has moved closer.
@@ -432,7 +432,7 @@ impl Replica {
     /// # Errors
     /// When the engine fails.
     pub async fn current_snapshot(self: &Arc<Self>) -> io::Result<Option<(SnapshotMeta, SnapshotHandle)>> {
-        let _disk = match planted::has(Fault::SnapshotBetweenPieces) {
+        let _disk = match planted::has(Mistake::SnapshotBetweenPieces) {
             true => None,
             false => Some(self.disk.lock().await),
         };
@@ -444,7 +444,7 @@ impl Replica {
         if !self.is_loaded.load(Ordering::Acquire) || self.check_sound().is_err() {
             return Ok(Some((meta, SnapshotHandle::Checkpointed)));
         }
-        let (from, to) = keyspace::state_range(self.id, epoch);
+        let (from, to) = disk_format::state_range(self.id, epoch);
         let prefix = from.len();
         let scan = self.engine.snapshot_scan(place.family(), from, to)?;
         let records: Records =

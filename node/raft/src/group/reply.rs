@@ -1,8 +1,8 @@
 //! The answer to a frame, which is sent exactly once.
 
-use crate::failure::Failure;
 use bytes::Bytes;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Deadlines {
     }
 
     /// Answers everything whose deadline has passed with an unknown outcome; returns how many.
-    pub fn expire(&self, now: Instant, group: crate::ids::GroupId) -> usize {
+    pub fn expire(&self, now: Instant, group: dtkv_node_base::ids::GroupId) -> usize {
         let mut late = Vec::new();
         self.pending.lock().retain(|(deadline, slot)| {
             if slot.is_answered() {
@@ -92,7 +92,7 @@ impl Deadlines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::GroupId;
+    use dtkv_node_base::ids::GroupId;
     use std::time::Duration;
 
     type Answers = Arc<Mutex<Vec<Result<Answer, Failure>>>>;
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn an_expired_write_has_an_unknown_outcome_and_others_wait() {
         let deadlines = Deadlines::default();
-        let now = crate::clock::now();
+        let now = dtkv_node_base::clock::now();
         let (late, late_answers) = slot();
         let (early, early_answers) = slot();
         deadlines.add(now + Duration::from_secs(9), early);

@@ -1,7 +1,7 @@
 //! A snapshot of a group, as openraft passes it around: a handle on records, not bytes.
 
 use crate::group::base::Place;
-use crate::tally::Tally;
+use dtkv_node_base::tally::Tally;
 use std::fmt;
 
 /// Records of one group's state (key and record bytes), in key order.

@@ -5,18 +5,18 @@
 //! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
 //! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
 
-use crate::clock;
-use crate::engine::{Engine, WriteOp};
 use crate::group::Group;
 use crate::group::lifecycle::vote_timeout;
 use crate::group::raft::{log_id_from_pb, vote_from_pb};
-use crate::ids::{GroupId, NodeId};
-use crate::keyspace::{self, Family, GroupKind, MetaKey};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
-use crate::storage_v1::Counted;
-use crate::transport::Disks;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1::Counted;
+use dtkv_node_engine::{Engine, WriteOp};
+use dtkv_node_net::transport::Disks;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
@@ -66,7 +66,7 @@ struct Source {
 /// The write that makes a replica count while its disk is in this era.
 pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> WriteOp {
     let key = MetaKey::Group(id, GroupKind::Counted).encode();
-    WriteOp::put(Family::Meta, key, keyspace::encode_record(&Counted { era, leads_from }))
+    WriteOp::put(Family::Meta, key, disk_format::encode_record(&Counted { era, leads_from }))
 }
 
 impl Standing {
@@ -76,14 +76,14 @@ impl Standing {
     /// When the engine fails or the record is damaged.
     pub fn load(engine: &Engine, id: GroupId, disks: Arc<Disks>) -> io::Result<Standing> {
         let record = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Counted).encode())?;
-        let counted: Option<Counted> = record.map(|bytes| keyspace::decode_record(&bytes)).transpose()?;
+        let counted: Option<Counted> = record.map(|bytes| disk_format::decode_record(&bytes)).transpose()?;
         let Counted { era, leads_from } = counted.unwrap_or_default();
         Ok(Standing { disks, counted_in: era.into(), leads_from: leads_from.into(), ..Standing::default() })
     }
 
     /// Whether the disk has gone back since the replica last caught up.
     pub fn has_gone_back(&self) -> bool {
-        self.counted_in.load(Ordering::SeqCst) < self.disks.era() && !planted::has(Fault::GoneBackCounts)
+        self.counted_in.load(Ordering::SeqCst) < self.disks.era() && !planted::has(Mistake::GoneBackCounts)
     }
 
     /// Calls `change` unless another era has begun.

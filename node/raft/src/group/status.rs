@@ -1,11 +1,11 @@
 //! The status of a replica.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::raft::TypeConfig;
-use crate::ids::NodeId;
 use dtkv_contract::v1::{self, Consistency, Role};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use std::time::Duration;

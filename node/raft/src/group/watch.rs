@@ -1,15 +1,15 @@
 //! Connects a replica to its watches, and ends watches for an index that the group has not reached.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::Group;
-use crate::ids::NodeId;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
-use crate::transport::ReplySender;
-use crate::watch::{KeyState, Outbox, Source, WatchRequest};
 use dtkv_contract::v1::Consistency;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_machine::watch::{KeyState, Outbox, Source, WatchRequest};
+use dtkv_node_net::transport::ReplySender;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl Group {
 
     /// A committed index, at least as high as any that was committed before this call.
     pub(super) async fn committed_index(&self) -> Result<u64, Failure> {
-        if planted::has(Fault::AheadJudgedByFollower) {
+        if planted::has(Mistake::AheadJudgedByFollower) {
             return Ok(self.0.replica.applied_index());
         }
         let leader = match self.leader() {

@@ -1,15 +1,15 @@
 //! Administration. Every method first checks the operator's epoch and can safely be repeated.
 
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::{lifecycle, standing};
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as peer;
-use crate::storage_v1 as pb;
 use crate::store::{Store, identity, records};
-use crate::transport::{NodeAddress, ReplySender};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as peer;
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_net::transport::{NodeAddress, ReplySender};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -443,7 +443,7 @@ impl Store {
         request: v1::SetLeaderEvictionRequest,
     ) -> Result<v1::SetLeaderEvictionResponse, Failure> {
         self.check_epoch(request.epoch).await?;
-        let until = crate::clock::now() + Duration::from_millis(request.ttl_ms);
+        let until = dtkv_node_base::clock::now() + Duration::from_millis(request.ttl_ms);
         *self.0.evicting_until.lock() = (request.ttl_ms > 0).then_some(until);
         let leaders = self.groups().iter().filter(|group| group.is_leader()).count() as u32;
         Ok(v1::SetLeaderEvictionResponse { leaders })

@@ -2,10 +2,10 @@
 //!
 //! Where an operator manages the cluster, it does this itself, and the nodes leave it alone.
 
-use crate::clock;
 use crate::group::Group;
-use crate::ids::NodeId;
 use crate::store::{Inner, Store};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -68,7 +68,7 @@ impl Store {
         }
     }
 
-    async fn hand_to(&self, group: &Group, to: NodeId) -> Result<(), crate::failure::Failure> {
+    async fn hand_to(&self, group: &Group, to: NodeId) -> Result<(), dtkv_node_base::failure::Failure> {
         self.0.transport.probe(to, TRANSFER_TIMEOUT).await?;
         group.transfer_leader(Some(to), TRANSFER_TIMEOUT).await.map(drop)
     }

@@ -1,17 +1,17 @@
 //! Keeps on disk what `transport::disks` knows, and creates again the replicas that a disk has lost by going back in time.
 
-use crate::engine::{Write, WriteOp};
-use crate::failure::Failure;
 use crate::group::Group;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as peer;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
-use crate::storage_v1 as pb;
 use crate::store::admin::io_failure;
 use crate::store::{Inner, Store, records};
-use crate::transport::ReplySender;
 use dtkv_contract::v1;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as peer;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::{Write, WriteOp};
+use dtkv_node_net::transport::ReplySender;
 use futures::future::join_all;
 use std::io;
 use std::sync::Weak;
@@ -31,7 +31,7 @@ pub(super) async fn run(store: Weak<Inner>) {
         let is_new_era = tokio::time::timeout(interval, disks.new_era()).await.is_ok();
         let Some(store) = store.upgrade().map(Store) else { return };
         if is_new_era {
-            if !planted::has(Fault::GoingBackForgotten) {
+            if !planted::has(Mistake::GoingBackForgotten) {
                 store.save_unacknowledged(disks.history().as_ref().map(records::disk_history_op));
             }
             store.groups().iter().for_each(Group::touch);
@@ -50,7 +50,7 @@ impl Store {
     pub(super) async fn begin_run(&self) -> io::Result<()> {
         let engine = &self.0.engine;
         let mut history = records::disk_history(engine)?;
-        history.begin_run(engine.sequence());
+        dtkv_node_net::transport::begin_run(&mut history, engine.sequence());
         engine.write(vec![records::disk_history_op(&history)]).await?;
         self.0.transport.disks().open(history, records::peer_disks(engine)?, engine.acknowledged());
         Ok(())

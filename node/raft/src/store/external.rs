@@ -1,14 +1,14 @@
 //! Addresses for clients outside the network of the nodes. An administrator or the operator sets them all at
 //! once; nodes do not learn them from each other.
 
-use crate::config::is_host_and_port;
-use crate::engine::Engine;
-use crate::failure::Failure;
-use crate::ids::NodeId;
-use crate::storage_v1 as pb;
 use crate::store::admin::io_failure;
 use crate::store::{Store, records};
 use dtkv_contract::v1;
+use dtkv_node_base::config::is_host_and_port;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::Engine;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::io;

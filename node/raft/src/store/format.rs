@@ -4,10 +4,10 @@
 //! Each node decides for itself, so another one may be first. A node follows it before it stores anything of that format:
 //! otherwise an earlier release could open its directory, or get such entries from it, and apply them by its own rules.
 
-use crate::failure::Failure;
-use crate::keyspace::FORMAT_VERSION;
-use crate::peer_v1 as pb;
 use crate::store::{Inner, Store};
+use dtkv_node_base::disk_format::FORMAT_VERSION;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1 as pb;
 use std::sync::Weak;
 
 /// Runs until the node writes the newest format.

@@ -1,10 +1,10 @@
 //! The permanent identity of this node.
 
-use crate::engine::Engine;
-use crate::ids::NodeId;
-use crate::storage_v1 as pb;
 use crate::store::StoreError;
 use crate::store::records;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::Engine;
 
 /// The identity on disk.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! Passes messages and snapshots of peers to the right replica, provided that the generation matches.
 
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::planted::{self, Fault};
 use crate::store::{Inner, Store, format};
-use crate::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::Weak;
@@ -50,7 +50,7 @@ impl Inbound for StoreInbound {
         }
         match store.group(GroupId(message.group_id)) {
             Ok(group)
-                if group.generation() == message.generation || planted::has(Fault::GenerationIgnored) =>
+                if group.generation() == message.generation || planted::has(Mistake::GenerationIgnored) =>
             {
                 group.message(from, message, reply);
             }

@@ -1,13 +1,13 @@
 //! Lets the replicas of this node compare, read back and repair their states, at a pace that thousands of them can share.
 
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::integrity::set_aside::{self, SetAside};
 use crate::group::replica::read_back;
-use crate::ids::{GroupId, NodeId};
 use crate::store::{Inner, Store};
 use dtkv_contract::v1;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use std::io;
 use std::sync::Weak;
 use std::time::Duration;

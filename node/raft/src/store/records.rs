@@ -1,19 +1,19 @@
 //! The records that a store keeps in the engine.
 
-use crate::engine::{Engine, WriteOp};
-use crate::ids::{GroupId, NodeId};
-use crate::keyspace::{self, Family, GroupKind, MetaKey};
-use crate::storage_v1 as pb;
-use crate::transport::NodeAddress;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::{Engine, WriteOp};
+use dtkv_node_net::transport::NodeAddress;
 use prost::Message;
 use std::io;
 
 fn put(key: MetaKey, record: &impl Message) -> WriteOp {
-    WriteOp::Put { family: Family::Meta, key: key.encode(), value: keyspace::encode_record(record).into() }
+    WriteOp::Put { family: Family::Meta, key: key.encode(), value: disk_format::encode_record(record).into() }
 }
 
 fn get<R: Message + Default>(engine: &Engine, key: MetaKey) -> io::Result<Option<R>> {
-    engine.get(Family::Meta, &key.encode())?.map(|bytes| keyspace::decode_record(&bytes)).transpose()
+    engine.get(Family::Meta, &key.encode())?.map(|bytes| disk_format::decode_record(&bytes)).transpose()
 }
 
 /// The node's identity.
@@ -27,12 +27,12 @@ pub(super) fn identity_op(record: &pb::Identity) -> WriteOp {
 
 /// The descriptors of all replicas on this node.
 pub(super) fn descriptors(engine: &Engine) -> io::Result<Vec<pb::Descriptor>> {
-    let (from, to) = keyspace::all_groups_meta_range();
+    let (from, to) = disk_format::all_groups_meta_range();
     let mut found = Vec::new();
     for item in engine.scan(Family::Meta, &from, &to) {
         let (key, record) = item?;
         if matches!(MetaKey::decode(&key), Some(MetaKey::Group(_, GroupKind::Descriptor))) {
-            found.push(keyspace::decode_record(&record)?);
+            found.push(disk_format::decode_record(&record)?);
         }
     }
     Ok(found)
@@ -53,10 +53,10 @@ pub(super) fn replica_tombstone(engine: &Engine, group: GroupId) -> io::Result<O
 
 /// The groups of which this node has destroyed replicas.
 pub(super) fn replica_tombstones(engine: &Engine) -> io::Result<Vec<GroupId>> {
-    let (from, to) = keyspace::replica_tombstones_range();
+    let (from, to) = disk_format::replica_tombstones_range();
     let records = engine.scan(Family::Meta, &from, &to);
     let group = |record: pb::ReplicaTombstone| GroupId(record.group_id);
-    records.map(|item| keyspace::decode_record(&item?.1).map(group)).collect()
+    records.map(|item| disk_format::decode_record(&item?.1).map(group)).collect()
 }
 
 pub(super) fn replica_tombstone_op(record: &pb::ReplicaTombstone) -> WriteOp {
@@ -68,8 +68,11 @@ pub(super) fn replica_tombstone_op(record: &pb::ReplicaTombstone) -> WriteOp {
 /// # Errors
 /// When the engine fails or a record is damaged.
 pub fn addresses(engine: &Engine) -> io::Result<Vec<NodeAddress>> {
-    let (from, to) = keyspace::addresses_range();
-    engine.scan(Family::Meta, &from, &to).map(|item| keyspace::decode_record(&item?.1).map(address)).collect()
+    let (from, to) = disk_format::addresses_range();
+    engine
+        .scan(Family::Meta, &from, &to)
+        .map(|item| disk_format::decode_record(&item?.1).map(address))
+        .collect()
 }
 
 fn address(record: pb::NodeAddress) -> NodeAddress {

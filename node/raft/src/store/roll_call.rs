@@ -5,12 +5,12 @@
 //! that refuses connections, is lost, and the groups that it led look for new leaders. The same happens to a group that
 //! the node does not lead any more, because it has been restarted, handed over, or one of its replicas has stopped.
 
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
 use crate::store::{Inner, Store};
-use crate::transport::ReplySender;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_net::transport::ReplySender;
 use parking_lot::MutexGuard;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +57,7 @@ pub(super) async fn run(store: Weak<Inner>) {
     let Some(options) = store.upgrade().map(|inner| inner.options.roll_call) else { return };
     let mut interval = tokio::time::interval(options.interval);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut before, mut forgotten) = (crate::clock::now(), crate::clock::now());
+    let (mut before, mut forgotten) = (dtkv_node_base::clock::now(), dtkv_node_base::clock::now());
     loop {
         interval.tick().await;
         let Some(inner) = store.upgrade() else { return };
@@ -66,7 +66,7 @@ pub(super) async fn run(store: Weak<Inner>) {
             // This process was paused, so the silence of the others says nothing about them.
             store.0.nodes.excuse();
         }
-        before = crate::clock::now();
+        before = dtkv_node_base::clock::now();
         if forgotten.elapsed() > FORGET_EVERY {
             forgotten = before;
             store.forget_strangers();
@@ -87,7 +87,8 @@ impl Store {
         if roles.changes == Some(changes) && roles.read_at.is_some_and(|at| at.elapsed() < ROLES_KEPT) {
             return roles;
         }
-        *roles = Roles { changes: Some(changes), read_at: Some(crate::clock::now()), ..Roles::default() };
+        *roles =
+            Roles { changes: Some(changes), read_at: Some(dtkv_node_base::clock::now()), ..Roles::default() };
         for group in self.0.groups.read().values() {
             if let Some((leader, term)) = group.follows() {
                 let roll = roles.followed.entry(leader).or_default();
@@ -144,7 +145,7 @@ impl Store {
         let not_led = {
             let roles = self.roles();
             let leads = |id: u32, term: u64| {
-                planted::has(Fault::EveryLeaderConfirmed) || roles.led.get(&GroupId(id)) == Some(&term)
+                planted::has(Mistake::EveryLeaderConfirmed) || roles.led.get(&GroupId(id)) == Some(&term)
             };
             let asked = roll.groups.iter().zip(&roll.terms);
             asked.filter(|(id, term)| !leads(**id, **term)).map(|(id, _)| *id).collect()

@@ -20,9 +20,9 @@ mod network;
 mod planted;
 mod stream;
 
-use crate::planted::Plot;
 use clients::Clients;
 use cluster::{Cluster, Setup, eventually, runtime};
+use dtkv_node_base::planted::Plot;
 use nemesis::Nemesis;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 //! is gone, unlike their tombstones.
 
 use crate::group::lifecycle::delete_state_op;
-use crate::ids::GroupId;
-use crate::keyspace::{self, Family};
 use crate::store::{Inner, Store, records};
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::ids::GroupId;
 use std::io;
 use std::sync::Weak;
 
@@ -29,7 +29,7 @@ impl Store {
     }
 
     fn has_state(&self, group: GroupId) -> io::Result<bool> {
-        let (from, to) = keyspace::group_state_range(group);
+        let (from, to) = disk_format::group_state_range(group);
         Ok(self.0.engine.scan(Family::State, &from, &to).next().transpose()?.is_some())
     }
 }

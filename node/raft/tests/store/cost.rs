@@ -5,8 +5,8 @@ use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code, Consistency};
-use dtkv_node::ids::GroupId;
-use dtkv_node::keyspace::OWNER_APART;
+use dtkv_node_base::disk_format::OWNER_APART;
+use dtkv_node_base::ids::GroupId;
 
 const READERS: u32 = 40;
 

@@ -6,8 +6,8 @@ use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, Consistency};
-use dtkv_node::clock;
-use dtkv_node::group::reply::Answer;
+use dtkv_node_base::clock;
+use dtkv_node_raft::group::reply::Answer;
 use std::time::Duration;
 
 const ME: [u8; 16] = [1; 16];

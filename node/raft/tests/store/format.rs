@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, Options, eventually};
 use dtkv_contract::v1;
-use dtkv_node::keyspace::{FORMAT_VERSION, OWNER_APART};
+use dtkv_node_base::disk_format::{FORMAT_VERSION, OWNER_APART};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {

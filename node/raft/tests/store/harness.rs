@@ -5,19 +5,19 @@ use dtkv_checker::leftover::fail_unless_gone;
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
-use dtkv_node::engine::{Engine, EngineError, EngineMetrics, EngineOptions, FailStop};
-use dtkv_node::failure::Failure;
-use dtkv_node::group::metrics::ReplicaMetrics;
-use dtkv_node::group::propose::WriteFrame;
-use dtkv_node::group::read::ReadFrame;
-use dtkv_node::group::reply::Answer;
-use dtkv_node::group::{Group, GroupOptions};
-use dtkv_node::ids::{GroupId, NodeId};
-use dtkv_node::memory::MemoryWatch;
-use dtkv_node::store::roll_call::RollCallOptions;
-use dtkv_node::store::{Store, StoreOptions, identity, records};
-use dtkv_node::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
-use dtkv_node::watch::{Outbox, OutboxOptions, WatchRequest};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions, FailStop};
+use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
+use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
+use dtkv_node_raft::group::metrics::ReplicaMetrics;
+use dtkv_node_raft::group::propose::WriteFrame;
+use dtkv_node_raft::group::read::ReadFrame;
+use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::{Group, GroupOptions};
+use dtkv_node_raft::store::roll_call::RollCallOptions;
+use dtkv_node_raft::store::{Store, StoreOptions, identity, records};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -351,7 +351,7 @@ impl Cluster {
         self.store(node).group(GroupId(group))?.propose(WriteFrame {
             ops: Bytes::from(ops),
             count,
-            deadline: dtkv_node::clock::now() + DEADLINE,
+            deadline: dtkv_node_base::clock::now() + DEADLINE,
             reply: Box::new(move |answer| drop(send.send(answer))),
         });
         receive.await.expect("every frame gets a reply")
@@ -380,7 +380,7 @@ impl Cluster {
             ops: Bytes::from(ops),
             count: 1,
             consistency,
-            deadline: dtkv_node::clock::now() + DEADLINE,
+            deadline: dtkv_node_base::clock::now() + DEADLINE,
             reply: Box::new(move |answer| drop(send.send(answer))),
         });
         let answer = receive.await.expect("every frame gets a reply")?;

@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, Options, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
-use dtkv_node::ids::{GroupId, NodeId};
+use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::Duration;
 
 /// The other nodes.
@@ -203,7 +203,7 @@ async fn a_parked_group_is_ready_and_its_contact_is_that_of_the_nodes() {
     let group = cluster.store(follower).group(GroupId(1)).unwrap();
     let lag_ms = async || {
         let stale = v1::ListRequest { consistency: Consistency::Stale.into(), ..Default::default() };
-        group.list(&stale, dtkv_node::clock::now()).await.unwrap().lag_ms
+        group.list(&stale, dtkv_node_base::clock::now()).await.unwrap().lag_ms
     };
     eventually("its data is fresh", || async { lag_ms().await.is_some_and(|ms| ms < 1_000) }).await;
     cluster.kill(other).await;

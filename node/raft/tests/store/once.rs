@@ -4,7 +4,7 @@ use crate::harness::{Cluster, Options, eventually};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
-use dtkv_node::group::reply::Answer;
+use dtkv_node_raft::group::reply::Answer;
 
 const FIRST: Scope =
     Scope { client_id: [7; 16], sequence: 1, acknowledged_below: 0, operations: 3, is_retry: false };

@@ -190,9 +190,14 @@ proptest! {
 
 #[test]
 fn placeholders_of_every_kind_change_nothing() {
-    use crate::tree::{ApplyContext, Tree};
+    use dtkv_node_machine::tree::{ApplyContext, Tree};
     let (mut tree, session) = (Tree::new(), Some(([7; 16], 0)));
-    let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: crate::keyspace::FORMAT_VERSION };
+    let at = ApplyContext {
+        index: 1,
+        time_ms: 1,
+        clock_ms: 1,
+        format: dtkv_node_base::disk_format::FORMAT_VERSION,
+    };
     tree.apply_op(
         at,
         &Op { session, ttl_ms: Some(9), ..Op::new(Kind::Put, b"owned", b"1") },

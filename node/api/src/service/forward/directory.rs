@@ -1,13 +1,13 @@
 //! Where groups are. No node knows all of them, so this one asks its peers, and remembers the answer until it fails.
 
 use super::garbled;
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
 use crate::service::Service;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;

@@ -1,14 +1,14 @@
 //! Answers the calls that peers forward to this node.
 
-use crate::failure::Failure;
-use crate::ids::GroupId;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
 use crate::service::audience::Audience;
 use crate::service::plain_watch::{Plain, StateWatch};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX, calls, history, overview, status};
-use crate::transport::ReplySender;
 use dtkv_contract::v1::WatchEventsRequest;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::ReplySender;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! Chooses the node for each attempt of a call, and decides whether there may be another attempt.
 
-use crate::clock;
-use crate::failure::Failure;
-use crate::ids::{GroupId, NodeId};
 use crate::service::caller::{Caller, Forwarding};
 use crate::service::calls::Needs;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::{Duration, Instant};
 
 /// The first retry follows at once. The pauses before later ones double within these bounds.

@@ -1,12 +1,12 @@
 //! The messages of `WatchEvents`.
 
 use super::{Changes, Plain, check_keys};
-use crate::failure::Failure;
-use crate::group::Group;
-use crate::ids::GroupId;
 use crate::service::watch::check_kinds;
 use bytes::Bytes;
 use dtkv_contract::v1::{self, WatchCursor, WatchEventsRequest, WatchEventsResponse};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::Group;
 
 impl Plain for WatchEventsRequest {
     const METHOD: &str = "WatchEvents";

@@ -1,15 +1,15 @@
 //! Serves a plain watch from this node's replica, by reading packed watches as a client would.
 
 use super::Plain;
-use crate::failure::Failure;
-use crate::group::Group;
 use crate::service::metrics::Gauged;
 use crate::service::watch::check_ready;
 use crate::service::{Service, status};
-use crate::watch::Outbox;
 use bytes::Bytes;
 use dtkv_contract::packed::delivery::{Delivery, deliveries};
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_machine::watch::Outbox;
+use dtkv_node_raft::group::Group;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;

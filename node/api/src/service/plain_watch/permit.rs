@@ -2,10 +2,10 @@
 
 use super::Plain;
 use crate::access::{Need, Pass};
-use crate::failure::Failure;
-use crate::ids::GroupId;
-use crate::planted::{self, Fault};
 use bytes::Bytes;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 
 pub(super) struct Permit {
     pass: Pass,
@@ -28,7 +28,7 @@ impl Permit {
     }
 
     fn renew(&mut self) -> Result<(), Failure> {
-        if self.pass.renew()? && !planted::has(Fault::WatchNotJudgedAgain) { self.check() } else { Ok(()) }
+        if self.pass.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) { self.check() } else { Ok(()) }
     }
 
     /// Waits for a response, unless the right ends before it is there.

@@ -1,11 +1,11 @@
 //! The messages of `WatchState`.
 
 use super::{Changes, Plain, check_keys};
-use crate::failure::Failure;
-use crate::group::Group;
-use crate::ids::GroupId;
 use dtkv_contract::packed::delivery::DeliveryKind;
 use dtkv_contract::v1::{self, WatchStateRequest, WatchStateResponse};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::Group;
 
 /// A request, with what the stream has sent so far. Nodes forward it in this form.
 #[derive(prost::Message)]

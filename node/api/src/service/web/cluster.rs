@@ -4,9 +4,9 @@ use super::exchange::Exchange;
 use super::parameters::NODE;
 use super::reply::{self, Reply};
 use crate::access::Right;
-use crate::failure::Failure;
-use crate::ids::NodeId;
 use dtkv_contract::v1;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use schemars::JsonSchema;
 use serde::Serialize;
 

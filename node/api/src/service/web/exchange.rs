@@ -5,9 +5,7 @@ use super::parameters::{IF_MATCH, IF_NONE_MATCH, Parameter, TIMEOUT};
 use super::problem::Problem;
 use super::query::{self, Query};
 use super::routes::Route;
-use crate::accept::Origin;
 use crate::access::{Need, Pass};
-use crate::failure::Failure;
 use crate::service::admission::Hold;
 use crate::service::caller::Caller;
 use crate::service::calls::Call;
@@ -20,6 +18,8 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use dtkv_contract::cluster_id;
 use dtkv_credentials::access_file::ANYONE;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::accept::Origin;
 use std::sync::Arc;
 use std::time::Duration;
 

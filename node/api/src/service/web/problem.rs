@@ -1,12 +1,12 @@
 //! Errors, as the problem details of RFC 9457.
 
 use super::reply::{self, Headers};
-use crate::audit::shortened;
-use crate::failure::Failure;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::Code;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::audit::shortened;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -8,12 +8,12 @@ use super::parameters::{AFTER, COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH,
 use super::problem::{Problem, accepted};
 use super::query::encode;
 use super::reply::{self, Headers, Reply};
-use crate::clock;
 use crate::service::calls;
 use crate::service::scan::{ScanRequest, ScanResponse};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::clock;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;

@@ -3,14 +3,14 @@
 use super::exchange::Exchange;
 use super::parameters::{GUARD, IDEMPOTENCY_KEY, OWNER};
 use super::problem::Problem;
-use crate::failure::Failure;
-use crate::keyspace::OWNER_APART;
 use crate::service::caller::Caller;
 use crate::service::calls::Call;
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::sha256;
+use dtkv_node_base::disk_format::OWNER_APART;
+use dtkv_node_base::failure::Failure;
 use prost::Message;
 use std::time::Duration;
 use uuid::Uuid;
@@ -93,7 +93,7 @@ impl Exchange {
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.
         while caller.once.is_some() && self.service.0.engine.format() < OWNER_APART {
-            if crate::clock::now() + 2 * FORMAT_INTERVAL >= self.service.deadline_of(caller) {
+            if dtkv_node_base::clock::now() + 2 * FORMAT_INTERVAL >= self.service.deadline_of(caller) {
                 let message = "Idempotency-Key works once this node has seen all others run 0.9.0 or later; finish the \
                                upgrade, or leave the header out";
                 return Err(Failure::new(Reason::Precondition, message).into());

@@ -1,10 +1,10 @@
 //! What one entry may cost, and that entries of earlier formats still reach the state that they always did.
 
 use super::*;
-use crate::work;
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{FAILED_REMOVES_MAX, VALUE_BYTES_MAX};
 use dtkv_contract::packed::txn::Txn;
+use dtkv_node_base::work;
 
 fn txn(ops: &[Op<'_>]) -> Vec<u8> {
     let mut value = Vec::new();
@@ -52,7 +52,7 @@ fn reads_are_limited((): ()) -> Result<(), TestCaseError> {
 
 #[test]
 fn transactions_that_read_more_than_an_entry_may_fail_and_others_do_not() {
-    assert_found(Fault::EntryUnlimited, &Just(()), reads_are_limited);
+    assert_found(|| Mistake::EntryUnlimited.plant(), &Just(()), reads_are_limited);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn only_large_directories_are_limited((nodes, history): (usize, u64)) -> Result<
 #[test]
 fn failed_removes_never_keep_a_small_directory_whatever_the_history_holds() {
     let cases = (256..=257_usize, proptest::sample::select(vec![100, 64 << 20]));
-    assert_found(Fault::SmallRemovesCharged, &cases, only_large_directories_are_limited);
+    assert_found(|| Mistake::SmallRemovesCharged.plant(), &cases, only_large_directories_are_limited);
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn once_whatever_happens(course: Vec<(Step, Then)>) -> Result<(), TestCaseError>
 
 #[test]
 fn a_frame_that_is_applied_twice_is_found() {
-    assert_found(Fault::SessionIgnored, &course(), once_whatever_happens);
+    assert_found(|| Mistake::SessionIgnored.plant(), &course(), once_whatever_happens);
 }
 
 proptest! {

@@ -1,7 +1,7 @@
 //! Operations cost no more than the keys they name and the nodes they create, however deep the keys are.
 
 use super::*;
-use crate::work;
+use dtkv_node_base::work;
 
 /// A key of 4,000 levels.
 pub(crate) fn deep_key() -> String {

@@ -4,9 +4,10 @@ use super::restore::{Records, assert_same, restored, write};
 use super::steps::{Step, due, steps};
 use super::txn::{pack, packed_txn};
 use super::*;
-use crate::planted::{Fault, assert_found};
-use crate::work;
+use dtkv_checker::planted::assert_found;
 use dtkv_checker::seeds;
+use dtkv_node_base::planted::Mistake;
+use dtkv_node_base::work;
 use proptest::prelude::*;
 
 /// What happens before one of the usual steps, which rarely remove a directory that has content.
@@ -88,12 +89,12 @@ proptest! {
 
 #[test]
 fn a_detached_node_that_is_still_visible_is_found() {
-    assert_found(Fault::DetachedNodeFound, &course(), compare);
+    assert_found(|| Mistake::DetachedNodeFound.plant(), &course(), compare);
 }
 
 #[test]
 fn a_detached_node_in_a_checkpoint_is_found() {
-    assert_found(Fault::DetachedNodeSaved, &course(), compare);
+    assert_found(|| Mistake::DetachedNodeSaved.plant(), &course(), compare);
 }
 
 #[test]

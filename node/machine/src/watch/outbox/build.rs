@@ -2,11 +2,11 @@
 
 use super::catch_up::CatchUp;
 use super::{Mode, OutboxOptions, State};
-use crate::ids::GroupId;
-use crate::planted::{self, Fault};
 use crate::watch::history::Batch;
 use crate::watch::pack::{pack_event, pack_state};
 use dtkv_contract::v1;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 
@@ -57,7 +57,7 @@ impl State {
             let bytes_max = room.min(RESPONSE_BYTES);
             let mut packed = Packed { bytes: Vec::new(), deliveries: 0, bytes_max };
             self.pack_states(&mut packed);
-            if planted::has(Fault::EventOutOfOrder) {
+            if planted::has(Mistake::EventOutOfOrder) {
                 self.pack_history(&mut packed);
             }
             self.pack_queue(&mut packed);
@@ -83,7 +83,7 @@ impl State {
             let Some(id) = self.marked.pop_front() else { break };
             let Some(watch) = self.watches.get_mut(&id) else { continue };
             let Mode::State { known, is_marked } = &mut watch.mode else { continue };
-            *is_marked = planted::has(Fault::LastStateLost);
+            *is_marked = planted::has(Mistake::LastStateLost);
             let Some(state) = watch.source.state(&watch.key) else { continue };
             if known.is_some_and(|known| state.index <= known) {
                 continue;
@@ -123,7 +123,7 @@ impl State {
     /// The index of each group up to which everything has been sent.
     fn progress(&self) -> Vec<v1::WatchProgress> {
         // A client that does not know yet that a watch has ended would move it past the events that it has missed.
-        let hides_ends = !self.ended.is_empty() && !planted::has(Fault::ProgressBeforeEnd);
+        let hides_ends = !self.ended.is_empty() && !planted::has(Mistake::ProgressBeforeEnd);
         if !self.queue.is_empty() || hides_ends {
             return Vec::new();
         }

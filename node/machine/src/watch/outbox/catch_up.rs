@@ -2,10 +2,10 @@
 
 use super::build::Packed;
 use super::{Mode, State, Watch, bit, compacted};
-use crate::planted::{self, Fault};
 use crate::watch::Hub;
 use crate::watch::by_key::ByKey;
 use crate::watch::history::Batch;
+use dtkv_node_base::planted::{self, Mistake};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -100,7 +100,7 @@ impl State {
     /// Continues to read the history for watches that are catching up. True if there is more to read.
     pub(super) fn pack_history(&mut self, packed: &mut Packed) -> bool {
         // The queued events are older, so they go first.
-        if !self.queue.is_empty() && !planted::has(Fault::EventOutOfOrder) {
+        if !self.queue.is_empty() && !planted::has(Mistake::EventOutOfOrder) {
             return false;
         }
         for (group, mut catch_up) in std::mem::take(&mut self.catching_up) {
@@ -126,8 +126,8 @@ impl State {
                     return false;
                 }
             }
-            let is_stuck =
-                planted::has(Fault::LiveOnlyAfterEvent) && catch_up.hub.completed() >= catch_up.cursor.index;
+            let is_stuck = planted::has(Mistake::LiveOnlyAfterEvent)
+                && catch_up.hub.completed() >= catch_up.cursor.index;
             if batches.is_empty() && !is_stuck {
                 self.go_live(catch_up);
                 return true;

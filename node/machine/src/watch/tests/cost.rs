@@ -4,7 +4,7 @@
 use super::*;
 use crate::tree::Event;
 use crate::tree::tests::cost::deep_key;
-use crate::work;
+use dtkv_node_base::work;
 
 const MANY: u32 = 2_000;
 

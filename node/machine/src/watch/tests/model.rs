@@ -1,9 +1,10 @@
 //! Random entries, watches, acknowledgements and delays against a plain list of all events.
 
 use super::*;
-use crate::planted::{Fault, assert_found};
 use crate::tree::{Event, EventKind};
+use dtkv_checker::planted::assert_found;
 use dtkv_checker::seeds;
+use dtkv_node_base::planted::Mistake;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -171,39 +172,43 @@ fn check(steps: &[Step], history: u64, window: u64, queue: u64) {
 }
 
 /// Uses small limits, so that events are queued, read from the history, and lost.
-fn model_finds(fault: Fault) {
+fn model_finds(mistake: Mistake) {
     let steps = prop::collection::vec(step(), 1..80);
     let window = prop::sample::select(vec![60u64, 300, 1 << 20]);
     let queue = prop::sample::select(vec![0u64, 200, 1 << 20]);
-    assert_found(fault, &(steps, window, queue), |(steps, window, queue)| {
-        check(&steps, 1 << 20, window, queue);
-        Ok(())
-    });
+    assert_found(
+        || mistake.plant(),
+        &(steps, window, queue),
+        |(steps, window, queue)| {
+            check(&steps, 1 << 20, window, queue);
+            Ok(())
+        },
+    );
 }
 
 #[test]
 fn a_lost_event_is_found() {
-    model_finds(Fault::EventLost);
+    model_finds(Mistake::EventLost);
 }
 
 #[test]
 fn a_doubled_event_is_found() {
-    model_finds(Fault::EventDoubled);
+    model_finds(Mistake::EventDoubled);
 }
 
 #[test]
 fn events_out_of_order_are_found() {
-    model_finds(Fault::EventOutOfOrder);
+    model_finds(Mistake::EventOutOfOrder);
 }
 
 #[test]
 fn a_gap_behind_the_index_of_the_registration_is_found() {
-    model_finds(Fault::RegistrationGap);
+    model_finds(Mistake::RegistrationGap);
 }
 
 #[test]
 fn a_last_state_that_is_not_told_is_found() {
-    model_finds(Fault::LastStateLost);
+    model_finds(Mistake::LastStateLost);
 }
 
 proptest! {

@@ -22,7 +22,7 @@ fn groups(count: u32) -> Vec<Fixture> {
 
 #[test]
 fn a_live_watch_gets_a_value_that_is_larger_than_the_history() {
-    holds_unless(Fault::DroppedBeforeDispatch, || {
+    holds_unless(Mistake::DroppedBeforeDispatch, || {
         let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
         fixture.watch_events(&stream, 1, "", None);
         stream.drain();
@@ -36,7 +36,7 @@ fn a_live_watch_gets_a_value_that_is_larger_than_the_history() {
 
 #[test]
 fn a_large_value_ends_only_the_resumed_watches_that_need_it() {
-    holds_unless(Fault::LargeEntryDropped, || {
+    holds_unless(Mistake::LargeEntryDropped, || {
         let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
         fixture.apply(&[put("small")]);
         fixture.apply(&[put_large("large"), put("small")]);
@@ -53,7 +53,7 @@ fn a_large_value_ends_only_the_resumed_watches_that_need_it() {
 
 #[test]
 fn many_small_values_end_only_the_resumed_watches_that_need_them() {
-    holds_unless(Fault::LargeEntryDropped, || {
+    holds_unless(Mistake::LargeEntryDropped, || {
         let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
         fixture.apply(&[put("other")]);
         fixture.apply(&[Op::new(Kind::Put, b"many", &LARGE[..4000]); 100]);
@@ -126,7 +126,7 @@ fn entries_that_wait_for_their_dispatch_are_bounded_and_cost_other_groups_no_his
 #[test]
 fn progress_waits_until_all_ended_watches_are_reported() {
     const WATCHES: u32 = 5_000;
-    holds_unless(Fault::ProgressBeforeEnd, || {
+    holds_unless(Mistake::ProgressBeforeEnd, || {
         let (mut fixture, mut stream) = (Fixture::with_history(0), Stream::new());
         fixture.apply(&[put("a")]);
         fixture.watch_state(&stream, 0, "a");

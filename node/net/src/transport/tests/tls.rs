@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::accept::{EXPIRY_GRACE_SECONDS, Entrance};
-use crate::config::{Config, TlsMode};
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{Name, Role};
+use dtkv_node_base::config::{Config, TlsMode};
 use std::time::SystemTime;
 use tempfile::TempDir;
 

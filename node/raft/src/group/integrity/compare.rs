@@ -2,18 +2,18 @@
 
 use super::verdict::{self, Outcome, Reports};
 use super::{ASK_TIMEOUT, RELEASE, Work};
-use crate::clock;
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::raft::Commands;
 use crate::group::replica::{Compared, Remedy};
-use crate::ids::NodeId;
-use crate::peer_v1::TallyReport;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
-use crate::storage_v1::Verdict;
-use crate::storage_v1::verdict::Finding;
 use dtkv_contract::v1::Consistency;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::TallyReport;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1::Verdict;
+use dtkv_node_base::storage_v1::verdict::Finding;
 use futures::future::join_all;
 use std::time::{Duration, Instant};
 
@@ -150,7 +150,7 @@ impl Group {
         drop(known);
         let tallies = verdict::describe(index, reports);
         let (finding, detail) = match *outcome {
-            Outcome::Majority(tally) if tally == own.tally || planted::has(Fault::DifferenceIgnored) => {
+            Outcome::Majority(tally) if tally == own.tally || planted::has(Mistake::DifferenceIgnored) => {
                 agreed_index = index;
                 (Finding::Agreed, String::new())
             }

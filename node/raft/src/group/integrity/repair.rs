@@ -1,19 +1,19 @@
 //! Gets a sound state for a damaged replica. Its log and its vote stay as they are.
 
 use super::{ASK_TIMEOUT, blocking, internal};
-use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::network::snapshot_header;
 use crate::group::raft::SnapshotMeta;
 use crate::group::replica::{Remedy, Replica};
 use crate::group::snapshot::{Received, SnapshotHandle};
-use crate::ids::NodeId;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
-use crate::planted::{self, Fault};
-use crate::storage_v1::Verdict;
-use crate::storage_v1::verdict::Finding;
 use dtkv_contract::v1::Integrity;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1::Verdict;
+use dtkv_node_base::storage_v1::verdict::Finding;
 use std::io;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ impl Group {
     pub async fn set_aside_if_doubted(&self) -> Result<(), Failure> {
         let (integrity, _, _) = self.integrity();
         if !matches!(integrity, Integrity::Damaged | Integrity::Disputed)
-            || planted::has(Fault::NothingSetAside)
+            || planted::has(Mistake::NothingSetAside)
         {
             return Ok(());
         }

@@ -3,15 +3,15 @@
 //!
 //! Everything here blocks the thread.
 
-use crate::engine::Engine;
 use crate::group::replica::read_back::Viewed;
-use crate::ids::GroupId;
-use crate::keyspace::{self, StateKey};
-use crate::tree::NodeRecord;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use dtkv_contract::v1;
+use dtkv_node_base::disk_format::{self, StateKey};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::Engine;
+use dtkv_node_machine::tree::NodeRecord;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -183,7 +183,7 @@ impl SetAside {
 
 /// A record as people can read it, without losing a byte.
 fn line(key: &[u8], record: &[u8]) -> Value {
-    let node = match keyspace::state_key_of(key) {
+    let node = match disk_format::state_key_of(key) {
         Some(StateKey::Node(key)) => str::from_utf8(key).ok().zip(NodeRecord::decode(record).ok()),
         _ => None,
     };
@@ -209,8 +209,8 @@ fn line(key: &[u8], record: &[u8]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{EngineMetrics, EngineOptions};
-    use crate::tree::Meta;
+    use dtkv_node_engine::{EngineMetrics, EngineOptions};
+    use dtkv_node_machine::tree::Meta;
 
     fn record(value: &[u8]) -> Bytes {
         let mut bytes = Vec::new();

@@ -2,9 +2,9 @@
 
 use crate::group::quorum_clock::reached_by_quorum;
 use crate::group::raft::Membership;
-use crate::ids::NodeId;
-use crate::peer_v1::TallyReport;
-use crate::tally::Tally;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::TallyReport;
+use dtkv_node_base::tally::Tally;
 use std::collections::BTreeMap;
 
 /// The answers of the members, including this replica. Those that gave none are missing.
@@ -53,7 +53,7 @@ pub(super) fn describe(index: u64, reports: &Reports) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer_v1 as pb;
+    use dtkv_node_base::peer_v1 as pb;
 
     fn tally(records: u64) -> pb::Tally {
         pb::Tally { records, checksum: 0 }

@@ -1,8 +1,8 @@
 use super::*;
-use crate::engine::{EngineMetrics, EngineOptions};
 use crate::group::raft::{Commands, Membership};
-use crate::ids::NodeId;
 use bytes::Bytes;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_engine::{EngineMetrics, EngineOptions};
 use openraft::storage::RaftLogStorageExt;
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use std::collections::BTreeSet;
@@ -83,15 +83,15 @@ fn a_log_record_has_golden_bytes() {
     let (op, (entry, bytes)) = append_op(GROUP, entry(2, 300, 2));
     let WriteOp::Put { family: Family::Log, key, value } = op else { panic!("{op:?}") };
     let hex: String = value.iter().map(|b| format!("{b:02x}")).collect();
-    assert_eq!(key, keyspace::log_key(GROUP, 300));
+    assert_eq!(key, disk_format::log_key(GROUP, 300));
     assert_eq!(hex, "010a05080210ac021a0e08b81710031a022c2c20b4102804");
     // Up to format 3, an entry named no format.
     let earlier = b"\x01\x0a\x05\x08\x02\x10\xac\x02\x1a\x0c\x08\xb8\x17\x10\x03\x1a\x02\x2c\x2c\x20\xb4\x10";
-    let earlier = super::entry_from_pb(keyspace::decode_record(earlier).unwrap()).unwrap();
+    let earlier = super::entry_from_pb(disk_format::decode_record(earlier).unwrap()).unwrap();
     let EntryPayload::Normal(commands) = entry.payload.clone() else { panic!("{entry:?}") };
     assert_eq!(earlier, Entry::new(entry.log_id, EntryPayload::Normal(Commands { format: 0, ..commands })));
     assert_eq!(bytes, value.len());
-    assert_eq!(entry, super::entry_from_pb(keyspace::decode_record(&value).unwrap()).unwrap());
+    assert_eq!(entry, super::entry_from_pb(disk_format::decode_record(&value).unwrap()).unwrap());
 }
 
 #[tokio::test]
@@ -221,10 +221,10 @@ async fn a_hole_is_refused() {
     append(&mut store, (0..5).map(|index| entry(1, index, 10))).await;
     let refused = store.append(vec![entry(1, 6, 10)], IOFlushed::noop()).await.unwrap_err();
     assert!(refused.to_string().contains("next one must be 5"), "{refused}");
-    engine.write(vec![WriteOp::delete(Family::Log, keyspace::log_key(GROUP, 2))]).await.unwrap();
+    engine.write(vec![WriteOp::delete(Family::Log, disk_format::log_key(GROUP, 2))]).await.unwrap();
     let hole = LogStore::open(engine.clone(), GROUP, Arc::default()).err().unwrap();
     assert!(hole.to_string().contains("entry 2 is missing before 3"), "{hole}");
-    engine.write(vec![WriteOp::delete(Family::Log, keyspace::log_key(GROUP, 0))]).await.unwrap();
+    engine.write(vec![WriteOp::delete(Family::Log, disk_format::log_key(GROUP, 0))]).await.unwrap();
     assert!(LogStore::open(engine, GROUP, Arc::default()).is_err());
 }
 
@@ -234,7 +234,7 @@ async fn an_entry_lost_from_the_disk_is_an_error_and_not_an_empty_answer() {
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(0)).unwrap();
     append(&mut store, (0..5).map(|index| entry(1, index, 10))).await;
     settle(&store).await;
-    let lost = WriteOp::delete(Family::Log, keyspace::log_key(GROUP, 2));
+    let lost = WriteOp::delete(Family::Log, disk_format::log_key(GROUP, 2));
     store.0.engine.write(vec![lost]).await.unwrap();
     let error = store.try_get_log_entries(0..5).await.unwrap_err();
     assert!(error.to_string().contains("missing on disk"), "{error}");
@@ -246,7 +246,7 @@ async fn a_record_under_another_key_is_refused() {
     let engine = engine(dir.path());
     let (op, _) = append_op(GROUP, entry(1, 4, 10));
     let WriteOp::Put { value, .. } = op else { panic!() };
-    engine.write(vec![WriteOp::put(Family::Log, keyspace::log_key(GROUP, 0), value)]).await.unwrap();
+    engine.write(vec![WriteOp::put(Family::Log, disk_format::log_key(GROUP, 0), value)]).await.unwrap();
     let error = LogStore::open(engine, GROUP, Arc::default()).err().unwrap();
     assert!(error.to_string().contains("holds entry 4"), "{error}");
 }

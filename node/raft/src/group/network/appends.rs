@@ -2,10 +2,10 @@
 
 use super::super::raft::{LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb};
 use super::{NetworkClient, RpcError, protocol_error, vote_of};
-use crate::clock;
-use crate::failure::Failure;
-use crate::peer_v1 as pb;
-use crate::transport::Session;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_net::transport::Session;
 use futures::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
 use openraft::network::{RPCOption, RPCTypes};

@@ -10,11 +10,11 @@ use crate::group::raft::{
     Applied, Commands, Entry, LogId, Membership, StoredMembership, stored_membership_from_pb,
 };
 use crate::group::snapshot::Received;
-use crate::transport::{
+use bytes::Bytes;
+use dtkv_node_net::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
     TransportOptions, unpack_records,
 };
-use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;

@@ -1,14 +1,14 @@
 //! Writes the changes of a replica to its base on disk.
 
 use super::{Checkpointed, Position, Replica, State, progress_record};
-use crate::clock;
-use crate::engine::{Mark, WriteOp};
 use crate::group::base::{self, Place};
 use crate::group::raft::Membership;
-use crate::keyspace;
-use crate::machine::Changes;
-use crate::planted::{self, Fault, Spot};
-use crate::tally::Tally;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Mark, WriteOp};
+use dtkv_node_machine::machine::Changes;
 use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
@@ -127,16 +127,16 @@ impl Replica {
         let (place, epoch) = self.base();
         let drained = OnceCell::new();
         let mut pieces = self.frozen_pieces(place, epoch, &drained);
-        if planted::has(Fault::CheckpointInPieces) || planted::has(Fault::SnapshotBetweenPieces) {
+        if planted::has(Mistake::CheckpointInPieces) || planted::has(Mistake::SnapshotBetweenPieces) {
             pieces.try_for_each(|piece| place.write_blocking(&self.engine, piece).map(drop))?;
         }
         let progress = std::iter::once_with(|| {
-            let checkpointed = drained.get().filter(|_| !planted::has(Fault::ProgressSkipped))?;
+            let checkpointed = drained.get().filter(|_| !planted::has(Mistake::ProgressSkipped))?;
             Some(place.progress_op(self.id, &progress_record(epoch, checkpointed)))
         });
         // Each piece goes into the batch as it is collected, so the changes are in memory only once more.
         let ops =
-            pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Fault::CheckpointSkipped));
+            pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Mistake::CheckpointSkipped));
         let mark = place.write_base(&self.engine, ops)?;
         Ok((mark, drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?))
     }
@@ -177,7 +177,7 @@ impl Replica {
             drop(state);
             // The changes were collected under the lock; they are encoded without it.
             let (changed, removed) = changes.into_records();
-            let key = |record: &[u8]| keyspace::state_key(self.id, epoch, record);
+            let key = |record: &[u8]| disk_format::state_key(self.id, epoch, record);
             let puts = changed.map(|(record, value)| WriteOp::put(place.family(), key(&record), value));
             Some(puts.chain(removed.map(|record| WriteOp::delete(place.family(), key(&record)))).collect())
         })

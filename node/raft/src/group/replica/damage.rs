@@ -5,13 +5,13 @@
 //! notice any of this, so the replica still votes and counts for commits.
 
 use super::{Position, Replica, State};
-use crate::failure::Failure;
 use crate::group::base::{self, Place};
 use crate::group::raft::SnapshotMeta;
 use crate::group::snapshot::Received;
-use crate::ids::NodeId;
-use crate::planted::{self, Fault};
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
 use std::io;
 use std::sync::atomic::Ordering;
 
@@ -77,7 +77,8 @@ impl Replica {
 
     /// Whether the state differs from that of another voter, and no majority is known.
     pub fn is_disputed(&self) -> bool {
-        self.disputed_epoch.load(Ordering::Acquire) == self.epoch() && !planted::has(Fault::DisputedStateSent)
+        self.disputed_epoch.load(Ordering::Acquire) == self.epoch()
+            && !planted::has(Mistake::DisputedStateSent)
     }
 
     /// What is wrong; None if the replica is not damaged.
@@ -90,7 +91,7 @@ impl Replica {
     /// # Errors
     /// GROUP_NOT_READY.
     pub fn check_sound(&self) -> Result<(), Failure> {
-        if self.is_damaged() && !planted::has(Fault::DamagedReplicaServes) {
+        if self.is_damaged() && !planted::has(Mistake::DamagedReplicaServes) {
             Err(self.damaged_failure())
         } else {
             Ok(())

@@ -6,15 +6,15 @@
 use super::{
     Checkpointed, Position, Replica, Settling, State, apply_commands, progress_record, read_back, term_of,
 };
-use crate::clock;
-use crate::engine::WriteOp;
 use crate::group::base::{self, Place};
 use crate::group::log_store::LogStore;
 use crate::group::raft::SnapshotMeta;
 use crate::group::snapshot::Received;
-use crate::keyspace;
-use crate::machine::{Machine, Outcome};
-use crate::planted::{self, Fault, Spot};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_engine::WriteOp;
+use dtkv_node_machine::machine::{Machine, Outcome};
 use openraft::EntryPayload;
 use std::io;
 use std::sync::Arc;
@@ -107,8 +107,8 @@ impl Replica {
             place.delete_before_op(id, epoch),
             place.progress_op(id, &progress_record(epoch, &checkpointed)),
         ];
-        if planted::has(Fault::SecondSnapshotDeleted) {
-            switch.push(WriteOp::delete_range(place.family(), keyspace::epochs_after(id, epoch)));
+        if planted::has(Mistake::SecondSnapshotDeleted) {
+            switch.push(WriteOp::delete_range(place.family(), disk_format::epochs_after(id, epoch)));
         }
         let load = tokio::task::spawn_blocking(move || {
             planted::pause(Spot::Installation);
@@ -138,7 +138,7 @@ impl Replica {
 
     /// Applies the entries after `at`, up to `to`. Nobody waits for their results or events.
     fn replay(&self, machine: &mut Machine, log: &LogStore, mut at: u64, to: u64) -> io::Result<()> {
-        while at < to && !planted::has(Fault::RepairSkipsLog) {
+        while at < to && !planted::has(Mistake::RepairSkipsLog) {
             for entry in log.read_from(at + 1, to + 1)? {
                 at = entry.log_id.index();
                 let mut bytes = 0;

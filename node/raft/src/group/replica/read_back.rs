@@ -2,15 +2,16 @@
 //! record that was deleted, left over or written wrongly.
 
 use super::{Remedy, Replica};
-use crate::engine::Cursor;
 use crate::group::base::WrongRecords;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::snapshot::Records;
-use crate::machine::{self, SortedRecords, Walked};
-use crate::planted::{self, Fault};
-use crate::tally::Tally;
-use crate::{clock, keyspace};
 use bytes::Bytes;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::Cursor;
+use dtkv_node_machine::machine::{self, SortedRecords, Walked};
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub fn check<T: PartialEq + Display>(
     found: T,
     written: T,
 ) -> Result<(), WrongRecords> {
-    if found == written || planted::has(Fault::RecordsTrusted) {
+    if found == written || planted::has(Mistake::RecordsTrusted) {
         return Ok(());
     }
     metrics.record_mismatches.inc();
@@ -110,7 +111,7 @@ impl Replica {
     pub fn digest_of_base(&self) -> io::Result<(u64, Walked)> {
         let disk = self.disk.blocking_lock();
         let ((place, epoch), viewed) = (self.base(), self.viewed());
-        let range = keyspace::state_range(self.id, epoch);
+        let range = disk_format::state_range(self.id, epoch);
         let cursor = self.engine.cursor(place.family(), &range);
         drop(disk);
         let walked = machine::walk_records(&mut InEpoch { cursor, prefix: range.0.len(), key: range.0 })?;

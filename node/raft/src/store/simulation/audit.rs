@@ -1,11 +1,11 @@
 //! What must hold at every moment, whatever the network does. It is checked in every message between the
 //! replicas and in samples of their states.
 
-use crate::clock;
 use crate::group::Group;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
 use dtkv_contract::v1::Role;
+use dtkv_node_base::clock;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
 use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap, HashSet};

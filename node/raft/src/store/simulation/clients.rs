@@ -1,13 +1,13 @@
 //! Clients that read and write all the time and record the answers for the checker of the end-to-end tests.
 
 use super::cluster::Cluster;
-use crate::failure::Failure;
 use crate::group::reply::Answer as Reply;
 use dtkv_checker as checker;
 use dtkv_checker::history::{Action, Answer, History, Key, Operation, Outcome};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{Code, Consistency};
+use dtkv_node_base::failure::Failure;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

@@ -1,28 +1,28 @@
 //! The nodes of a simulation: real stores on real engines, each in a directory of its own.
 
 use super::network::{Door, Network};
-use crate::clock;
-use crate::engine::crash::copy_unsynced_lost;
-use crate::engine::{Engine, EngineMetrics, EngineOptions, WriteOp};
-use crate::failure::Failure;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::propose::WriteFrame;
 use crate::group::read::ReadFrame;
 use crate::group::reply::Answer;
 use crate::group::{Group, GroupOptions};
-use crate::ids::{GroupId, NodeId};
-use crate::keyspace::{self, Family};
-use crate::planted::Plot;
 use crate::store::inbound::StoreInbound;
 use crate::store::roll_call::RollCallOptions;
 use crate::store::{Store, StoreOptions, identity, records};
-use crate::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
-use crate::watch::WatchOptions;
 use bytes::Bytes;
 use dtkv_checker::leftover::fail_unless_gone;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::planted::Plot;
+use dtkv_node_engine::crash::copy_unsynced_lost;
+use dtkv_node_engine::{Engine, EngineMetrics, EngineOptions, WriteOp};
+use dtkv_node_machine::watch::WatchOptions;
+use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -509,7 +509,7 @@ impl Cluster {
     pub async fn switch_format(&self, id: u64) {
         let store = self.store(id).expect("it runs");
         store.tombstone(v1::TombstoneRequest { epoch: 0, node_id: ABSENT }).await.expect("a tombstone");
-        eventually("the newest format", || async { store.0.engine.format() == keyspace::FORMAT_VERSION })
+        eventually("the newest format", || async { store.0.engine.format() == disk_format::FORMAT_VERSION })
             .await;
     }
 
@@ -533,8 +533,8 @@ impl Cluster {
     /// The epochs under which a node has records of the group.
     pub fn epochs(&self, id: u64) -> Vec<u64> {
         let Some(store) = self.store(id) else { return Vec::new() };
-        let (from, to) = keyspace::group_state_range(GROUP);
-        let epoch = |key: &[u8]| keyspace::decode_state_key(key).map(|(_, epoch, _)| epoch);
+        let (from, to) = disk_format::group_state_range(GROUP);
+        let epoch = |key: &[u8]| disk_format::decode_state_key(key).map(|(_, epoch, _)| epoch);
         let found = [Family::State1, Family::State].into_iter().flat_map(|family| {
             let records = store.0.engine.scan(family, &from, &to);
             records.filter_map(|record| epoch(&record.ok()?.0)).filter(|epoch| *epoch > 0)

@@ -4,18 +4,18 @@ use super::cluster::{Cluster, GROUP, PATIENCE, Setup, eventually, runtime};
 use super::nemesis::change_members;
 use super::network::{Fate, Flow};
 use super::stream::Stream;
-use crate::clock;
-use crate::engine::WriteOp;
 use crate::group::propose::WriteFrame;
-use crate::ids::GroupId;
-use crate::keyspace::{self, Family};
-use crate::peer_v1::message::Body;
-use crate::planted::{Plot, Spot};
-use crate::storage_v1 as pb;
 use crate::store::records;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, Consistency, WatchMode};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{Plot, Spot};
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_engine::WriteOp;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +78,7 @@ fn state_that_comes_back_after_its_replica_was_destroyed_is_deleted() {
             let engine = cluster.store(id).expect("it runs").0.engine.clone();
             let tombstone = pb::ReplicaTombstone { group_id: GROUP.0, ..Default::default() };
             engine.write(vec![records::replica_tombstone_op(&tombstone)]).await.expect("a write");
-            let leftover = WriteOp::put(Family::State, keyspace::state_key(GROUP, 7, b"key"), "old");
+            let leftover = WriteOp::put(Family::State, disk_format::state_key(GROUP, 7, b"key"), "old");
             let ops = if id == 4 { vec![leftover] } else { Vec::new() };
             // Also on n1: its checkpoint can be read before it is durable.
             engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("it is durable");
@@ -380,7 +380,8 @@ fn leadership_goes_where_it_is_sent_and_nothing_is_lost_on_the_way() {
         // A node that cannot be reached does not become leader, and the old leader continues.
         cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
         let leader = cluster.group(1).expect("it runs");
-        let moved = leader.transfer_leader(Some(crate::ids::NodeId(3)), Duration::from_millis(500)).await;
+        let moved =
+            leader.transfer_leader(Some(dtkv_node_base::ids::NodeId(3)), Duration::from_millis(500)).await;
         assert!(moved.is_err(), "{moved:?}");
         cluster.put_somewhere("key", b"after").await;
         let leader = cluster.leader().await;

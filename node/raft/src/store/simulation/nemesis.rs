@@ -3,9 +3,9 @@
 use super::clients::rng_pick;
 use super::cluster::{Cluster, GROUP};
 use super::network::{Flow, Weather};
-use crate::ids::NodeId;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
+use dtkv_node_base::ids::NodeId;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::sync::Arc;

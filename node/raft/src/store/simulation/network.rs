@@ -6,13 +6,13 @@
 //! ignored.
 
 use super::audit::{Audit, Question};
-use crate::failure::Failure;
-use crate::ids::NodeId;
-use crate::peer_v1 as pb;
-use crate::peer_v1::message::Body;
 use crate::store::inbound::StoreInbound;
-use crate::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
 use bytes::Bytes;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

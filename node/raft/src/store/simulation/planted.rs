@@ -1,5 +1,5 @@
-//! Proves that the simulation finds mistakes. Every fault of [`crate::planted`] has a script that provokes
-//! it: with the fault there must be a violation, and none without it.
+//! Proves that the simulation finds mistakes. Every mistake of [`dtkv_node_base::planted`] has a script that provokes
+//! it: with the mistake there must be a violation, and none without it.
 
 mod disks;
 mod integrity;
@@ -11,10 +11,10 @@ mod watches;
 use super::cluster::{Cluster, GROUP, Setup, eventually, runtime};
 use super::nemesis::change_members;
 use super::network::{Fate, Flow};
-use crate::peer_v1::message::Body;
-use crate::planted::{Fault, Pause, Plot, Spot};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{Mistake, Pause, Plot, Spot};
 use futures::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -22,20 +22,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A slow machine at the wrong moment can hide a fault, so each script has several tries.
+/// A slow machine at the wrong moment can hide a mistake, so each script has several tries.
 const TRIES: usize = 10;
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A cluster, and the fault to plant in it, if any.
+/// A cluster, and the mistake to plant in it, if any.
 struct Play {
     cluster: Arc<Cluster>,
-    fault: Option<Fault>,
+    mistake: Option<Mistake>,
 }
 
 impl Play {
-    /// Plants the fault.
+    /// Plants the mistake.
     fn plant(&self) {
-        self.cluster.plot.plant(self.fault);
+        self.cluster.plot.plant(self.mistake);
     }
 
     fn violation(&self, what: &str) {
@@ -56,9 +56,9 @@ impl Play {
         }
     }
 
-    /// Waits for what the fault makes happen. Without the fault, it has a moment to happen all the same.
+    /// Waits for what the mistake makes happen. Without the mistake, it has a moment to happen all the same.
     async fn let_happen(&self, what: &str, has_happened: impl Fn() -> bool) {
-        match self.fault {
+        match self.mistake {
             Some(_) => eventually(what, || async { has_happened() }).await,
             None => sleep(Duration::from_millis(500)).await,
         }
@@ -83,7 +83,7 @@ impl Play {
 /// The violations in one run of the script.
 fn play<F: Future<Output = ()>>(
     setup: &Setup,
-    fault: Option<Fault>,
+    mistake: Option<Mistake>,
     script: impl FnOnce(Play) -> F,
 ) -> Vec<String> {
     let plot = Plot::default();
@@ -92,9 +92,10 @@ fn play<F: Future<Output = ()>>(
     let violations = runtime.block_on(async {
         let cluster = Cluster::start(setup.clone(), plot.clone()).await;
         let watch = tokio::spawn(cluster.clone().watch());
-        let played = AssertUnwindSafe(script(Play { cluster: cluster.clone(), fault })).catch_unwind().await;
-        // A fault may also break the cluster so that the script cannot go on. Only violations count as finding it.
-        assert!(played.is_ok() || fault.is_some(), "nothing was planted, and the script has failed");
+        let played =
+            AssertUnwindSafe(script(Play { cluster: cluster.clone(), mistake })).catch_unwind().await;
+        // A mistake may also break the cluster so that the script cannot go on. Only violations count as finding it.
+        assert!(played.is_ok() || mistake.is_some(), "nothing was planted, and the script has failed");
         watch.abort();
         plot.plant(None);
         let violations = cluster.network.audit.violations();
@@ -105,23 +106,23 @@ fn play<F: Future<Output = ()>>(
     violations
 }
 
-/// Checks that the script finds the fault, and finds nothing without it.
-fn finds<F: Future<Output = ()>>(fault: Fault, script: impl Fn(Play) -> F) {
-    finds_with(&Setup::script(), fault, script);
+/// Checks that the script finds the mistake, and finds nothing without it.
+fn finds<F: Future<Output = ()>>(mistake: Mistake, script: impl Fn(Play) -> F) {
+    finds_with(&Setup::script(), mistake, script);
 }
 
-fn finds_with<F: Future<Output = ()>>(setup: &Setup, fault: Fault, script: impl Fn(Play) -> F) {
+fn finds_with<F: Future<Output = ()>>(setup: &Setup, mistake: Mistake, script: impl Fn(Play) -> F) {
     let right = play(setup, None, &script);
     assert!(right.is_empty(), "nothing was planted, and this was found: {right:#?}");
-    let mut tries = (1..=TRIES).map(|number| (number, play(setup, Some(fault), &script)));
+    let mut tries = (1..=TRIES).map(|number| (number, play(setup, Some(mistake), &script)));
     let found = tries.find(|(_, found)| !found.is_empty());
-    let (number, found) = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
-    println!("{fault:?}, in try {number}: {}", found[0]);
+    let (number, found) = found.unwrap_or_else(|| panic!("{mistake:?} was not found"));
+    println!("{mistake:?}, in try {number}: {}", found[0]);
 }
 
 #[test]
 fn a_skipped_sync_is_found() {
-    finds(Fault::SyncSkipped, async |play: Play| {
+    finds(Mistake::SyncSkipped, async |play: Play| {
         play.plant();
         for number in 0..5 {
             play.cluster.put_somewhere(&format!("key{number}"), b"kept").await;
@@ -141,7 +142,7 @@ fn a_skipped_sync_is_found() {
 
 #[test]
 fn a_lease_that_is_not_checked_again_is_found() {
-    finds(Fault::LeaseNotCheckedAgain, async |play: Play| {
+    finds(Mistake::LeaseNotCheckedAgain, async |play: Play| {
         play.plant();
         play.cluster.put_somewhere("key", b"old").await;
         play.cluster.lead(1).await;
@@ -174,7 +175,7 @@ fn a_lease_that_is_not_checked_again_is_found() {
 
 #[test]
 fn a_lease_that_is_too_long_is_found() {
-    finds(Fault::LeaseTooLong, async |play: Play| {
+    finds(Mistake::LeaseTooLong, async |play: Play| {
         play.plant();
         for id in [1, 2, 3] {
             play.cluster.crash(id).await;
@@ -190,7 +191,7 @@ fn a_lease_that_is_too_long_is_found() {
 
 #[test]
 fn a_read_without_a_quorum_is_found() {
-    finds(Fault::ReadWithoutQuorum, async |play: Play| {
+    finds(Mistake::ReadWithoutQuorum, async |play: Play| {
         play.cluster.put_somewhere("key", b"old").await;
         play.cluster.lead(1).await;
         play.plant();
@@ -207,7 +208,7 @@ fn an_answer_that_counts_for_later_requests_is_found() {
     let mut setup = Setup::script();
     setup.group.election_timeout_min_ms = 300;
     setup.group.election_timeout_max_ms = 500;
-    finds_with(&setup, Fault::LaterRequestsConfirmed, async |play: Play| {
+    finds_with(&setup, Mistake::LaterRequestsConfirmed, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
@@ -251,7 +252,7 @@ fn an_answer_that_counts_for_later_requests_is_found() {
 /// another node, crashes, and then gets the request.
 #[test]
 fn a_vote_that_was_not_persisted_is_found() {
-    finds(Fault::VoteNotPersisted, async |play: Play| {
+    finds(Mistake::VoteNotPersisted, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         cluster.wait_equal(&[1, 2, 3]).await;
         play.plant();
@@ -268,7 +269,7 @@ fn a_vote_that_was_not_persisted_is_found() {
         eventually("n1 asks for a vote", || async { network.has_caught() }).await;
         apart();
         let caught = network.caught();
-        let term = |message: &crate::peer_v1::Message| match &message.body {
+        let term = |message: &dtkv_node_base::peer_v1::Message| match &message.body {
             Some(Body::Vote(request)) => request.vote.map_or(0, |vote| vote.term),
             _ => 0,
         };
@@ -293,7 +294,7 @@ fn a_vote_that_was_not_persisted_is_found() {
 
 #[test]
 fn a_disk_that_forgot_and_votes_is_found() {
-    finds(Fault::LossIgnored, async |play: Play| {
+    finds(Mistake::LossIgnored, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         // So that no peer remembers what n2 loses.
@@ -335,7 +336,7 @@ fn replace_databases(of: &std::path::Path, with: &std::path::Path) {
 
 #[test]
 fn a_log_purged_beyond_the_checkpoint_is_found() {
-    finds(Fault::CheckpointSkipped, async |play: Play| {
+    finds(Mistake::CheckpointSkipped, async |play: Play| {
         play.plant();
         play.cluster.outgrow_log(&[1, 2, 3]).await;
         play.cluster.crash(3).await;
@@ -348,7 +349,7 @@ fn a_log_purged_beyond_the_checkpoint_is_found() {
 
 #[test]
 fn a_checkpoint_without_its_index_is_found() {
-    finds(Fault::ProgressSkipped, async |play: Play| {
+    finds(Mistake::ProgressSkipped, async |play: Play| {
         let cluster = &play.cluster;
         cluster.put_somewhere("key", b"1").await;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
@@ -395,7 +396,7 @@ async fn reached(pause: Pause) -> Pause {
 
 #[test]
 fn a_checkpoint_that_reaches_the_disk_in_pieces_is_found() {
-    finds(Fault::CheckpointInPieces, async |play: Play| {
+    finds(Mistake::CheckpointInPieces, async |play: Play| {
         let cluster = &play.cluster;
         let pause = pause_between_pieces(&play, &[1, 2, 3]).await;
         for id in [1, 2, 3] {
@@ -413,7 +414,7 @@ fn a_checkpoint_that_reaches_the_disk_in_pieces_is_found() {
 
 #[test]
 fn a_snapshot_of_half_a_checkpoint_is_found() {
-    finds(Fault::SnapshotBetweenPieces, async |play: Play| {
+    finds(Mistake::SnapshotBetweenPieces, async |play: Play| {
         let cluster = &play.cluster;
         // Only n1 writes checkpoints, and n3 needs a snapshot.
         change_members(cluster, &[1]).await.expect("a group with one member");
@@ -433,7 +434,7 @@ fn a_snapshot_of_half_a_checkpoint_is_found() {
 fn a_log_purged_before_the_checkpoint_is_durable_is_found() {
     let mut setup = Setup::script();
     setup.settle_interval = Duration::from_secs(2);
-    finds_with(&setup, Fault::LogPurgedEarly, async |play: Play| {
+    finds_with(&setup, Mistake::LogPurgedEarly, async |play: Play| {
         play.plant();
         play.cluster.outgrow_log(&[1, 2, 3]).await;
         play.cluster.crash(3).await;
@@ -443,7 +444,7 @@ fn a_log_purged_before_the_checkpoint_is_durable_is_found() {
 
 #[test]
 fn a_snapshot_that_becomes_valid_too_early_is_found() {
-    finds(Fault::SnapshotSwitchedEarly, async |play: Play| {
+    finds(Mistake::SnapshotSwitchedEarly, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         network.set_all(3, &cluster.ids(), Flow::Cut);
@@ -462,7 +463,7 @@ fn a_snapshot_that_becomes_valid_too_early_is_found() {
 /// n3 is stopped while it installs a snapshot.
 #[test]
 fn a_snapshot_that_is_deleted_during_its_installation_is_found() {
-    finds(Fault::OfferedSnapshotDeleted, async |play: Play| {
+    finds(Mistake::OfferedSnapshotDeleted, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
@@ -489,7 +490,7 @@ fn a_snapshot_that_is_deleted_during_its_installation_is_found() {
 fn a_replica_that_starts_again_too_early_is_found() {
     let mut setup = Setup::script();
     setup.group.park_after = Some(Duration::from_millis(20));
-    finds_with(&setup, Fault::StartedTooEarly, async |play: Play| {
+    finds_with(&setup, Mistake::StartedTooEarly, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_equal(&[1, 2, 3]).await;
         play.plant();
@@ -512,7 +513,7 @@ fn a_replica_that_starts_again_too_early_is_found() {
 
 #[test]
 fn a_change_on_another_configuration_is_found() {
-    finds(Fault::ConfigIndexIgnored, async |play: Play| {
+    finds(Mistake::ConfigIndexIgnored, async |play: Play| {
         play.plant();
         let leader = play.cluster.leader().await;
         let store = play.cluster.store(leader).expect("it runs");
@@ -541,7 +542,7 @@ fn a_change_on_another_configuration_is_found() {
 
 #[test]
 fn a_message_of_a_destroyed_group_that_is_taken_is_found() {
-    finds(Fault::GenerationIgnored, async |play: Play| {
+    finds(Mistake::GenerationIgnored, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         cluster.lead(1).await;

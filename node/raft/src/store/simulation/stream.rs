@@ -1,9 +1,9 @@
 //! A client that watches the key `key`.
 
 use super::cluster::Cluster;
-use crate::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_contract::packed::delivery::deliveries;
 use dtkv_contract::v1::{WatchEnded, WatchMode};
+use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
 use futures::task::noop_waker;
 use std::sync::Arc;
 use std::task::{Context, Poll};

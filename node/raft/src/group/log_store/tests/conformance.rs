@@ -6,8 +6,8 @@ use crate::group::raft::{SnapshotMeta, StoredMembership};
 use crate::group::replica::Replica;
 use crate::group::snapshot::{Received, SnapshotHandle};
 use crate::group::state_machine::{CheckpointBuilder, StateMachine};
-use crate::tally::Tally;
-use crate::watch::WatchOptions;
+use dtkv_node_base::tally::Tally;
+use dtkv_node_machine::watch::WatchOptions;
 use openraft::StorageError;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -31,7 +31,7 @@ impl Receiving {
         for record in records {
             let (node, value) = record?;
             tally.add(&node, &value);
-            let key = keyspace::state_key(GROUP, epoch, &node);
+            let key = disk_format::state_key(GROUP, epoch, &node);
             place.write(&self.engine, vec![WriteOp::put(place.family(), key, value)]).await?;
         }
         Ok(SnapshotHandle::Received(Received { epoch, place, tally }))
@@ -87,7 +87,7 @@ impl StoreBuilder<TypeConfig, LogStore, Receiving, TempDir> for Builder {
         let dir = tempfile::tempdir().unwrap();
         let engine = engine(dir.path());
         if self.is_newest_format {
-            engine.upgrade_format(crate::keyspace::FORMAT_VERSION).unwrap();
+            engine.upgrade_format(dtkv_node_base::disk_format::FORMAT_VERSION).unwrap();
         }
         let store = LogStore::open(engine.clone(), GROUP, budget(self.memory_bytes_max)).unwrap();
         let metrics = crate::group::metrics::ReplicaMetrics::register(&prometheus::Registry::new()).unwrap();

@@ -1,14 +1,14 @@
 //! Disks that go back in time.
 
 use super::{Play, finds, play};
-use crate::engine::crash::copy_unsynced_lost;
-use crate::peer_v1::message::Body;
-use crate::planted::Fault;
 use crate::store::records;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::nemesis::change_members;
 use crate::store::simulation::network::{Fate, Flow};
 use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::Mistake;
+use dtkv_node_engine::crash::copy_unsynced_lost;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -83,7 +83,7 @@ fn holds<F: Future<Output = ()>>(script: impl FnOnce(Play) -> F) {
 
 #[test]
 fn an_older_copy_that_votes_is_found() {
-    finds(Fault::GoneBackCounts, async |play: Play| {
+    finds(Mistake::GoneBackCounts, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         let copy = play.copy_disk(2).await;
@@ -102,7 +102,7 @@ fn an_older_copy_that_votes_is_found() {
 /// Only n1 knows, and it is gone when n2 starts for the second time.
 #[test]
 fn a_loss_that_is_forgotten_in_a_restart_is_found() {
-    finds(Fault::GoingBackForgotten, async |play: Play| {
+    finds(Mistake::GoingBackForgotten, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         for id in [3, 4] {

@@ -1,18 +1,18 @@
 //! Replicas whose records were changed in a way that RocksDB's checksums cannot see.
 
 use super::{PATIENCE, Play, finds, play};
-use crate::engine::WriteOp;
 use crate::group::Group;
 use crate::group::base::Place;
-use crate::ids::NodeId;
-use crate::keyspace::{self, FORMAT_VERSION, Family, GroupKind, MetaKey};
-use crate::planted::Fault;
-use crate::storage_v1::Applied;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::nemesis::change_members;
 use crate::store::simulation::network::Flow;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency, Integrity};
+use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family, GroupKind, MetaKey};
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::Mistake;
+use dtkv_node_base::storage_v1::Applied;
+use dtkv_node_engine::WriteOp;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -46,7 +46,7 @@ async fn prepare(cluster: &Cluster) {
 }
 
 async fn delete_record(cluster: &Cluster, id: u64, key: &str) {
-    let key = keyspace::state_key(GROUP, cluster.epochs(id)[0], key.as_bytes());
+    let key = disk_format::state_key(GROUP, cluster.epochs(id)[0], key.as_bytes());
     cluster.damage(id, vec![WriteOp::delete(Family::State, key)]).await;
 }
 
@@ -138,22 +138,22 @@ async fn outvoted(play: Play) {
 
 #[test]
 fn a_difference_that_is_ignored_is_found() {
-    finds(Fault::DifferenceIgnored, outvoted);
+    finds(Mistake::DifferenceIgnored, outvoted);
 }
 
 #[test]
 fn a_damaged_replica_that_serves_is_found() {
-    finds(Fault::DamagedReplicaServes, outvoted);
+    finds(Mistake::DamagedReplicaServes, outvoted);
 }
 
 #[test]
 fn a_repair_that_skips_the_log_is_found() {
-    finds(Fault::RepairSkipsLog, outvoted);
+    finds(Mistake::RepairSkipsLog, outvoted);
 }
 
 #[test]
 fn a_state_that_is_not_set_aside_is_found() {
-    finds(Fault::NothingSetAside, outvoted);
+    finds(Mistake::NothingSetAside, outvoted);
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_disputed_replica_that_is_removed_leaves_its_state() {
 /// n1 and n2 differ, while n3 is away for so long that it needs a snapshot.
 #[test]
 fn a_disputed_state_that_spreads_is_found() {
-    finds(Fault::DisputedStateSent, async |play: Play| {
+    finds(Mistake::DisputedStateSent, async |play: Play| {
         let cluster = &play.cluster;
         prepare(cluster).await;
         play.plant();
@@ -298,7 +298,9 @@ fn a_repaired_replica_has_the_clock_of_its_group() {
         prepare(cluster).await;
         let clock_ms = async |id| {
             let group = group(cluster, id);
-            let read = group.read_tree(Consistency::Stale, crate::clock::now(), |_, clock_ms| clock_ms).await;
+            let read = group
+                .read_tree(Consistency::Stale, dtkv_node_base::clock::now(), |_, clock_ms| clock_ms)
+                .await;
             read.expect("it is sound").0
         };
         // Longer than the repair takes.

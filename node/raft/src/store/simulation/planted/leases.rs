@@ -3,10 +3,10 @@
 
 use super::super::network::{Fate, Flow};
 use super::{Play, Setup, eventually, finds_with};
-use crate::ids::NodeId;
-use crate::peer_v1::message::Body;
-use crate::planted::Fault;
 use dtkv_contract::v1::Consistency;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::Mistake;
 use std::time::Duration;
 
 /// Leases that last longer than an election takes.
@@ -21,7 +21,7 @@ fn long_leases() -> Setup {
 #[test]
 fn a_stalled_disk_leaves_the_lead_to_others_and_a_lease_that_is_kept_is_found() {
     let setup = Setup { disk_stall: Some(Duration::from_millis(300)), ..long_leases() };
-    finds_with(&setup, Fault::LeaseKeptAfterOffer, async |play: Play| {
+    finds_with(&setup, Mistake::LeaseKeptAfterOffer, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         cluster.lead(1).await;
@@ -47,7 +47,7 @@ fn a_stalled_disk_leaves_the_lead_to_others_and_a_lease_that_is_kept_is_found() 
 /// n3 has not heard n1 for long. n2 has, but it restarts, and then n3 asks it for its vote.
 #[test]
 fn a_lease_that_is_forgotten_in_a_restart_is_found() {
-    finds_with(&long_leases(), Fault::LeaseForgotten, async |play: Play| {
+    finds_with(&long_leases(), Mistake::LeaseForgotten, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         cluster.put_somewhere("key", b"old").await;
@@ -77,7 +77,7 @@ fn a_lease_that_is_forgotten_in_a_restart_is_found() {
 /// its vote.
 #[test]
 fn a_vote_while_a_leader_relies_on_its_lease_is_found() {
-    finds_with(&long_leases(), Fault::PromiseBroken, async |play: Play| {
+    finds_with(&long_leases(), Mistake::PromiseBroken, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         cluster.put_somewhere("key", b"old").await;
@@ -100,7 +100,7 @@ fn a_vote_while_a_leader_relies_on_its_lease_is_found() {
 /// The replica of the leader stops, while its node goes on. Nobody else can notice this.
 #[test]
 fn a_leader_that_stopped_and_is_confirmed_by_its_node_is_found() {
-    finds_with(&Setup::script(), Fault::EveryLeaderConfirmed, async |play: Play| {
+    finds_with(&Setup::script(), Mistake::EveryLeaderConfirmed, async |play: Play| {
         let cluster = &play.cluster;
         cluster.lead(1).await;
         cluster.put_somewhere("key", b"value").await;

@@ -3,12 +3,12 @@
 
 use super::super::network::{Fate, Flow};
 use super::{Cluster, Play, eventually, finds};
-use crate::clock;
-use crate::peer_v1::message::Body;
-use crate::planted::{Fault, Spot};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Consistency;
+use dtkv_node_base::clock;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{Mistake, Spot};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -60,7 +60,7 @@ async fn until_gone(cluster: &Cluster) {
 
 #[test]
 fn a_write_that_is_applied_again_under_another_leader_is_found() {
-    finds(Fault::SessionIgnored, async |play: Play| {
+    finds(Mistake::SessionIgnored, async |play: Play| {
         play.plant();
         write_once(&play.cluster, scope(1), "first").await;
         write_once(&play.cluster, scope(2), "second").await;
@@ -72,7 +72,7 @@ fn a_write_that_is_applied_again_under_another_leader_is_found() {
 
 #[test]
 fn a_snapshot_without_sessions_is_found() {
-    finds(Fault::SessionsNotSaved, async |play: Play| {
+    finds(Mistake::SessionsNotSaved, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         network.set_all(3, &cluster.ids(), Flow::Cut);
@@ -92,7 +92,7 @@ fn a_snapshot_without_sessions_is_found() {
 /// n3 was down while a value was replaced. It hears its leader again, but gets no entries.
 #[test]
 fn a_stale_read_that_is_older_than_it_says_is_found() {
-    finds(Fault::SilenceForAge, async |play: Play| {
+    finds(Mistake::SilenceForAge, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         cluster.put_somewhere("key", b"old").await;
@@ -135,7 +135,7 @@ fn a_stale_read_that_is_older_than_it_says_is_found() {
 /// The leader has seen that a TTL has expired, and is paused. The renewal enters the log first.
 #[test]
 fn an_expiry_that_ends_what_was_renewed_in_front_of_it_is_found() {
-    finds(Fault::ExpiryUnguarded, async |play: Play| {
+    finds(Mistake::ExpiryUnguarded, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         let pause = cluster.plot.pause_next(Spot::Expiry);
@@ -154,7 +154,7 @@ fn an_expiry_that_ends_what_was_renewed_in_front_of_it_is_found() {
 
 #[test]
 fn a_clock_that_makes_ttls_expire_early_is_found() {
-    finds(Fault::ClockRunsAhead, async |play: Play| {
+    finds(Mistake::ClockRunsAhead, async |play: Play| {
         play.plant();
         let ttl = Duration::from_secs(2);
         let sent = write_temporary(&play.cluster, Kind::Put, ttl).await;
@@ -168,7 +168,7 @@ fn a_clock_that_makes_ttls_expire_early_is_found() {
 
 #[test]
 fn a_new_leader_that_expires_nothing_is_found() {
-    finds(Fault::ExpiryNotTakenOver, async |play: Play| {
+    finds(Mistake::ExpiryNotTakenOver, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         cluster.lead(1).await;

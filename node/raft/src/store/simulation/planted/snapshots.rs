@@ -1,13 +1,13 @@
 //! Mistakes with the epochs of snapshots, and with the order in which the two databases reach the disk.
 
 use super::{PATIENCE, Play, finds, finds_with, reached};
-use crate::engine::WriteOp;
 use crate::group::base::Place;
-use crate::keyspace::{self, FORMAT_VERSION, Family};
-use crate::planted::{Fault, Spot};
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::network::Flow;
 use dtkv_contract::packed::{Kind, Op};
+use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family};
+use dtkv_node_base::planted::{Mistake, Spot};
+use dtkv_node_engine::WriteOp;
 use std::time::Duration;
 
 /// Sorts before the ballast, so it is in the first chunk of a snapshot.
@@ -35,7 +35,7 @@ fn first_format() -> Setup {
 /// The leader's call fails while n3 installs a snapshot, and it sends a newer one.
 #[test]
 fn an_installation_that_deletes_the_next_snapshot_is_found() {
-    finds(Fault::SecondSnapshotDeleted, async |play: Play| {
+    finds(Mistake::SecondSnapshotDeleted, async |play: Play| {
         let cluster = &play.cluster;
         leave_behind(cluster).await;
         play.plant();
@@ -57,7 +57,7 @@ fn a_move_of_the_base_that_deletes_a_snapshot_is_found() {
     let mut setup = first_format();
     // Only many bytes cause a checkpoint.
     setup.group.small_checkpoint_interval = Duration::MAX;
-    finds_with(&setup, Fault::MoveDeletesSnapshot, async |play: Play| {
+    finds_with(&setup, Mistake::MoveDeletesSnapshot, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         cluster.put_somewhere("key", b"in no checkpoint of n3").await;
@@ -77,7 +77,7 @@ fn a_move_of_the_base_that_deletes_a_snapshot_is_found() {
 /// n3 has its base beside the log, and crashes with half a snapshot in the other database.
 #[test]
 fn an_epoch_that_is_used_twice_is_found() {
-    finds_with(&first_format(), Fault::EpochUsedTwice, async |play: Play| {
+    finds_with(&first_format(), Mistake::EpochUsedTwice, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         cluster.switch_format(3).await;
@@ -98,7 +98,7 @@ fn an_epoch_that_is_used_twice_is_found() {
 /// n1 applies an entry that only its followers have on disk.
 #[test]
 fn a_base_that_reaches_the_disk_before_the_log_is_found() {
-    finds(Fault::StateAheadOfLog, async |play: Play| {
+    finds(Mistake::StateAheadOfLog, async |play: Play| {
         let cluster = &play.cluster;
         cluster.lead(1).await;
         let (engine, group) =
@@ -123,12 +123,12 @@ fn a_base_that_reaches_the_disk_before_the_log_is_found() {
 /// A record disappears after n3 has stored it.
 #[test]
 fn a_snapshot_that_is_not_read_back_is_found() {
-    finds(Fault::RecordsTrusted, async |play: Play| {
+    finds(Mistake::RecordsTrusted, async |play: Play| {
         let cluster = &play.cluster;
         leave_behind(cluster).await;
         play.plant();
         receive_first_chunk(cluster).await;
-        let key = keyspace::state_key(GROUP, 2, FIRST_KEY.as_bytes());
+        let key = disk_format::state_key(GROUP, 2, FIRST_KEY.as_bytes());
         cluster.damage(3, vec![WriteOp::delete(Family::State, key)]).await;
         cluster.network.repair();
         cluster.wait_equal(&[1, 2, 3]).await;
@@ -138,7 +138,7 @@ fn a_snapshot_that_is_not_read_back_is_found() {
 /// A record disappears from the base of n3.
 #[test]
 fn a_base_that_is_not_checked_at_the_start_is_found() {
-    finds(Fault::RecordsTrusted, async |play: Play| {
+    finds(Mistake::RecordsTrusted, async |play: Play| {
         let cluster = &play.cluster;
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
         eventually("the newest format", || async { Place::of_new(&engine) == Place::Apart }).await;
@@ -146,7 +146,9 @@ fn a_base_that_is_not_checked_at_the_start_is_found() {
         cluster.put_somewhere("key", b"1").await;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
-        cluster.damage(3, vec![WriteOp::delete(Family::State, keyspace::state_key(GROUP, 1, b"key"))]).await;
+        cluster
+            .damage(3, vec![WriteOp::delete(Family::State, disk_format::state_key(GROUP, 1, b"key"))])
+            .await;
         cluster.crash(3).await;
         play.restart(3).await;
         cluster.wait_equal(&[1, 2, 3]).await;

@@ -4,16 +4,16 @@ use super::super::cluster::{GROUP, eventually};
 use super::super::network::Fate;
 use super::super::stream::Stream;
 use super::{Play, finds};
-use crate::peer_v1::message::Body;
-use crate::planted::Fault;
 use dtkv_contract::v1::{Code, WatchMode};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::Mistake;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The client knows the index from another replica, and n3 is behind.
 #[test]
 fn a_follower_that_takes_its_own_lag_for_a_mistake_of_the_client_is_found() {
-    finds(Fault::AheadJudgedByFollower, async |play: Play| {
+    finds(Mistake::AheadJudgedByFollower, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         cluster.lead(1).await;
         cluster.wait_equal(&[1, 2, 3]).await;
