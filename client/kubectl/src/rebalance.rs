@@ -19,6 +19,8 @@ use tokio::time::Instant;
 const HASH_CHARS_MIN: usize = 6;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long `approve` waits for the operator to see the approval. The approval is valid without that.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Arguments of `create`.
 struct Wanted {
@@ -119,10 +121,27 @@ async fn approve(kubernetes: &Kubernetes, global: &Global, name: &str, hash: &st
     let object = get(kubernetes, name).await?;
     let proposal = approved(name, &object, hash)?;
     let text = format!("{name} is approved: {}", page::summary(&proposal));
-    let _: DtKvRebalance =
-        kubernetes.patch(name, &json!({ "spec": { "approvedProposal": proposal.hash } })).await?;
+    let written = kubernetes.patch(name, &json!({ "spec": { "approvedProposal": proposal.hash } })).await?;
+    if let Some(current) = page::other_than(&noticed(kubernetes, name, written).await, &proposal.hash) {
+        return Err(Fault::refused(format!(
+            "the proposal of {name} changed from {} to {current} while you approved it; nothing moves",
+            proposal.hash
+        ))
+        .then(format!("Review and approve the new one: kubectl dtkv rebalance show {name}")));
+    }
     output::print(&Outcome::new(text, json!({ "rebalance": name, "hash": proposal.hash })), global.output)?;
     Ok(Exit::Done)
+}
+
+/// The object once the operator has seen its specification, or as last read. The operator plans again at that moment.
+async fn noticed(kubernetes: &Kubernetes, name: &str, mut object: DtKvRebalance) -> DtKvRebalance {
+    let deadline = Instant::now() + NOTICE_TIMEOUT;
+    let seen = |object: &DtKvRebalance| object.status.as_ref().and_then(|status| status.observed_generation);
+    while seen(&object) < object.metadata.generation && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        object = get(kubernetes, name).await.unwrap_or(object);
+    }
+    object
 }
 
 /// The current proposal, if it has this hash and can be approved.

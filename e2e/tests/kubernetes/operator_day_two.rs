@@ -289,6 +289,14 @@ async fn wait_phase(managed: &Managed, name: &str, phase: RebalancePhase) -> Res
     managed.namespace.wait_for(name, LONG, is_there).await
 }
 
+/// The node that shares its zone with node 4. It differs between runs, because the volumes choose the first zones.
+async fn neighbour_of_4(managed: &Managed) -> Result<u64> {
+    let nodes = managed.nodes().await?;
+    let (new, old) = nodes.split_last().context("no nodes")?;
+    let found = old.iter().find(|node| node.spec.zone == new.spec.zone);
+    Ok(found.context("node 4 is alone in its zone")?.spec.node_id)
+}
+
 async fn a_plan_is_carried_out_by_its_hash_only(managed: &Managed) -> Result<()> {
     let created = json_of(managed, &["rebalance", "create", "spread", "--wait"]).await?;
     let (status, proposal) = (&created["status"], &created["status"]["proposal"]);
@@ -297,9 +305,14 @@ async fn a_plan_is_carried_out_by_its_hash_only(managed: &Managed) -> Result<()>
     let planned = proposal["first"].as_array().context("no moves are shown")?;
     let all = proposal["moves"].as_u64().unwrap_or(0) + proposal["transfers"].as_u64().unwrap_or(0);
     ensure!(planned.len() as u64 == all, "{created}");
-    let onto_the_new = planned.iter().filter(|one| one["to"] == 4 && one["leaderOnly"] == false).count();
-    // Nodes 1 and 4 are in one zone, and every group has a replica in each of the three.
-    ensure!(onto_the_new == 3 && planned.iter().all(|one| one["from"] == 1), "{created}");
+    // Every group has a replica in each of the three zones, so replicas can only move within a zone.
+    let neighbour = neighbour_of_4(managed).await?;
+    let replicas: Vec<&Value> = planned.iter().filter(|one| one["leaderOnly"] == false).collect();
+    let is_within_zone = |one: &&Value| one["from"] == neighbour && one["to"] == 4;
+    ensure!(
+        replicas.len() == 3 && replicas.iter().all(is_within_zone),
+        "not 3 from {neighbour} to 4: {created}"
+    );
     let shown = said(managed, &["rebalance", "show", "spread"]).await?;
     let approve = format!("kubectl dtkv rebalance approve spread {hash}");
     ensure!(shown.contains(&approve) && shown.contains("WHAT"), "{shown}");
@@ -321,6 +334,8 @@ async fn a_plan_is_carried_out_by_its_hash_only(managed: &Managed) -> Result<()>
         progressing.is_some_and(|it| it.message.contains("not the current one"))
     };
     managed.namespace.wait_for("spread", LONG, says).await?;
+    let shown = said(managed, &["rebalance", "show", "spread"]).await?;
+    ensure!(shown.contains(&format!("The approval of {wrong} no longer applies")), "{shown}");
     tokio::time::sleep(A_WHILE).await;
     let waits = wait_phase(managed, "spread", RebalancePhase::ProposalReady).await?;
     let unchanged = waits.status.and_then(|status| status.proposal).context("a proposal")?.hash;
@@ -329,18 +344,22 @@ async fn a_plan_is_carried_out_by_its_hash_only(managed: &Managed) -> Result<()>
     let said = said(managed, &["rebalance", "approve", "spread", &hash[..6]]).await?;
     ensure!(said.contains("spread is approved"), "{said}");
     let done = wait_phase(managed, "spread", RebalancePhase::Completed).await?.status.unwrap_or_default();
-    ensure!(done.done == done.total && done.total.map(u64::from) == Some(all), "{done:?}");
+    // Elections since the first proposal may have changed the number of leader transfers.
+    let transfers = done.proposal.as_ref().context("a proposal")?.transfers;
+    ensure!(done.done == done.total && done.total == Some(3 + transfers), "{done:?}");
     managed.wait_settled().await?;
     let hosted = wait_voters(managed, 18).await?;
-    ensure!(hosted == BTreeMap::from([(1, 3), (2, 6), (3, 6), (4, 3)]), "{hosted:?}");
-    println!("a plan of {all}, {onto_the_new} onto node 4, which has {} of 18 replicas now", hosted[&4]);
+    let share = |id| (id, if id == neighbour || id == 4 { 3 } else { 6 });
+    ensure!(hosted == (1..=4).map(share).collect(), "{hosted:?}");
     Ok(())
 }
 
 async fn leaderships_and_replicas_go_by_hand(managed: &Managed) -> Result<()> {
     let groups = json_of(managed, &["groups"]).await?;
-    let is_on_1 = |row: &&Value| numbers(&row["voters"]).contains(&1);
-    let one = groups.as_array().into_iter().flatten().find(is_on_1).context("a group on node 1")?;
+    let from = neighbour_of_4(managed).await?;
+    let is_on_it = |row: &&Value| numbers(&row["voters"]).contains(&from);
+    let one =
+        groups.as_array().into_iter().flatten().find(is_on_it).context("a group that is not on node 4")?;
     let id = one["group_id"].as_u64().context("a number")?;
     let (leader, members) = (one["leader"].as_u64().context("a leader")?, numbers(&one["voters"]));
     let heir = *members.iter().find(|id| **id != leader).context("another voter")?;
@@ -357,10 +376,11 @@ async fn leaderships_and_replicas_go_by_hand(managed: &Managed) -> Result<()> {
     ensure!(said == "store is no longer paused\n" && !managed.object().await?.spec.paused, "{said}");
     managed.wait_settled().await?;
 
-    let done = json_of(managed, &["move", &number, "store-1", "4", "--pause"]).await?;
-    ensure!(done == json!({ "group": id, "from": 1, "to": 4, "paused": false }), "{done}");
+    let done = json_of(managed, &["move", &number, &managed.pod(from), "4", "--pause"]).await?;
+    ensure!(done == json!({ "group": id, "from": from, "to": 4, "paused": false }), "{done}");
     let one = group(managed, id).await?;
-    ensure!(numbers(&one["voters"]) == BTreeSet::from([2, 3, 4]) && one["learners"] == json!([]), "{one}");
+    let voters: BTreeSet<u64> = (1..=4).filter(|id| *id != from).collect();
+    ensure!(numbers(&one["voters"]) == voters && one["learners"] == json!([]), "{one}");
     managed.wait_settled().await.map(drop)
 }
 

@@ -1,7 +1,7 @@
 //! A decision while the operations make it.
 
 use crate::decision::{Event, Operation, OperationKind, Problem};
-use crate::facts::{Facts, Health};
+use crate::facts::Facts;
 use crate::invariant::{self, Violation};
 use crate::memory::Memory;
 use crate::observed::{Cluster, NodeId};
@@ -37,7 +37,7 @@ impl<'a> Draft<'a> {
     /// An empty one.
     pub fn new(facts: &'a Facts<'a>) -> Draft<'a> {
         let mut memory = facts.cluster.memory.clone();
-        if is_faulty(facts) {
+        if facts.is_faulty() {
             memory.last_fault = Some(facts.cluster.now);
         }
         Draft {
@@ -115,7 +115,7 @@ impl<'a> Draft<'a> {
         let (facts, cluster) = (self.facts, self.cluster());
         let is_rested =
             self.memory.last_fault.is_none_or(|at| cluster.now >= at + cluster.policy.rebalance.calm);
-        is_rested && !is_faulty(facts) && facts.ghosts.is_empty()
+        is_rested && !facts.is_faulty() && facts.ghosts.is_empty()
     }
 
     /// Adds an event that is no warning.
@@ -159,10 +159,6 @@ impl<'a> Draft<'a> {
         let same = |point: &&(String, u64)| point.0.starts_with(&format!("{kind:?}/"));
         self.memory.waiting.as_ref().filter(same).map_or(self.cluster().now, |point| point.1)
     }
-}
-
-fn is_faulty(facts: &Facts) -> bool {
-    facts.groups.values().any(|group| group.health != Health::Healthy) || facts.down().next().is_some()
 }
 
 /// Ids as text: `1, 2, 3`, at most eight.

@@ -144,6 +144,11 @@ impl<'a> Facts<'a> {
             .map(|(id, _)| *id)
     }
 
+    /// Whether a group is not healthy or a node is down.
+    pub fn is_faulty(&self) -> bool {
+        self.groups.values().any(|group| group.health != Health::Healthy) || self.down().next().is_some()
+    }
+
     /// Whether most of the other nodes answer. Otherwise the operator itself may be cut off.
     pub fn most_answer(&self, but: NodeId) -> bool {
         let counts = |id: &NodeId| {

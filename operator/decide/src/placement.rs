@@ -19,4 +19,4 @@ mod tests;
 pub use board::{Board, Picture, Placed, Site};
 pub use initial::{InitialError, initial_layout, layout_record};
 pub use leaders::{Transfer, plan_leaders};
-pub use plan::{Between, Move, Plan, plan_replicas, plan_zones, proposal_hash};
+pub use plan::{Between, Move, Plan, plan_replicas, plan_zones};

@@ -84,7 +84,7 @@ impl Eq for RebalanceStatus {}
 /// A plan, in figures.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Proposal {
-    /// Identifies the moves: equal for equal plans.
+    /// Identifies the result: equal for plans in which each node loses and gets as much.
     pub hash: String,
     /// Replicas that move.
     pub moves: u32,

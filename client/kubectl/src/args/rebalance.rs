@@ -73,8 +73,9 @@ Examples:
     },
     /// Approve the proposal that you have reviewed
     #[command(after_help = "\
-HASH is the hash that `rebalance show` prints, or at least its first 6 characters. If the proposal
-has changed since then, its hash is different and it is not approved.
+HASH is the hash that `rebalance show` prints, or at least its first 6 characters. It covers how
+many replicas each node loses and gets; the operator may still choose other groups than those shown.
+If these numbers have changed since then, the hash is different and nothing is approved.
 
 Examples:
   kubectl dtkv rebalance approve spread 4f1c2a9be07d3355

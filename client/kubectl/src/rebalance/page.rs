@@ -48,6 +48,11 @@ impl Report for ProposalPage<'_> {
             }
         }
         if status.phase == Some(RebalancePhase::ProposalReady) {
+            if let Some(old) = outdated_approval(self.0) {
+                text += &format!(
+                    "\nThe approval of {old} no longer applies, because the proposal has changed since."
+                );
+            }
             text += &format!("\nto approve it: kubectl dtkv rebalance approve {name} {}\n", proposal.hash);
         }
         text
@@ -78,7 +83,9 @@ impl Report for ListPage<'_> {
                 object.metadata.name.clone().unwrap_or_default(),
                 object.spec.cluster_ref.name.clone(),
                 mode_word(object.spec.mode).to_owned(),
-                phase_word(status.phase).to_owned(),
+                outdated_approval(object)
+                    .map_or(phase_word(status.phase), |_| "approval outdated")
+                    .to_owned(),
                 progress,
                 proposal.moves.to_string(),
                 proposal.transfers.to_string(),
@@ -89,6 +96,18 @@ impl Report for ListPage<'_> {
         let header = ["NAME", "CLUSTER", "MODE", "PHASE", "BEGUN", "MOVES", "TRANSFERS", "BYTES", "PROPOSAL"];
         table(&header, &[4, 5, 6, 7], self.0.iter().map(row))
     }
+}
+
+/// The hash of the proposal that waits for approval, if that is not `hash`.
+pub fn other_than<'a>(object: &'a DtKvRebalance, hash: &str) -> Option<&'a str> {
+    let status =
+        object.status.as_ref().filter(|status| status.phase == Some(RebalancePhase::ProposalReady))?;
+    Some(status.proposal.as_ref()?.hash.as_str()).filter(|current| *current != hash)
+}
+
+/// The approved hash, if another proposal has replaced it.
+fn outdated_approval(object: &DtKvRebalance) -> Option<&str> {
+    object.spec.approved_proposal.as_deref().filter(|approved| other_than(object, approved).is_some())
 }
 
 fn planned(one: &PlannedMove) -> [String; 4] {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::kubernetes::fake::{Fake, global, path, shop};
+use crate::kubernetes::fake::{Fake, global, merge, path, shop};
 use crate::output::Report;
 use serde_json::Value;
 
@@ -53,6 +53,35 @@ async fn another_or_a_short_hash_approves_nothing() {
         let fault = approve(&fake.connect(), &global(), "spread", hash).await.expect_err("refused");
         assert!(fault.message.contains(said) && fault.message.contains("rebalance show spread"), "{fault}");
         assert!(fake.changes.lock().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_proposal_that_changes_while_it_is_approved_is_reported() {
+    let mut object = rebalance("ProposalReady");
+    merge(&mut object, &json!({ "metadata": { "generation": 2 }, "status": { "observedGeneration": 1 } }));
+    let fake = shop(&json!({})).with(&path("dtkvrebalances"), std::slice::from_ref(&object));
+    let operator = async {
+        while fake.changes.lock().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        merge(&mut object, &json!({ "status": { "observedGeneration": 2, "proposal": { "hash": "77aa" } } }));
+        fake.clone().with(&path("dtkvrebalances"), &[object]);
+    };
+    let (kubernetes, global) = (fake.connect(), global());
+    let (outcome, ()) = tokio::join!(approve(&kubernetes, &global, "spread", HASH), operator);
+    let error = outcome.expect_err("refused");
+    assert_eq!(error.exit, Exit::Refused);
+    assert!(error.message.contains(&format!("changed from {HASH} to 77aa")), "{error}");
+}
+
+#[test]
+fn an_approval_of_an_earlier_proposal_is_shown_as_outdated() {
+    for (approved, is_outdated) in [("77aa", true), (HASH, false)] {
+        let mut object = object("ProposalReady");
+        object.spec.approved_proposal = Some(approved.to_owned());
+        assert_eq!(ProposalPage(&object).text().contains("no longer applies"), is_outdated);
+        assert_eq!(ListPage(&[object]).text().contains("approval outdated"), is_outdated);
     }
 }
 

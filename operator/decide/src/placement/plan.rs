@@ -84,17 +84,6 @@ pub fn plan_zones(picture: &Picture, limit: usize) -> Plan {
     Plan { moves, before, after: board.cost() }
 }
 
-/// Identifies a plan: equal for the same moves and transfers in the same order.
-pub fn proposal_hash(
-    moves: impl IntoIterator<Item = (GroupId, NodeId, NodeId)>,
-    transfers: impl IntoIterator<Item = (GroupId, NodeId)>,
-) -> String {
-    let moves = moves.into_iter().map(|(group, from, to)| format!("m{group}:{from}>{to};"));
-    let transfers = transfers.into_iter().map(|(group, to)| format!("l{group}>{to};"));
-    let text: String = moves.chain(transfers).collect();
-    dtkv_client::placement::digest(text.as_bytes())
-}
-
 struct Candidate {
     card: usize,
     from: usize,

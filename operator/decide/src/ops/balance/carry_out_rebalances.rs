@@ -1,5 +1,7 @@
-//! Proposes moves for each rebalance object, and carries them out once the proposal is approved by its hash. A running
-//! rebalance is planned again in every reconcile: the approval covers the result, not single moves.
+//! Proposes moves for each rebalance object, and carries them out once the proposal is approved by its hash.
+//!
+//! The best groups to move change with every election and as groups grow, so a rebalance is planned again in every
+//! reconcile. An approval therefore covers the result, not single moves: how many replicas each node loses and gets.
 
 use super::{balance_leaders, balance_replicas};
 use crate::decision::OperationKind::Balance;
@@ -7,10 +9,11 @@ use crate::draft::Draft;
 use crate::observed::NodeId;
 use crate::ops::Outcome;
 use crate::ops::zones::repair_zones;
-use crate::placement::{Between, Board, Move, Plan, Transfer, plan_replicas, plan_zones, proposal_hash};
+use crate::placement::{Between, Board, Move, Plan, Transfer, plan_replicas, plan_zones};
 use crate::policy::RebalanceMode;
 use crate::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Scope};
-use std::collections::BTreeSet;
+use dtkv_client::placement::digest;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most moves and transfers of a proposal.
 const MOST: usize = 100_000;
@@ -35,6 +38,24 @@ impl Aim {
         let leadership =
             |one: &Transfer| Planned { group: one.group, from: one.from, to: one.to, leader_only: true };
         self.plan.moves.iter().map(replica).chain(self.transfers.iter().map(leadership))
+    }
+
+    fn len(&self) -> u32 {
+        (self.plan.moves.len() + self.transfers.len()) as u32
+    }
+
+    /// Identifies the result. Leaderships count only if no replica moves, because they are planned again after that.
+    fn hash(&self) -> String {
+        let leader_only = self.plan.moves.is_empty();
+        let mut changes: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
+        for one in self.in_order().filter(|one| one.leader_only == leader_only) {
+            changes.entry(one.from).or_default().0 += 1;
+            changes.entry(one.to).or_default().1 += 1;
+        }
+        let kind = if leader_only { 'l' } else { 'm' };
+        let text: String =
+            changes.iter().map(|(node, (lost, got))| format!("{kind}{node}-{lost}+{got};")).collect();
+        digest(text.as_bytes())
     }
 }
 
@@ -69,6 +90,11 @@ fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceS
         return rests(status.phase, "waits for every group to have a leader".into());
     }
     let aim = aim(draft, object);
+    // The planner skips unhealthy groups and nodes. That must neither end a rebalance nor replace its proposal.
+    let is_replaced = |known: &Proposal| status.phase == Phase::ProposalReady && known.hash != aim.hash();
+    if draft.facts.is_faulty() && (aim.len() == 0 || status.proposal.as_ref().is_some_and(is_replaced)) {
+        return rests(status.phase, "waits for all nodes and groups to be healthy".into());
+    }
     let status = match status.phase {
         Phase::Running => resume(draft, object, &aim, may_move),
         _ => propose(object, &aim, may_move),
@@ -146,10 +172,7 @@ fn away(picture: &crate::placement::Picture, nodes: &BTreeSet<NodeId>) -> Plan {
 
 fn proposal(aim: &Aim) -> Proposal {
     Proposal {
-        hash: proposal_hash(
-            aim.plan.moves.iter().map(|one| (one.group, one.from, one.to)),
-            aim.transfers.iter().map(|one| (one.group, one.to)),
-        ),
+        hash: aim.hash(),
         moves: aim.plan.moves.len() as u32,
         transfers: aim.transfers.len() as u32,
         bytes: aim.plan.bytes(),
@@ -159,11 +182,14 @@ fn proposal(aim: &Aim) -> Proposal {
     }
 }
 
-/// A proposal begins when its current hash is approved. If its moves have changed since the approval, so has its hash.
+/// A proposal begins when its current hash is approved.
 fn propose(object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
     let proposal = proposal(aim);
-    // The same moves are the same proposal, however much their groups have grown since.
-    let known = object.status.proposal.clone().filter(|known| known.hash == proposal.hash);
+    // Keeps the figures while the moves are the same, so that writes to the store do not change the status.
+    let is_same = |known: &Proposal| {
+        (&known.hash, &known.first, known.transfers) == (&proposal.hash, &proposal.first, proposal.transfers)
+    };
+    let known = object.status.proposal.clone().filter(is_same);
     let proposal = known.unwrap_or(proposal);
     let total = proposal.moves + proposal.transfers;
     let approved = object.automatic || object.approved.as_ref() == Some(&proposal.hash);
@@ -171,10 +197,12 @@ fn propose(object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
         _ if total == 0 => (Phase::Completed, "nothing has to move".into()),
         _ if approved && may_move => (Phase::Running, String::new()),
         _ if approved => (Phase::ProposalReady, MORE_URGENT.into()),
-        Some(_) => {
-            let message =
-                "the approved proposal is not the current one; review the current one and approve it";
-            (Phase::ProposalReady, message.into())
+        Some(old) => {
+            let message = format!(
+                "the approved proposal {old} is not the current one; nothing moves until {} is approved",
+                proposal.hash
+            );
+            (Phase::ProposalReady, message)
         }
         None => (Phase::ProposalReady, format!("waits for the approval of {}", proposal.hash)),
     };
@@ -183,7 +211,7 @@ fn propose(object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
 
 fn resume(draft: &Draft, object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
     let status = object.status.clone();
-    let left = (aim.plan.moves.len() + aim.transfers.len()) as u32;
+    let left = aim.len();
     if left == 0 && draft.memory.moves.is_empty() {
         let (phase, done) = (Phase::Completed, status.total);
         return RebalanceStatus { phase, done, message: String::new(), ..status };
@@ -208,11 +236,11 @@ fn begin(draft: &mut Draft, object: &Rebalance, aim: &Aim) -> Outcome {
 #[cfg(test)]
 mod tests {
     use crate::policy::RebalanceMode;
-    use crate::rebalance::{Phase, Rebalance};
+    use crate::rebalance::{Phase, Proposal, Rebalance};
     use crate::simulation::{Event, Operator, World, assert_wanted, live_through, policy, settle};
 
-    #[test]
-    fn a_rebalance_runs_only_with_the_hash_of_its_current_proposal() {
+    /// A cluster with an empty fourth node, and the rebalance `spread`, which waits for approval.
+    fn proposed() -> (World, Operator, Proposal) {
         let mut world = World::new(policy(3, 6, 3), 0, 7);
         world.policy.rebalance.mode = RebalanceMode::Manual;
         let mut operator = Operator::new();
@@ -223,17 +251,31 @@ mod tests {
         world.rebalances.insert("spread".into(), Rebalance::default());
         settle(&mut world, &mut operator);
         let status = world.rebalances["spread"].status.clone();
-        let proposal = status.proposal.unwrap();
         assert_eq!(status.phase, Phase::ProposalReady);
+        (world, operator, status.proposal.unwrap())
+    }
+
+    fn approve(world: &mut World, hash: &str) {
+        world.rebalances.get_mut("spread").unwrap().approved = Some(hash.to_owned());
+    }
+
+    fn assert_carried_out(world: &mut World, operator: &mut Operator) {
+        settle(world, operator);
+        let status = &world.rebalances["spread"].status;
+        assert_eq!(status.phase, Phase::Completed, "{status:?}");
+        assert!(world.disk(4).unwrap().replicas.len() >= 4, "{status:?}");
+        assert_wanted(world, operator);
+    }
+
+    #[test]
+    fn a_rebalance_runs_only_with_the_hash_of_its_current_proposal() {
+        let (mut world, mut operator, proposal) = proposed();
         assert_eq!(proposal.first.len() as u32, proposal.moves + proposal.transfers);
         let moves = proposal.first.iter().filter(|one| !one.leader_only);
         let is_right = |group: u32, from: u64| world.groups[&group].config.voters.contains(&from);
         assert!(moves.clone().all(|one| one.to == 4 && is_right(one.group, one.from)), "{proposal:?}");
         assert!(moves.count() >= 4, "{proposal:?}");
 
-        let approve = |world: &mut World, hash: &str| {
-            world.rebalances.get_mut("spread").unwrap().approved = Some(hash.to_owned());
-        };
         approve(&mut world, "another");
         settle(&mut world, &mut operator);
         let status = &world.rebalances["spread"].status;
@@ -241,9 +283,62 @@ mod tests {
         assert!(status.message.contains("not the current one"), "{status:?}");
         assert_eq!(world.disk(4).unwrap().replicas.len(), 0);
         approve(&mut world, &proposal.hash);
+        assert_carried_out(&mut world, &mut operator);
+    }
+
+    #[test]
+    fn an_approval_holds_although_groups_have_elected_other_leaders() {
+        let (mut world, mut operator, proposal) = proposed();
+        world.policy.rebalance.leaders = false;
+        for one in proposal.first.iter().filter(|one| !one.leader_only) {
+            world.groups.get_mut(&one.group).unwrap().leader = Some(one.from);
+        }
         settle(&mut world, &mut operator);
-        assert_eq!(world.rebalances["spread"].status.phase, Phase::Completed);
-        assert!(world.disk(4).unwrap().replicas.len() >= 4);
-        assert_wanted(&world, &mut operator);
+        let shown = world.rebalances["spread"].status.proposal.as_ref().unwrap();
+        assert_ne!(shown.first, proposal.first, "the status shows the moves that would be made now");
+        approve(&mut world, &proposal.hash);
+        assert_carried_out(&mut world, &mut operator);
+    }
+
+    #[test]
+    fn an_approval_does_not_cover_a_node_that_was_added_since() {
+        let (mut world, mut operator, proposal) = proposed();
+        world.policy.nodes = 5;
+        settle(&mut world, &mut operator);
+        approve(&mut world, &proposal.hash);
+        settle(&mut world, &mut operator);
+        let status = &world.rebalances["spread"].status;
+        assert!(
+            status.phase == Phase::ProposalReady && status.message.contains(&proposal.hash),
+            "{status:?}"
+        );
+        assert_eq!(world.disk(4).unwrap().replicas.len(), 0);
+    }
+
+    #[test]
+    fn a_proposal_outlives_the_restart_of_a_node() {
+        for node in [0, 3] {
+            let (mut world, mut operator, proposal) = proposed();
+            world.happen(&Event::KillPod(node));
+            for _ in 0..20 {
+                live_through(&mut world, &mut operator, &[Event::Wait(1)]);
+                let status = &world.rebalances["spread"].status;
+                let hash = &status.proposal.as_ref().unwrap().hash;
+                assert_eq!((status.phase, hash), (Phase::ProposalReady, &proposal.hash), "{status:?}");
+            }
+            approve(&mut world, &proposal.hash);
+            assert_carried_out(&mut world, &mut operator);
+        }
+    }
+
+    #[test]
+    fn a_running_rebalance_does_not_end_with_the_restart_of_a_node() {
+        let (mut world, mut operator, proposal) = proposed();
+        approve(&mut world, &proposal.hash);
+        live_through(&mut world, &mut operator, &[Event::Wait(1), Event::Sick(0, 200)]);
+        live_through(&mut world, &mut operator, &[Event::Wait(20)]);
+        assert_eq!(world.rebalances["spread"].status.phase, Phase::Running);
+        world.end_faults();
+        assert_carried_out(&mut world, &mut operator);
     }
 }
