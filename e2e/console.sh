@@ -5,7 +5,7 @@
 #   e2e/console.sh --format   formats the source and the tests
 . "$(dirname "$0")/setup.sh"
 
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/dtkv/console
+cache=$(tool_cache)/console
 tools=$cache/node_modules/.bin
 node_version_min=20
 

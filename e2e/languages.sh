@@ -5,7 +5,7 @@
 . "$(dirname "$0")/setup.sh"
 . e2e/go.sh
 
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/dtkv/languages
+cache=$(tool_cache)/languages
 grpcurl_version=1.9.3
 
 export CGO_ENABLED=0 GOTOOLCHAIN=local GOGC=400 GOCACHE=$cache/go/objects GOMODCACHE=$cache/go/modules
@@ -27,10 +27,9 @@ install_toolchains() {
 # Tries conda-forge first, because building grpcurl takes minutes.
 install_grpcurl() {
   local home=$cache/grpcurl-$grpcurl_version
-  if [ ! -x "$home/bin/grpcurl" ]; then
-    say "installing grpcurl $grpcurl_version"
-    { command -v micromamba >/dev/null && micromamba create -qy -p "$home" -c conda-forge "grpcurl=$grpcurl_version"; } ||
-      GOBIN=$home/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$grpcurl_version"
+  if [ ! -x "$home/bin/grpcurl" ] && ! install_conda_packages "$home" "grpcurl=$grpcurl_version"; then
+    say "building grpcurl $grpcurl_version"
+    GOBIN=$home/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$grpcurl_version"
   fi
   ln -sf "$home/bin/grpcurl" "$cache/grpcurl"
 }

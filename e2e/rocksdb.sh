@@ -3,6 +3,8 @@
 #   eval "$(e2e/rocksdb.sh)"; cargo build --release
 # It compiles many files per translation unit, which takes 4 to 8 minutes on two cores; the crate compiles each file
 # separately and takes 40. If the build is not possible here, it prints no variables and cargo builds RocksDB itself.
+# The library from conda-forge is no substitute: it computes checksums without CRC instructions, and needs four
+# compression libraries and the C++ runtime of a newer GCC than Debian 12 has.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Shared functions of the scripts in e2e and e2e/kubernetes: messages, installation of packages, build settings.
+# Shared functions of the scripts in e2e and e2e/kubernetes: messages, packages, caches, build settings.
 # Source this file; do not run it.
 
 set -euo pipefail
@@ -100,12 +100,32 @@ check_room() {
     "free some space, or choose another directory: export CARGO_TARGET_DIR=..."
 }
 
-kubernetes_version() {
-  sed -n 's/^require k8s.io\/kubernetes v//p; s/^\tk8s.io\/kubernetes v\([^ ]*\).*/\1/p' e2e/kubernetes/control-plane/go.mod | head -1
-}
+# Directory of the programs that the scripts build or download. All clones share it.
+tool_cache() { echo "${XDG_CACHE_HOME:-$HOME/.cache}/dtkv"; }
 
-# Directory of everything that e2e/kubernetes/install.sh builds.
-kubernetes_cache() { echo "${XDG_CACHE_HOME:-$HOME/.cache}/dtkv/kubernetes"; }
+kubernetes_cache() { echo "$(tool_cache)/kubernetes"; }
+
+# Directory of kubectl, Helm and the other programs that e2e/kubernetes/install.sh chose last.
+kubernetes_bin() { echo "$(kubernetes_cache)/current/bin"; }
+
+# Arguments: a directory, and packages as NAME=VERSION. Whether exactly these are installed there.
+has_conda_packages() { [ "$(cat "$1/packages.stamp" 2>/dev/null)" = "${*:2}" ]; }
+
+# Takes the same arguments, and installs the programs of the packages in DIRECTORY/bin. Fails without micromamba.
+install_conda_packages() {
+  local directory=$1
+  shift
+  has_conda_packages "$directory" "$@" && return
+  command -v micromamba >/dev/null || return
+  say "installing $* from conda-forge"
+  rm -rf "$directory"
+  if ! micromamba create --quiet --yes --root-prefix "$(tool_cache)/micromamba" --prefix "$directory" \
+    --override-channels --channel conda-forge "$@"; then
+    echo "could not install from conda-forge: $*"
+    return 1
+  fi
+  echo "$*" >"$directory/packages.stamp"
+}
 
 # Prints a line every minute, so that a long build without other output does not look stuck.
 with_progress() {

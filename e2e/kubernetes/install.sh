@@ -1,14 +1,24 @@
 #!/usr/bin/env bash
-# Installs Kubernetes for the end-to-end tests. Builds the control plane, kubelet, kube-proxy, kubectl, etcd and CoreDNS
-# in the versions that the go.mod files in this directory pin, and installs the container runtime with apt-get.
+# Installs Kubernetes, etcd, CoreDNS and Helm for the end-to-end tests, and the container runtime with apt-get.
+# With micromamba in PATH, it takes the programs from conda-forge in less than a minute. Otherwise, or if that fails, it
+# builds the newer versions that the go.mod files in this directory pin, which takes 30 minutes of processor time.
 #   e2e/kubernetes/install.sh              installs missing parts
 #   e2e/kubernetes/install.sh --check      only lists missing parts; exits with 1 if there are any
+#   DTKV_BUILD_KUBERNETES=1                builds the programs even if conda-forge is available
 . "$(dirname "$0")/../setup.sh"
 . e2e/go.sh
 
-kubernetes=$(kubernetes_version)
+# etcd 3.4 cannot report the progress of watches, so the API server serves consistent lists from etcd instead of its
+# cache. That makes no difference at the size of the tests.
+packaged_version=1.34.3
+packages=("kubernetes-server=$packaged_version" "kubernetes-client=$packaged_version" etcd=3.4.16 coredns=1.8.4
+  kubernetes-helm=4.1.3)
+built_version=$(sed -n 's/^\tk8s.io\/kubernetes v\([^ ]*\).*/\1/p' e2e/kubernetes/control-plane/go.mod)
+
+# Each source and version has its own directory, named after the version. The link `current` leads the tests to one.
 cache=$(kubernetes_cache)
-bin=$cache/$kubernetes/bin
+packaged=$cache/conda-forge/$packaged_version
+bin=$cache/$built_version/bin
 build_mib=9000
 
 has_cni() { [ -x /usr/lib/cni/bridge ] || [ -x /opt/cni/bin/bridge ]; }
@@ -27,14 +37,14 @@ missing_system_packages() {
 }
 
 install_system_packages() {
-  local packages
-  packages=$(missing_system_packages | xargs)
-  if [ -z "$packages" ]; then
+  local missing
+  missing=$(missing_system_packages | xargs)
+  if [ -z "$missing" ]; then
     echo "container runtime and network tools: installed"
     return
   fi
   # shellcheck disable=SC2086 # one word for each package
-  require_packages $packages
+  require_packages $missing
 }
 
 # Checksum of the files that pin the versions of a group of programs. The programs are rebuilt when it changes.
@@ -67,24 +77,17 @@ build_group() {
   [ "$free_mib" -ge "$build_mib" ] || stop "the build needs $build_mib MiB of disk space, but $cache has only $free_mib" \
     "free some space, or choose another directory: export XDG_CACHE_HOME=..."
   with_progress "building $what" go_build "$name" "$@" || stop "could not build $what"
-  after_"${name//-/_}"
+  [ "$name" != etcd ] || mv "$bin/server" "$bin/etcd"
   stamp_of "$name" >"$bin/$name.stamp"
   built=yes
 }
 
-# Kubernetes ships the pause program, which runs in every pod, as a single C file.
-after_control_plane() {
-  local source=$cache/build/modules/k8s.io/kubernetes@v$kubernetes/build/pause/linux/pause.c
-  gcc -Os -Wall -static -DVERSION="v$kubernetes" -o "$bin/pause" "$source" || stop "could not build the pause program" \
-    "it is linked statically, which requires the package libc6-dev"
-}
-after_etcd() { mv "$bin/server" "$bin/etcd"; }
-after_coredns() { :; }
-
 build_all() {
-  local version="k8s.io/component-base/version" minor=${kubernetes#*.}
-  build_group control-plane "Kubernetes $kubernetes (8 to 11 minutes on two cores, once)" \
-    -ldflags "-s -w -X $version.gitVersion=v$kubernetes -X $version.gitMajor=${kubernetes%%.*} -X $version.gitMinor=${minor%%.*}" \
+  local version="k8s.io/component-base/version" major minor built=no
+  IFS=. read -r major minor _ <<<"$built_version"
+  if ! is_built control-plane || ! is_built etcd || ! is_built coredns; then install_go; fi
+  build_group control-plane "Kubernetes $built_version (8 to 11 minutes on two cores, once)" \
+    -ldflags "-s -w -X $version.gitVersion=v$built_version -X $version.gitMajor=$major -X $version.gitMinor=$minor" \
     -o "$bin/" tool
   build_group etcd etcd -ldflags "-s -w" -o "$bin/" tool
   build_group coredns CoreDNS -ldflags "-s -w" -o "$bin/coredns" .
@@ -97,6 +100,15 @@ install_helm() {
   bash e2e/kubernetes/helm.sh "$bin" npm && return
   install_go
   bash e2e/kubernetes/helm.sh "$bin" go || stop "could not install Helm"
+}
+
+has_pause() { cmp -s e2e/kubernetes/pause.c "$bin/pause.stamp"; }
+
+build_pause() {
+  has_pause && return
+  gcc -Os -Wall -static -o "$bin/pause" e2e/kubernetes/pause.c || stop "could not build the pause program" \
+    "it is linked statically, which requires the package libc6-dev"
+  cp e2e/kubernetes/pause.c "$bin/pause.stamp"
 }
 
 # promtool checks the alerts of the chart. Extracted from the package, because installing it would start Prometheus.
@@ -119,15 +131,20 @@ install_promtool() {
 
 check() {
   local missing=() group
-  for group in control-plane etcd coredns; do is_built "$group" || missing+=("$group"); done
-  [ -x "$bin/helm" ] || missing+=(helm)
+  if [ -z "${DTKV_BUILD_KUBERNETES:-}" ] && has_conda_packages "$packaged" "${packages[@]}"; then
+    bin=$packaged/bin
+  else
+    for group in control-plane etcd coredns; do is_built "$group" || missing+=("$group"); done
+    [ -x "$bin/helm" ] || missing+=(helm)
+  fi
+  has_pause || missing+=(pause)
+  [ "$(kubernetes_bin)" -ef "$bin" ] || missing+=("$cache/current")
   # shellcheck disable=SC2207 # package names contain no spaces
   missing+=($(missing_system_packages))
   [ "${#missing[@]}" = 0 ] || stop "missing: ${missing[*]}" "run e2e/kubernetes/install.sh"
   echo "everything is installed in $bin"
 }
 
-built=no
 if [ "${1:-}" = --check ]; then
   check
   exit
@@ -137,8 +154,13 @@ fi
 say "checking the requirements of Kubernetes"
 install_system_packages
 mkdir -p "$cache"
-if ! is_built control-plane || ! is_built etcd || ! is_built coredns; then install_go; fi
-build_all
-install_helm
+if [ -z "${DTKV_BUILD_KUBERNETES:-}" ] && install_conda_packages "$packaged" "${packages[@]}"; then
+  bin=$packaged/bin
+else
+  build_all
+  install_helm
+fi
+build_pause
 install_promtool
-say "Kubernetes $kubernetes is installed in $bin"
+ln -sfnr "$(dirname "$bin")" "$cache/current"
+say "Kubernetes is installed in $bin"

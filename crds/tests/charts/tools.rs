@@ -16,7 +16,6 @@ fn directories() -> Vec<PathBuf> {
     }
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cache")));
-    let versions = cache.and_then(|cache| std::fs::read_dir(cache.join("dtkv/kubernetes")).ok());
-    all.extend(versions.into_iter().flatten().flatten().map(|version| version.path().join("bin")));
+    all.extend(cache.map(|cache| cache.join("dtkv/kubernetes/current/bin")));
     all
 }

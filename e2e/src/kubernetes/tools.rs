@@ -3,10 +3,8 @@
 use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
 
-const GO_MOD: &str = include_str!("../../kubernetes/control-plane/go.mod");
-
-/// Programs that `e2e/kubernetes/install.sh` builds.
-const BUILT: [&str; 9] = [
+/// Programs that `e2e/kubernetes/install.sh` downloads or builds.
+const CACHED: [&str; 9] = [
     "kube-apiserver",
     "kube-controller-manager",
     "kube-scheduler",
@@ -37,25 +35,34 @@ const INSTALLED: [&str; 12] = [
 const CNI_DIRECTORIES: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
 const CNI_PLUGINS: [&str; 4] = ["bridge", "host-local", "loopback", "portmap"];
 
-/// The version of Kubernetes that go.mod pins.
-pub fn version() -> &'static str {
-    let line = GO_MOD.lines().find_map(|line| line.trim().strip_prefix("k8s.io/kubernetes v"));
-    line.and_then(|rest| rest.split_whitespace().next()).unwrap_or("unknown")
+/// The installed version of Kubernetes, which depends on where `install.sh` got it.
+pub fn version() -> String {
+    installation(&cache()).file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Directory of the built programs.
+/// Directory of the programs that `install.sh` installed.
 pub fn directory() -> PathBuf {
+    installation(&cache()).join("bin")
+}
+
+fn cache() -> PathBuf {
     let home = || std::env::var_os("HOME").map_or_else(|| PathBuf::from("/root"), PathBuf::from);
     let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(|| home().join(".cache"), PathBuf::from);
-    cache.join("dtkv/kubernetes").join(version()).join("bin")
+    cache.join("dtkv/kubernetes")
 }
 
-/// Path of a built program, which may not exist yet.
+/// Resolves the link that `install.sh` sets, so that a running cluster keeps its programs when the link changes.
+fn installation(cache: &Path) -> PathBuf {
+    let link = cache.join("current");
+    link.canonicalize().unwrap_or(link)
+}
+
+/// Path of a program in [`directory`], which may not exist yet.
 pub fn cached(name: &str) -> PathBuf {
     directory().join(name)
 }
 
-/// `PATH`, preceded by the directory of the built programs and followed by the `sbin` directories.
+/// `PATH`, preceded by [`directory`] and followed by the `sbin` directories.
 pub fn search_path() -> String {
     let inherited = std::env::var("PATH").unwrap_or_default();
     format!("{}:{inherited}:/usr/local/sbin:/usr/sbin:/sbin", directory().display())
@@ -82,7 +89,7 @@ pub fn check() -> Result<()> {
     if !cfg!(target_os = "linux") {
         bail!("Kubernetes nodes require Linux; set DTKV_KUBECONFIG to use an existing cluster");
     }
-    let mut missing: Vec<&str> = BUILT.iter().copied().filter(|name| !cached(name).is_file()).collect();
+    let mut missing: Vec<&str> = CACHED.iter().copied().filter(|name| !cached(name).is_file()).collect();
     missing.extend(INSTALLED.iter().copied().filter(|name| find(name).is_none()));
     if cni_directory().is_none() {
         missing.push("the CNI plugins");
@@ -101,10 +108,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_that_of_the_go_mod() {
-        let version = version();
-        assert!(version.starts_with("1.") && version.split('.').count() == 3, "{version}");
-        assert!(directory().ends_with(format!("dtkv/kubernetes/{version}/bin")));
+    fn the_link_chooses_among_installed_versions() -> Result<()> {
+        let cache = tempfile::tempdir()?;
+        for installed in ["1.2.3", "conda-forge/1.2.0"] {
+            std::fs::create_dir_all(cache.path().join(installed))?;
+        }
+        assert!(!installation(cache.path()).exists());
+        std::os::unix::fs::symlink("conda-forge/1.2.0", cache.path().join("current"))?;
+        assert!(installation(cache.path()).ends_with("conda-forge/1.2.0"));
+        Ok(())
     }
 
     #[test]
