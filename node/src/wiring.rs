@@ -9,11 +9,11 @@ mod security;
 
 use dtkv_contract::v1;
 use dtkv_node_api::access::AccessControl;
-use dtkv_node_api::service::group_gauges;
-use dtkv_node_api::service::http::Http;
-use dtkv_node_api::service::metrics::ServiceMetrics;
-use dtkv_node_api::service::watch::WatchLimits;
-use dtkv_node_api::service::{Service, ServiceOptions};
+use dtkv_node_api::metrics::ServiceMetrics;
+use dtkv_node_api::monitoring::group_gauges;
+use dtkv_node_api::monitoring::port::MonitoringPort;
+use dtkv_node_api::watch::packed::WatchLimits;
+use dtkv_node_api::{Service, ServiceOptions};
 use dtkv_node_base::config::{Config, Durability};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::memory::MemoryWatch;
@@ -99,7 +99,7 @@ pub struct Node {
     store: Store,
     access: Arc<AccessControl>,
     service: Service,
-    http: Http,
+    http: MonitoringPort,
     listeners: Listeners,
 }
 
@@ -163,7 +163,7 @@ impl Node {
         let service =
             Service::new(store.clone(), engine.clone(), transport.clone(), access.clone(), options, metrics);
         let groups = group_gauges::GroupGauges::register(&registry, config.metrics.per_group);
-        let http = Http::new(service.clone(), registry, groups, notices);
+        let http = MonitoringPort::new(service.clone(), registry, groups, notices);
         let listeners = listeners.listen()?;
         Ok(Node { config, engine, transport, store, access, service, http, listeners })
     }

@@ -1,10 +1,12 @@
 //! Early refusals, before a request costs anything: operations that break a rule, and requests that exceed
 //! the node's byte budget.
 
+pub(crate) mod cost;
+pub mod scope;
 pub mod txn;
+pub mod validate;
 
-use crate::service::rules::check_op;
-use crate::service::scope;
+use crate::admission::validate::check_op;
 use bytes::Bytes;
 use dtkv_contract::limits::FRAME_OPS_MAX;
 use dtkv_contract::operation::Growth;

@@ -1,8 +1,10 @@
 //! What the metadata of a call says about its caller: its deadline, whether it wants forwarding, and which errors it
 //! can read.
 
-use crate::service::status::{self, Details};
-use crate::service::unary::Once;
+pub(crate) mod audience;
+pub(crate) mod cluster_id;
+
+use crate::errors::{self, Details};
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
@@ -17,7 +19,7 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(20);
 
 /// What a node does with a call that only another node can answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Forwarding {
+pub(crate) enum Forwarding {
     /// It forwards the call.
     #[default]
     On,
@@ -27,9 +29,13 @@ pub(super) enum Forwarding {
     Off,
 }
 
+/// For a write with an idempotency key: the id of a session that holds only this write. The session of its owner cannot
+/// remember it, because idempotency keys have no order.
+pub(crate) type Once = Option<[u8; 16]>;
+
 /// The caller of one call.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Caller {
+pub(crate) struct Caller {
     pub forwarding: Forwarding,
     pub details: Details,
     /// When the work must end, if the caller has set a deadline.
@@ -70,17 +76,17 @@ impl Caller {
 
 impl Service {
     /// The failure as this caller can read it.
-    pub(super) fn status(&self, caller: Caller, failure: Failure) -> Status {
-        status::to_status(self.failure(failure), caller.details)
+    pub(crate) fn status(&self, caller: Caller, failure: Failure) -> Status {
+        errors::to_status(self.failure(failure), caller.details)
     }
 
-    pub(super) fn deadline_of(&self, caller: Caller) -> Instant {
+    pub(crate) fn deadline_of(&self, caller: Caller) -> Instant {
         caller.deadline.unwrap_or_else(|| self.deadline(None))
     }
 }
 
 /// The part of a timeout that is left for the answer to arrive.
-pub(super) fn margin(timeout: Duration) -> Duration {
+pub(crate) fn margin(timeout: Duration) -> Duration {
     ANSWER_MARGIN.min(timeout / 10)
 }
 

@@ -1,15 +1,27 @@
-//! The unary calls of the Kv service: which replica can answer each, and how. Clients and forwarding nodes reach the
-//! same code.
+//! The calls on keys, independent of the protocol that carries them. This file is the table of unary calls: which
+//! replica can answer each, and how.
+//!
+//! A call enters in `dispatch`. If another node must answer it, it goes through `forward`. Otherwise `unary` packs its
+//! operations, and `submit` passes them to the group.
+
+mod dispatch;
+pub(crate) mod forward;
+mod request;
+pub(crate) mod rights;
+pub(crate) mod scan;
+pub(crate) mod submit;
+mod txn;
+mod unary;
 
 use crate::access::{Pass, Writes};
+use crate::caller::Once;
+use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::calls::rights::{Audited, Guarded};
+use crate::calls::scan::{ScanRequest, ScanResponse};
+use crate::calls::unary::{items, owned, put_item};
 use crate::service::Service;
-use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
-use crate::service::rights::{Audited, Guarded};
-use crate::service::scan::{ScanRequest, ScanResponse};
-use crate::service::unary::{Once, items, owned, put_item};
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
-use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -18,7 +30,7 @@ use std::time::Instant;
 
 /// What a call needs from a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Needs {
+pub(crate) enum Needs {
     /// The leader, and at most once.
     Write,
     /// The leader.
@@ -34,7 +46,7 @@ impl Needs {
 }
 
 /// A unary call.
-pub(super) trait Call {
+pub(crate) trait Call {
     /// Its name in the contract.
     const METHOD: &str;
     type Request: Message + Default + Guarded;
@@ -56,33 +68,8 @@ pub(super) trait Call {
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
 }
 
-impl Service {
-    /// Answers a call from this node's replica.
-    pub(super) async fn answer_here<C: Call>(
-        &self,
-        request: &C::Request,
-        deadline: Instant,
-        once: Once,
-    ) -> Result<C::Response, Failure> {
-        // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
-        let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, once)).await;
-        answer.unwrap_or_else(|_| Err(late(C::destination(request))))
-    }
-}
-
-fn late((group, needs): (GroupId, Needs)) -> Failure {
-    let (what, advice) = match needs {
-        Needs::Write => {
-            ("commit the write", "retry it with its sequence or idempotency key, or read before you retry")
-        }
-        Needs::FreshRead | Needs::AnyReplica => ("answer the read", "try again"),
-    };
-    let message = format!("{group} did not {what} before its deadline; {advice}");
-    Failure { outcome_unknown: needs == Needs::Write, ..Failure::new(Reason::Timeout, message) }
-}
-
 /// Decodes a request that a peer has forwarded.
-pub(super) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure> {
+pub(crate) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure> {
     Q::decode(request)
         .map_err(|error| Failure::internal(format!("a forwarded request cannot be read: {error}")))
 }
@@ -94,7 +81,7 @@ macro_rules! calls {
         $($method:ident($input:ty) -> $output:ty, $needs:expr => $run:block)*
     ) => {
         $(
-            pub(super) struct $method;
+            pub(crate) struct $method;
 
             impl Call for $method {
                 const METHOD: &str = stringify!($method);
@@ -115,7 +102,7 @@ macro_rules! calls {
         )*
 
         /// Answers an encoded request of this identity from this node's replica.
-        pub(super) async fn answer_encoded(
+        pub(crate) async fn answer_encoded(
             service: &Service,
             method: &str,
             identity: &str,

@@ -1,10 +1,8 @@
-//! The HTTP API and the console, on the client ports. Requests become the calls of gRPC, so they have the same rights,
-//! audit, limits and forwarding.
+//! The HTTP API and the console, on the client ports. Requests become the same calls as those of gRPC, so they share
+//! rights, audit, limits and forwarding.
 //!
-//! `browser` refuses foreign pages. `routes` lists what there is, with its `parameters`; both the dispatch and `openapi`
-//! read that list. A request is an `exchange`, with a `query`, a `body` (JSON is `input`), `conditions`, and for writes a
-//! `writer`. It ends in a `reply` or a `problem`. `read`, `events`, `write`, `batch`, `txn`, `locks`, `owners` and `cluster`
-//! answer it, and `node` shows a node of the tree. `console` serves static files.
+//! Begin with `routes`: it lists every call with its parameters, and drives both the dispatch and the OpenAPI document.
+//! A handler gets an `exchange`, and returns a `reply` or a `problem`.
 
 mod batch;
 mod body;
@@ -16,7 +14,6 @@ mod events;
 mod exchange;
 mod input;
 mod locks;
-mod node;
 mod openapi;
 mod owners;
 mod parameters;
@@ -25,9 +22,10 @@ mod query;
 mod read;
 mod reply;
 mod routes;
+mod tree_node;
 mod txn;
-mod write;
-mod writer;
+mod write_key;
+mod write_options;
 
 use crate::service::Service;
 use axum::http::request::Parts;
@@ -49,7 +47,7 @@ const PROTECTION: [(&str, &str); 5] = [
 
 impl Service {
     /// Answers a request that is not gRPC.
-    pub(super) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
+    pub(crate) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let (head, body) = request.into_parts();
         let mut body = Incoming::new(&head.headers, body);

@@ -1,4 +1,19 @@
 //! What a store node serves to clients: gRPC, HTTP, the console and metrics, and who may use them.
+//!
+//! A request arrives at a [`port`], and [`grpc`] or `http` decodes it. Both use the same `calls` and [`watch`]es, which
+//! check [`access`] and [`admission`] before they reach a group.
 
 pub mod access;
-pub mod service;
+pub mod admission;
+mod caller;
+mod calls;
+pub mod errors;
+pub mod grpc;
+mod http;
+pub mod metrics;
+pub mod monitoring;
+pub mod port;
+mod service;
+pub mod watch;
+
+pub use service::{Service, ServiceOptions};

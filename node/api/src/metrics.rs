@@ -1,8 +1,9 @@
 //! Metrics of the service. The labels are methods and reasons, which are fixed sets.
 
-use crate::service::admission::Access;
-use crate::service::history::Tally;
-use crate::service::status;
+pub(crate) mod tally;
+
+use crate::admission::Access;
+use crate::errors;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::telemetry::register;
@@ -13,6 +14,7 @@ use prometheus::{
 };
 use std::sync::Arc;
 use std::time::Instant;
+use tally::Tally;
 
 /// Buckets from 50 us to 10 s.
 const SECONDS: [f64; 14] =
@@ -51,7 +53,7 @@ struct FrameMetrics {
 pub struct Gauged(IntGauge);
 
 impl Gauged {
-    pub(super) fn new(gauge: &IntGauge) -> Gauged {
+    pub(crate) fn new(gauge: &IntGauge) -> Gauged {
         gauge.inc();
         Gauged(gauge.clone())
     }
@@ -70,7 +72,7 @@ pub struct Call<'a> {
     started: Instant,
     outcome: &'static str,
     /// Set for a call on keys that the store has answered.
-    pub(super) access: Option<Access>,
+    pub(crate) access: Option<Access>,
 }
 
 impl Call<'_> {
@@ -81,7 +83,7 @@ impl Call<'_> {
 }
 
 fn outcome<T>(result: &Result<T, Failure>) -> &'static str {
-    result.as_ref().map_or_else(|failure| status::label(failure.reason), |_| "ok")
+    result.as_ref().map_or_else(|failure| errors::label(failure.reason), |_| "ok")
 }
 
 impl Drop for Call<'_> {
@@ -197,7 +199,7 @@ impl ServiceMetrics {
     /// Counts an answered frame.
     pub fn frame(&self, access: Access, count: u32, started: Instant, failure: Option<&Failure>) {
         if let Some(failure) = failure {
-            self.frames_refused.with_label_values(&[status::label(failure.reason)]).inc();
+            self.frames_refused.with_label_values(&[errors::label(failure.reason)]).inc();
             return;
         }
         let metrics = &self.frames[usize::from(access == Access::Read)];
@@ -209,7 +211,7 @@ impl ServiceMetrics {
     }
 
     /// The operations in frames and unary calls since the last sample of the history.
-    pub(super) fn tally(&self, access: Access) -> &Tally {
+    pub(crate) fn tally(&self, access: Access) -> &Tally {
         &self.frames[usize::from(access == Access::Read)].tally
     }
 

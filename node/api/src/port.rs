@@ -1,9 +1,13 @@
-//! The client ports: their services and limits.
+//! Where requests arrive. This file serves the client ports, on which every call passes the `gate`. Calls that other
+//! nodes forward arrive in `peers`.
 
+mod gate;
+mod peers;
+
+use crate::caller::Caller;
+use crate::grpc::reflection;
+use crate::port::gate::Gate;
 use crate::service::Service;
-use crate::service::caller::Caller;
-use crate::service::gate::Gate;
-use crate::service::reflection;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::kv_server::KvServer;
 use dtkv_node_base::failure::Failure;
@@ -127,7 +131,7 @@ impl Service {
     }
 
     /// The answer to operations on late connections.
-    pub(super) fn too_many_connections(&self) -> Failure {
+    pub(crate) fn too_many_connections(&self) -> Failure {
         let limit = self.0.options.connections_max;
         Failure::overloaded(
             format!("this node has {limit} client connections, which is its limit"),

@@ -104,7 +104,7 @@ impl Stage {
         let reply = replies.message().await.unwrap().unwrap();
         let codes = match &reply.failure {
             Some(failure) if failure.reason() == Reason::Forbidden => vec![Code::Forbidden; 3],
-            _ => dtkv_node_api::service::admission::codes(&ops, &reply.results),
+            _ => dtkv_node_api::admission::codes(&ops, &reply.results),
         };
         assert_eq!(codes.len(), 3, "{reply:?}");
         for (case, code) in cases.iter().zip(codes) {

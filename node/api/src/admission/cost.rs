@@ -1,6 +1,6 @@
 //! Refuses writes that would cost every replica far more than their size.
 
-use crate::service::admission::{Hold, RETRY_AFTER_MS};
+use crate::admission::{Hold, RETRY_AFTER_MS};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_node_base::disk_format::RULES_IN_ENTRY;
@@ -12,7 +12,7 @@ use dtkv_node_raft::group::Group;
 const CREATED_BYTES_SMALL: usize = 512 << 10;
 
 /// Checks well-formed writes on a node that writes this data format. Returns what they will probably cost.
-pub(super) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Failure> {
+pub(crate) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Failure> {
     let mut cost = Cost::of_all(ops);
     if cost.read_bytes > 0 {
         cost.read_bytes = group.bytes_read_by(ops)?;
@@ -26,7 +26,7 @@ pub(super) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Fail
 
 /// Checks that the nodes that a request creates fit into memory. It measures again, because a few small requests can
 /// fill the memory between two regular measurements.
-pub(super) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWatch) -> Result<(), Failure> {
+pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWatch) -> Result<(), Failure> {
     if created_bytes <= CREATED_BYTES_SMALL {
         return Ok(());
     }

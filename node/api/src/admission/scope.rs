@@ -11,7 +11,7 @@ use dtkv_node_base::ids::GroupId;
 impl Service {
     /// If these results refuse the scope, the lowest sequence that its session accepts. It is read after the entry was
     /// applied, so it may have risen since; the client needs the latest one anyway.
-    pub(super) fn lowest_sequence(&self, group_id: u32, scope: Option<Scope>, results: &[u8]) -> Option<u64> {
+    pub(crate) fn lowest_sequence(&self, group_id: u32, scope: Option<Scope>, results: &[u8]) -> Option<u64> {
         let scope = scope.filter(|_| results.first() == Some(&(Code::SessionExpired as u8)))?;
         self.0.store.group(GroupId(group_id)).ok()?.lowest_sequence(&scope.client_id)
     }

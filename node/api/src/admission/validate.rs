@@ -1,7 +1,7 @@
 //! Checks packed operations against the contract. Invalid ones never reach the log, except as batch items.
 
-use crate::service::admission::{Access, txn};
-use crate::service::scope;
+use crate::admission::scope;
+use crate::admission::{Access, txn};
 use dtkv_contract::check::{check_batch_size, check_item, check_options, check_owner, check_rules};
 use dtkv_contract::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX};
 use dtkv_contract::packed::scope::Scope;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// The clients of one port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Audience {
+pub(crate) enum Audience {
     /// They reach the addresses that the nodes advertise.
     Inner,
     /// They reach only the external addresses.
@@ -22,7 +22,7 @@ impl Service {
 
     /// The address of a node for the clients of this port. It stays empty if there is none that they can
     /// reach.
-    pub(super) fn as_reached(&self, address: NodeAddress) -> NodeAddress {
+    pub(crate) fn as_reached(&self, address: NodeAddress) -> NodeAddress {
         match self.1 {
             Audience::Inner => address,
             Audience::External => NodeAddress {
@@ -34,7 +34,7 @@ impl Service {
 
     /// Administrators add nodes with the addresses that they see. External addresses must not replace the
     /// inner ones, which nodes learn from each other anyway.
-    pub(super) fn keep_inner_addresses(&self, nodes: &mut [NodeAddress]) {
+    pub(crate) fn keep_inner_addresses(&self, nodes: &mut [NodeAddress]) {
         if self.1 == Audience::External {
             nodes.iter_mut().for_each(|node| node.client_address.clear());
         }

@@ -1,8 +1,9 @@
 //! Refuses clients of other clusters. A node may have taken over an address that such clients still use.
 //! Clients name their cluster, so the node refuses them before anything happens.
 
-use crate::service::caller::Caller;
-use crate::service::{Service, status};
+use crate::caller::Caller;
+use crate::errors;
+use crate::service::Service;
 use axum::http::Response;
 use dtkv_contract::cluster_id::{METADATA, mismatch, to_metadata};
 use tonic::body::Body;
@@ -11,7 +12,7 @@ use tonic::{Request, Status};
 /// Whether a node of cluster `own` serves a client of cluster `wanted`. Only this function decides it. So a
 /// cluster that was restored from a backup can also serve the clients of the original one, because an
 /// accepted client does not compare the ids itself.
-pub(super) fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
+pub(crate) fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
     // Clients of earlier releases name no cluster.
     let is_unchecked = wanted.is_empty();
     // A node without a cluster has no keys yet, and waits for an administrator to add it to one.
@@ -21,17 +22,17 @@ pub(super) fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
 
 impl Service {
     /// Refuses the calls of clients that use another cluster.
-    pub(super) fn check_cluster(&self, request: Request<()>, is_admin: bool) -> Result<Request<()>, Status> {
+    pub(crate) fn check_cluster(&self, request: Request<()>, is_admin: bool) -> Result<Request<()>, Status> {
         let own = self.0.store.cluster_id();
         let wanted = request.metadata().get(METADATA).and_then(|id| id.to_str().ok()).unwrap_or_default();
         if is_accepted(&own, wanted, is_admin) {
             return Ok(request);
         }
-        Err(status::to_status(mismatch(&own, wanted), Caller::of(&request).details))
+        Err(errors::to_status(mismatch(&own, wanted), Caller::of(&request).details))
     }
 
     /// Adds this node's cluster to a response, so that clients stay with it.
-    pub(super) fn name_cluster(&self, mut response: Response<Body>) -> Response<Body> {
+    pub(crate) fn name_cluster(&self, mut response: Response<Body>) -> Response<Body> {
         if let Some(id) = to_metadata(&self.0.store.cluster_id()) {
             response.headers_mut().insert(METADATA, id);
         }

@@ -1,18 +1,16 @@
 //! Takes a call to the node that can answer it. `route` chooses the node and decides about retries, `directory` finds
-//! groups on other nodes, and `inbound` answers there. Only the node that the client has called forwards, so a call
+//! groups on other nodes, and `port::peers` answers there. Only the node that the client has called forwards, so a call
 //! never travels in circles.
 
 mod directory;
-mod inbound;
 mod route;
 
-pub(super) use directory::Directory;
-pub(super) use route::{Route, Target, may_retry};
+pub(crate) use directory::Directory;
+pub(crate) use route::{Route, Target, may_retry};
 
-use crate::service::caller::{Caller, Forwarding, margin};
-use crate::service::calls::Call;
-use crate::service::unary::Once;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
+use crate::caller::{Caller, Forwarding, Once};
+use crate::errors;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -24,7 +22,7 @@ use prost::Message;
 use std::time::{Duration, Instant};
 
 /// One attempt to have a peer answer a call.
-pub(super) struct Hop<'a> {
+pub(crate) struct Hop<'a> {
     pub to: NodeId,
     pub method: &'static str,
     /// Of the caller.
@@ -38,43 +36,8 @@ pub(super) struct Hop<'a> {
 }
 
 impl Service {
-    /// Answers a unary call, here or through a peer.
-    pub(super) async fn answer<C: Call>(
-        &self,
-        caller: Caller,
-        identity: &str,
-        request: &C::Request,
-    ) -> Result<C::Response, Failure> {
-        let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
-        let mut route = Route::new(self, caller, group, needs, deadline, request.encoded_len());
-        let mut target = route.first().await?;
-        loop {
-            let result = match target {
-                Target::Here => self.answer_here::<C>(request, deadline, caller.once).await,
-                Target::Peer(to) => {
-                    let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
-                    let left = deadline.saturating_duration_since(clock::now());
-                    let hop = Hop {
-                        to,
-                        method: C::METHOD,
-                        identity,
-                        group,
-                        once: caller.once,
-                        timeout: left - margin(left),
-                        deadline,
-                    };
-                    self.forward(hop, request).await
-                }
-            };
-            match result {
-                Ok(response) => return Ok(response),
-                Err(failure) => target = route.after(target, failure).await?,
-            }
-        }
-    }
-
     /// Forwards a request once.
-    pub(super) async fn forward<A: Message + Default>(
+    pub(crate) async fn forward<A: Message + Default>(
         &self,
         hop: Hop<'_>,
         request: &impl Message,
@@ -100,7 +63,7 @@ impl Service {
     }
 
     /// Asks another node about itself, even while this one is overloaded.
-    pub(super) async fn ask_node<A: Message + Default>(
+    pub(crate) async fn ask_node<A: Message + Default>(
         &self,
         to: NodeId,
         method: &'static str,
@@ -112,7 +75,7 @@ impl Service {
     }
 
     /// The nodes of the cluster, sorted by id.
-    pub(super) fn nodes(&self) -> Vec<v1::NodeAddress> {
+    pub(crate) fn nodes(&self) -> Vec<v1::NodeAddress> {
         let known = self.0.store.list_nodes().nodes.into_iter().filter(|node| !node.tombstone);
         let mut nodes: Vec<_> = known.filter_map(|node| node.address).collect();
         nodes.sort_by_key(|node| node.node_id);
@@ -129,7 +92,7 @@ impl Service {
         let message = pb::Message { group_id: group.0, body: Some(question), ..pb::Message::default() };
         match self.0.transport.forward(peer, message, deadline).await?.body.ok_or_else(|| garbled(peer))? {
             Body::ForwardedFailure(failure) => {
-                let failure = status::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
+                let failure = errors::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
                 // Its message may speak of "this node".
                 Err(Failure { message: format!("forwarded to {peer}: {}", failure.message), ..failure })
             }
@@ -138,7 +101,7 @@ impl Service {
     }
 
     /// If a call has failed because this node has no replica, says where to go instead.
-    pub(super) async fn refer(&self, caller: Caller, group: GroupId, failure: Failure) -> Failure {
+    pub(crate) async fn refer(&self, caller: Caller, group: GroupId, failure: Failure) -> Failure {
         if caller.forwarding == Forwarding::Off || failure.reason != Reason::GroupNotFound {
             return failure;
         }

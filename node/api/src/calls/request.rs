@@ -3,7 +3,7 @@
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
 
-pub(super) fn put_op(request: &v1::PutRequest) -> Op<'_> {
+pub(crate) fn put_op(request: &v1::PutRequest) -> Op<'_> {
     Op {
         create_parents: request.create_parents,
         ttl_ms: request.ttl_ms,
@@ -12,7 +12,7 @@ pub(super) fn put_op(request: &v1::PutRequest) -> Op<'_> {
     }
 }
 
-pub(super) fn remove_op(request: &v1::RemoveRequest) -> Op<'_> {
+pub(crate) fn remove_op(request: &v1::RemoveRequest) -> Op<'_> {
     Op {
         recursive: request.recursive,
         expect_index: request.expect_index,
@@ -20,7 +20,7 @@ pub(super) fn remove_op(request: &v1::RemoveRequest) -> Op<'_> {
     }
 }
 
-pub(super) fn mkdir_op(request: &v1::MkdirRequest) -> Op<'_> {
+pub(crate) fn mkdir_op(request: &v1::MkdirRequest) -> Op<'_> {
     Op {
         create_parents: request.create_parents,
         ttl_ms: request.ttl_ms,
@@ -28,7 +28,7 @@ pub(super) fn mkdir_op(request: &v1::MkdirRequest) -> Op<'_> {
     }
 }
 
-pub(super) fn compare_and_set_op(request: &v1::CompareAndSetRequest) -> Op<'_> {
+pub(crate) fn compare_and_set_op(request: &v1::CompareAndSetRequest) -> Op<'_> {
     Op {
         expect: request.expect.as_deref(),
         expect_index: request.expect_index,
@@ -37,6 +37,6 @@ pub(super) fn compare_and_set_op(request: &v1::CompareAndSetRequest) -> Op<'_> {
     }
 }
 
-pub(super) fn update_ttl_op(request: &v1::UpdateTtlRequest) -> Op<'_> {
+pub(crate) fn update_ttl_op(request: &v1::UpdateTtlRequest) -> Op<'_> {
     Op { ttl_ms: Some(request.ttl_ms), ..Op::new(Kind::UpdateTtl, &request.key, b"") }
 }

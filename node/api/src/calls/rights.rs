@@ -1,15 +1,15 @@
 //! What each call needs. The gate refuses a call that has no row here.
 
 use crate::access::{Need, needs};
-use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
-use crate::service::scan::{ScanRequest, ScanResponse};
-use crate::service::txn::read_op;
+use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::calls::scan::{ScanRequest, ScanResponse};
+use crate::calls::txn::read_op;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
 
 /// What the gate checks before it reads a request. Calls on keys are checked again once their keys are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Row {
+pub(crate) enum Row {
     Public,
     AnyRule,
     Operate,
@@ -37,14 +37,14 @@ const ROWS: &[(&str, Row, &[&str])] = &[
 ];
 
 /// The name and the row of the call at this path.
-pub(super) fn row(path: &str) -> Option<(&'static str, Row)> {
+pub(crate) fn row(path: &str) -> Option<(&'static str, Row)> {
     let (service, call) = path.strip_prefix('/')?.split_once('/')?;
     let mut rows = ROWS.iter().filter(|(name, ..)| *name == service);
     rows.find_map(|(_, row, calls)| Some((*calls.iter().find(|name| **name == call)?, *row)))
 }
 
 /// The request of a unary call on keys. No such call compiles without it.
-pub(super) trait Guarded {
+pub(crate) trait Guarded {
     fn needs(&self, need: &mut dyn FnMut(Need<'_>));
 }
 
@@ -94,7 +94,7 @@ impl Guarded for ScanRequest {
 }
 
 /// The response of a unary call, as the audit sees it.
-pub(super) trait Audited {
+pub(crate) trait Audited {
     /// The index and the code of a write.
     fn written(&self) -> (u64, Code) {
         (0, Code::Success)

@@ -71,7 +71,7 @@ impl ScanRequest {
 }
 
 impl Service {
-    pub(super) async fn scan(
+    pub(crate) async fn scan(
         &self,
         deadline: Instant,
         request: &ScanRequest,

@@ -1,8 +1,9 @@
 //! The unary call of a transaction: converts between messages and packed operations.
 
+use crate::caller::Once;
+use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::calls::unary::{node, not_a_result, owned};
 use crate::service::Service;
-use crate::service::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
-use crate::service::unary::{Once, node, not_a_result, owned};
 use bytes::Bytes;
 use dtkv_contract::check;
 use dtkv_contract::packed::txn::{self, Relation, Target, Txn, TxnResult};
@@ -15,7 +16,7 @@ use std::time::Instant;
 use v1::txn_op;
 
 impl Service {
-    pub(super) async fn transact(
+    pub(crate) async fn transact(
         &self,
         deadline: Instant,
         request: &v1::TxnRequest,
@@ -144,7 +145,7 @@ fn read_ops<'a>(branch: &str, group_id: u32, ops: &'a [v1::TxnOp]) -> Result<Vec
 }
 
 /// The operation, its group, and whether it has neither session nor guard.
-pub(super) fn read_op(op: &txn_op::Op) -> (Op<'_>, u32, bool) {
+pub(crate) fn read_op(op: &txn_op::Op) -> (Op<'_>, u32, bool) {
     match op {
         txn_op::Op::Put(r) => (put_op(r), r.group_id, r.session.is_none() && r.guard.is_none()),
         txn_op::Op::Remove(r) => (remove_op(r), r.group_id, r.session.is_none() && r.guard.is_none()),

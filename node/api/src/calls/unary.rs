@@ -1,9 +1,11 @@
 //! How unary calls work: the request becomes packed operations, which take the same path as a frame, and the
 //! packed results become the response.
 
-use crate::service::admission::{Access, Hold};
-use crate::service::pipe::unknown_consistency;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, Submission, scope};
+use crate::admission::scope;
+use crate::admission::{Access, Hold};
+use crate::caller::Once;
+use crate::calls::submit::{Submission, unknown_consistency};
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::check;
 use dtkv_contract::limits::check_key_or_root;
@@ -16,16 +18,12 @@ use dtkv_node_raft::group::reply::Answer;
 use std::time::Instant;
 
 /// A write of one operation, and the scope that makes it happen only once.
-pub(super) struct Write<'a> {
-    pub(super) op: Op<'a>,
-    pub(super) scope: Option<Scope>,
+pub(crate) struct Write<'a> {
+    pub(crate) op: Op<'a>,
+    pub(crate) scope: Option<Scope>,
     /// Generation of the group for which the sequence was issued; 0: not known.
     generation: u64,
 }
-
-/// For a write with an idempotency key: the id of a session that holds only this write. The session of its owner cannot
-/// remember it, because idempotency keys have no order.
-pub(super) type Once = Option<[u8; 16]>;
 
 impl Write<'_> {
     fn has_other_owner(&self) -> bool {
@@ -45,10 +43,10 @@ impl Write<'_> {
 }
 
 /// An answer, and the memory reserved for it until it is encoded.
-pub(super) type Held = (Answer, Option<Hold>);
+pub(crate) type Held = (Answer, Option<Hold>);
 
 impl Service {
-    pub(super) async fn write_one(
+    pub(crate) async fn write_one(
         &self,
         group_id: u32,
         deadline: Instant,
@@ -64,7 +62,7 @@ impl Service {
         }
     }
 
-    pub(super) async fn write_lock(
+    pub(crate) async fn write_lock(
         &self,
         group_id: u32,
         deadline: Instant,
@@ -83,7 +81,7 @@ impl Service {
         }
     }
 
-    pub(super) async fn write_owned(
+    pub(crate) async fn write_owned(
         &self,
         group_id: u32,
         deadline: Instant,
@@ -113,7 +111,7 @@ impl Service {
     }
 
     /// Writes a batch. Items that break a rule are refused here, and the others go into one log entry.
-    pub(super) async fn write_batch(
+    pub(crate) async fn write_batch(
         &self,
         group_id: u32,
         deadline: Instant,
@@ -141,7 +139,7 @@ impl Service {
         Ok(v1::BatchWriteResponse { lowest_sequence, ..batch_response(&answer, &refused)? })
     }
 
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         group_id: u32,
         deadline: Instant,
@@ -160,7 +158,7 @@ impl Service {
         .await
     }
 
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         group_id: u32,
         deadline: Instant,
@@ -186,7 +184,7 @@ impl Service {
         .await
     }
 
-    pub(super) async fn read_batch(
+    pub(crate) async fn read_batch(
         &self,
         deadline: Instant,
         request: &v1::BatchGetRequest,
@@ -197,7 +195,7 @@ impl Service {
         batch_get_response(&answer, &request.keys, request.keys.len())
     }
 
-    pub(super) async fn read_batch_page(
+    pub(crate) async fn read_batch_page(
         &self,
         deadline: Instant,
         request: &v1::BatchGetRequest,
@@ -210,7 +208,7 @@ impl Service {
         batch_get_response(&answer, &request.keys, count)
     }
 
-    pub(super) async fn list_page(
+    pub(crate) async fn list_page(
         &self,
         deadline: Instant,
         request: &v1::ListRequest,
@@ -224,7 +222,7 @@ impl Service {
         group.list(request, deadline).await
     }
 
-    pub(super) async fn owned_page(
+    pub(crate) async fn owned_page(
         &self,
         deadline: Instant,
         request: &v1::ListOwnedRequest,
@@ -237,13 +235,13 @@ impl Service {
     }
 
     /// Reserves memory for a page of maximum size, because its size is not known yet.
-    pub(super) fn hold_page(&self) -> Result<Hold, Failure> {
+    pub(crate) fn hold_page(&self) -> Result<Hold, Failure> {
         self.0.budget.take(dtkv_contract::limits::LIST_BYTES_MAX + REQUEST_OVERHEAD_BYTES)
     }
 }
 
 /// The operation with the session and guard of its request, which are checked here.
-pub(super) fn owned<'a>(
+pub(crate) fn owned<'a>(
     op: Op<'a>,
     session_of: &Option<v1::Session>,
     guard: &'a Option<v1::Guard>,
@@ -261,7 +259,7 @@ pub(super) fn owned<'a>(
     Ok(Write { op: Op { session, guard, ..op }, scope, generation })
 }
 
-pub(super) fn put_item(item: &v1::KeyValue, create_parents: bool) -> Op<'_> {
+pub(crate) fn put_item(item: &v1::KeyValue, create_parents: bool) -> Op<'_> {
     Op { create_parents, ..Op::new(Kind::Put, &item.key, &item.value) }
 }
 
@@ -307,7 +305,7 @@ fn batch_get_response(
 }
 
 /// Converts packed results of gets into messages. Values stay slices of the answer.
-pub(super) fn items(answer: &Answer, keys: &[Bytes]) -> Result<Vec<(Code, Option<v1::Node>)>, Failure> {
+pub(crate) fn items(answer: &Answer, keys: &[Bytes]) -> Result<Vec<(Code, Option<v1::Node>)>, Failure> {
     let mut results = packed::results(&answer.results);
     let item = |key: &Bytes| match results.next(Kind::Get) {
         Ok(PackedResult::Node(found)) => Ok((Code::Success, Some(node(key, &found, &answer.results)))),
@@ -317,7 +315,7 @@ pub(super) fn items(answer: &Answer, keys: &[Bytes]) -> Result<Vec<(Code, Option
     keys.iter().map(item).collect()
 }
 
-pub(super) fn node(key: &Bytes, node: &PackedNode<'_>, results: &Bytes) -> v1::Node {
+pub(crate) fn node(key: &Bytes, node: &PackedNode<'_>, results: &Bytes) -> v1::Node {
     v1::Node {
         key: key.clone(),
         value: (!node.dir).then(|| results.slice_ref(node.value)),
@@ -334,7 +332,7 @@ pub(super) fn node(key: &Bytes, node: &PackedNode<'_>, results: &Bytes) -> v1::N
     }
 }
 
-pub(super) fn not_a_result() -> Failure {
+pub(crate) fn not_a_result() -> Failure {
     Failure::internal("the store's answer does not match the request")
 }
 

@@ -1,10 +1,12 @@
-//! Administration, which the store carries out.
+//! The Admin service. The store does the work.
 
+use super::CallResult;
 use crate::access::{Need, Pass};
-use crate::service::caller::Caller;
-use crate::service::rights::Row;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, status};
-use dtkv_contract::limits;
+use crate::caller::Caller;
+use crate::calls::rights::Row;
+use crate::errors;
+use crate::monitoring::statuses;
+use crate::service::Service;
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
 use dtkv_credentials::names::cluster_label;
@@ -15,14 +17,11 @@ use dtkv_node_raft::store::Store;
 use futures::{FutureExt, TryFutureExt};
 use std::fmt::Debug;
 use std::future::Future;
-use tonic::{Request, Response, Status};
-
-/// A unary call of the Admin service.
-type Answer<A> = Result<Response<A>, Status>;
+use tonic::{Request, Response};
 
 #[tonic::async_trait]
 impl Admin for Service {
-    async fn identity(&self, request: Request<v1::IdentityRequest>) -> Answer<v1::IdentityResponse> {
+    async fn identity(&self, request: Request<v1::IdentityRequest>) -> CallResult<v1::IdentityResponse> {
         let (memory_bytes, problems) = (self.0.memory.bytes(), self.problems());
         let identity = self.0.store.identity();
         let address = identity.address.map(|address| self.as_reached(address));
@@ -34,29 +33,32 @@ impl Admin for Service {
         Ok(Response::new(v1::IdentityResponse { memory_bytes, problems, address, tls, access, ..identity }))
     }
 
-    async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> Answer<v1::WhoAmIResponse> {
+    async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> CallResult<v1::WhoAmIResponse> {
         Ok(Response::new(Pass::of(&request).describe()))
     }
 
-    async fn limits(&self, _: Request<v1::LimitsRequest>) -> Answer<v1::LimitsResponse> {
+    async fn limits(&self, _: Request<v1::LimitsRequest>) -> CallResult<v1::LimitsResponse> {
         Ok(Response::new(self.limits_response()))
     }
 
-    async fn list_groups(&self, request: Request<v1::ListGroupsRequest>) -> Answer<v1::ListGroupsResponse> {
+    async fn list_groups(
+        &self,
+        request: Request<v1::ListGroupsRequest>,
+    ) -> CallResult<v1::ListGroupsResponse> {
         self.ask_store("ListGroups", request, |store, _| async move {
             Ok(v1::ListGroupsResponse { groups: statuses(&store) })
         })
         .await
     }
 
-    async fn group_status(&self, request: Request<v1::GroupStatusRequest>) -> Answer<v1::GroupStatus> {
+    async fn group_status(&self, request: Request<v1::GroupStatusRequest>) -> CallResult<v1::GroupStatus> {
         self.ask_store("GroupStatus", request, |store, request| async move {
             store.group(GroupId(request.group_id))?.status(request.confirm).await
         })
         .await
     }
 
-    async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Answer<v1::ListNodesResponse> {
+    async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> CallResult<v1::ListNodesResponse> {
         let mut answer =
             self.ask_store("ListNodes", request, |store, _| async move { Ok(store.list_nodes()) }).await?;
         for node in &mut answer.get_mut().nodes {
@@ -68,7 +70,7 @@ impl Admin for Service {
     async fn list_external_addresses(
         &self,
         request: Request<v1::ListExternalAddressesRequest>,
-    ) -> Answer<v1::ListExternalAddressesResponse> {
+    ) -> CallResult<v1::ListExternalAddressesResponse> {
         let list = |store: Store, _| async move { Ok(store.list_external_addresses()) };
         self.ask_store("ListExternalAddresses", request, list).await
     }
@@ -76,14 +78,14 @@ impl Admin for Service {
     async fn set_external_addresses(
         &self,
         request: Request<v1::SetExternalAddressesRequest>,
-    ) -> Answer<v1::SetExternalAddressesResponse> {
+    ) -> CallResult<v1::SetExternalAddressesResponse> {
         self.ask_store("SetExternalAddresses", request, |store, request| async move {
             store.set_external_addresses(request).await
         })
         .await
     }
 
-    async fn add_nodes(&self, mut request: Request<v1::AddNodesRequest>) -> Answer<v1::AddNodesResponse> {
+    async fn add_nodes(&self, mut request: Request<v1::AddNodesRequest>) -> CallResult<v1::AddNodesResponse> {
         self.keep_inner_addresses(&mut request.get_mut().nodes);
         self.ask_store("AddNodes", request, |store, request| async move { store.add_nodes(request).await })
             .await
@@ -92,7 +94,7 @@ impl Admin for Service {
     async fn join_cluster(
         &self,
         mut request: Request<v1::JoinClusterRequest>,
-    ) -> Answer<v1::JoinClusterResponse> {
+    ) -> CallResult<v1::JoinClusterResponse> {
         self.keep_inner_addresses(&mut request.get_mut().nodes);
         let certified = self.check_certified(&request.get_ref().cluster_id);
         self.ask_store("JoinCluster", request, |store, request| async move {
@@ -102,7 +104,7 @@ impl Admin for Service {
         .await
     }
 
-    async fn bootstrap(&self, request: Request<v1::BootstrapRequest>) -> Answer<v1::BootstrapResponse> {
+    async fn bootstrap(&self, request: Request<v1::BootstrapRequest>) -> CallResult<v1::BootstrapResponse> {
         self.ask_store("Bootstrap", request, |store, request| async move { store.bootstrap(request).await })
             .await
     }
@@ -110,7 +112,7 @@ impl Admin for Service {
     async fn add_learner(
         &self,
         mut request: Request<v1::AddLearnerRequest>,
-    ) -> Answer<v1::MembershipResponse> {
+    ) -> CallResult<v1::MembershipResponse> {
         self.keep_inner_addresses(request.get_mut().node.as_mut_slice());
         self.ask_leader("AddLearner", request.get_ref().group_id, request, |store, request| async move {
             store.add_learner(request).await
@@ -121,7 +123,7 @@ impl Admin for Service {
     async fn change_membership(
         &self,
         request: Request<v1::ChangeMembershipRequest>,
-    ) -> Answer<v1::MembershipResponse> {
+    ) -> CallResult<v1::MembershipResponse> {
         self.ask_leader(
             "ChangeMembership",
             request.get_ref().group_id,
@@ -134,7 +136,7 @@ impl Admin for Service {
     async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
-    ) -> Answer<v1::TransferLeaderResponse> {
+    ) -> CallResult<v1::TransferLeaderResponse> {
         self.ask_leader("TransferLeader", request.get_ref().group_id, request, |store, request| async move {
             store.transfer_leader(request).await
         })
@@ -144,7 +146,7 @@ impl Admin for Service {
     async fn set_leader_eviction(
         &self,
         request: Request<v1::SetLeaderEvictionRequest>,
-    ) -> Answer<v1::SetLeaderEvictionResponse> {
+    ) -> CallResult<v1::SetLeaderEvictionResponse> {
         self.ask_store("SetLeaderEviction", request, |store, request| async move {
             store.set_leader_eviction(request).await
         })
@@ -154,7 +156,7 @@ impl Admin for Service {
     async fn set_draining(
         &self,
         request: Request<v1::SetDrainingRequest>,
-    ) -> Answer<v1::SetDrainingResponse> {
+    ) -> CallResult<v1::SetDrainingResponse> {
         self.ask_store(
             "SetDraining",
             request,
@@ -166,7 +168,7 @@ impl Admin for Service {
     async fn destroy_replica(
         &self,
         request: Request<v1::DestroyReplicaRequest>,
-    ) -> Answer<v1::DestroyReplicaResponse> {
+    ) -> CallResult<v1::DestroyReplicaResponse> {
         self.ask_store("DestroyReplica", request, |store, request| async move {
             store.destroy_replica(request).await
         })
@@ -176,7 +178,7 @@ impl Admin for Service {
     async fn destroy_group(
         &self,
         request: Request<v1::DestroyGroupRequest>,
-    ) -> Answer<v1::DestroyGroupResponse> {
+    ) -> CallResult<v1::DestroyGroupResponse> {
         self.ask_store(
             "DestroyGroup",
             request,
@@ -185,12 +187,15 @@ impl Admin for Service {
         .await
     }
 
-    async fn tombstone(&self, request: Request<v1::TombstoneRequest>) -> Answer<v1::TombstoneResponse> {
+    async fn tombstone(&self, request: Request<v1::TombstoneRequest>) -> CallResult<v1::TombstoneResponse> {
         self.ask_store("Tombstone", request, |store, request| async move { store.tombstone(request).await })
             .await
     }
 
-    async fn accept_loss(&self, request: Request<v1::AcceptLossRequest>) -> Answer<v1::AcceptLossResponse> {
+    async fn accept_loss(
+        &self,
+        request: Request<v1::AcceptLossRequest>,
+    ) -> CallResult<v1::AcceptLossResponse> {
         self.ask_store(
             "AcceptLoss",
             request,
@@ -199,7 +204,10 @@ impl Admin for Service {
         .await
     }
 
-    async fn tree_digest(&self, request: Request<v1::TreeDigestRequest>) -> Answer<v1::TreeDigestResponse> {
+    async fn tree_digest(
+        &self,
+        request: Request<v1::TreeDigestRequest>,
+    ) -> CallResult<v1::TreeDigestResponse> {
         let allowed = Pass::of(&request).require(request.get_ref().group_id, Need::Read(b""));
         self.ask_store("TreeDigest", request, |store, request| async move {
             allowed?;
@@ -211,7 +219,7 @@ impl Admin for Service {
     async fn repair_replica(
         &self,
         request: Request<v1::RepairReplicaRequest>,
-    ) -> Answer<v1::RepairReplicaResponse> {
+    ) -> CallResult<v1::RepairReplicaResponse> {
         self.ask_store("RepairReplica", request, |store, request| async move {
             store.repair_replica(request).await
         })
@@ -221,14 +229,14 @@ impl Admin for Service {
     async fn list_set_aside(
         &self,
         request: Request<v1::ListSetAsideRequest>,
-    ) -> Answer<v1::ListSetAsideResponse> {
+    ) -> CallResult<v1::ListSetAsideResponse> {
         self.ask_store("ListSetAside", request, |store, _| async move { store.list_set_aside().await }).await
     }
 
     async fn read_set_aside(
         &self,
         request: Request<v1::ReadSetAsideRequest>,
-    ) -> Answer<v1::ReadSetAsideResponse> {
+    ) -> CallResult<v1::ReadSetAsideResponse> {
         // The name has the group, because the replica may be gone.
         let allowed = match Store::set_aside_group(&request.get_ref().name) {
             Some(group) => Pass::of(&request).require(group.0, Need::Read(b"")),
@@ -246,7 +254,7 @@ impl Admin for Service {
     async fn remove_set_aside(
         &self,
         request: Request<v1::RemoveSetAsideRequest>,
-    ) -> Answer<v1::RemoveSetAsideResponse> {
+    ) -> CallResult<v1::RemoveSetAsideResponse> {
         self.ask_store("RemoveSetAside", request, |store, request| async move {
             store.remove_set_aside(request).await
         })
@@ -262,7 +270,7 @@ impl Service {
         method: &'static str,
         request: Request<Q>,
         work: impl FnOnce(Store, Q) -> F,
-    ) -> Answer<A>
+    ) -> CallResult<A>
     where
         A: Send + 'static,
         F: Future<Output = Result<A, Failure>> + Send + 'static,
@@ -292,7 +300,7 @@ impl Service {
         group_id: u32,
         request: Request<Q>,
         work: impl FnOnce(Store, Q) -> F,
-    ) -> Answer<A>
+    ) -> CallResult<A>
     where
         A: Send + 'static,
         F: Future<Output = Result<A, Failure>> + Send + 'static,
@@ -319,94 +327,12 @@ impl Service {
             _ => Ok(()),
         }
     }
-
-    /// Problems that keep the node as a whole from accepting writes or from being ready. A nearly full disk
-    /// and replicas that are not ready have fields of their own.
-    pub(super) fn problems(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self.file_problems().collect();
-        if self.0.stopping.is_cancelled() {
-            problems
-                .push("is stopping: other nodes take over its groups until it is started again".to_owned());
-        }
-        if self.0.store.is_disk_stalled() {
-            problems.push(
-                "has a stalled disk: one write or sync takes longer than node.disk_stall_ms, and other nodes lead \
-                 meanwhile; check the disk and the kernel's log"
-                    .to_owned(),
-            );
-        }
-        let gone_back = self.0.store.groups().iter().filter(|group| group.has_gone_back()).count();
-        if gone_back > 0 {
-            problems.push(format!(
-                "has a disk that went back in time, and does not vote in {gone_back} of its groups; it catches up by \
-                 itself wherever the other voters are a majority"
-            ));
-        }
-        // If the smallest request is refused, all requests are.
-        let room = self.0.budget.take(REQUEST_OVERHEAD_BYTES).map(drop);
-        let refusals = [self.check_disk(&[]), room].into_iter().filter_map(Result::err);
-        problems.extend(refusals.map(|failure| {
-            format!(
-                "refuses requests: {}; send less at a time, or spread the groups over more nodes",
-                failure.message
-            )
-        }));
-        problems
-    }
-
-    pub(super) fn limits_response(&self) -> v1::LimitsResponse {
-        let options = &self.0.options;
-        v1::LimitsResponse {
-            key_bytes_max: limits::KEY_BYTES_MAX as u32,
-            value_bytes_max: limits::VALUE_BYTES_MAX as u32,
-            batch_items_max: limits::BATCH_ITEMS_MAX as u32,
-            batch_bytes_max: limits::BATCH_BYTES_MAX as u32,
-            list_bytes_max: limits::LIST_BYTES_MAX as u32,
-            frame_ops_max: limits::FRAME_OPS_MAX as u32,
-            frame_bytes_max: saturated(options.request_bytes_max),
-            request_bytes_max: saturated(options.request_bytes_max),
-            inflight_bytes_max: saturated(options.inflight_bytes_max),
-            streams_per_connection_max: options.streams_per_connection_max,
-            request_timeout_ms: saturated(options.request_timeout.as_millis() as usize),
-            answer_bytes_max: saturated(limits::ANSWER_BYTES_MAX),
-            sessions_max: limits::SESSIONS_MAX as u32,
-            session_answers_max: limits::SESSION_ANSWERS_MAX as u32,
-            session_bytes_max: limits::SESSION_BYTES_MAX as u32,
-            sessions_bytes_max: limits::SESSIONS_BYTES_MAX as u32,
-            session_idle_ms: limits::SESSION_IDLE_MS as u32,
-            ttl_ms_max: limits::TTL_MS_MAX,
-            lock_key_bytes_max: limits::LOCK_KEY_BYTES_MAX as u32,
-            watches_per_stream_max: saturated(options.watch.watches_per_stream_max),
-            watches_max: saturated(options.watch.watches_max),
-            watch_window_bytes: options.watch.window_bytes,
-            watch_history_bytes_max: options.watch.history_group_bytes_max,
-        }
-    }
 }
 
 fn outcome<A>(result: &Result<A, Failure>) -> &'static str {
     match result {
         Ok(_) => "ok",
         Err(failure) if failure.outcome_unknown => "unknown",
-        Err(failure) => status::label(failure.reason),
+        Err(failure) => errors::label(failure.reason),
     }
-}
-
-fn saturated(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
-}
-
-/// Every group of this node, including those that cannot be opened.
-pub(super) fn statuses(store: &Store) -> Vec<v1::GroupStatus> {
-    let node_id = store.identity().node_id;
-    let failed = store.failed_groups().into_iter().map(|(id, failure)| v1::GroupStatus {
-        group_id: id.0,
-        node_id,
-        role: v1::Role::Shutdown.into(),
-        failure,
-        ..Default::default()
-    });
-    let mut all: Vec<_> = store.groups().iter().map(|group| group.status_now()).chain(failed).collect();
-    all.sort_by_key(|status| status.group_id);
-    all
 }

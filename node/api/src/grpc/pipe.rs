@@ -4,10 +4,12 @@
 //! frames in flight, and its bytes in the node's budget.
 
 use crate::access::Pass;
-use crate::service::admission::{self, Access, Hold};
-use crate::service::caller::Caller;
-use crate::service::metrics::Gauged;
-use crate::service::{Service, Submission, scope};
+use crate::admission::scope;
+use crate::admission::{self, Access, Hold};
+use crate::caller::Caller;
+use crate::calls::submit::{Submission, unknown_consistency};
+use crate::metrics::Gauged;
+use crate::service::Service;
 use dtkv_contract::v1::{Consistency, Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -52,7 +54,7 @@ impl Stream for Replies {
 impl Service {
     /// Starts reading a stream. It ends when the client has sent its last frame, when the client is gone, and
     /// when the node stops. Frames in flight are answered first.
-    pub(super) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Streaming<Frame>) -> Replies {
+    pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Streaming<Frame>) -> Replies {
         let (send, queue) = unbounded_channel();
         let (service, (report, error)) = (self.clone(), oneshot::channel());
         tokio::spawn(async move {
@@ -145,12 +147,4 @@ impl Service {
             has_other_owner: false,
         })
     }
-}
-
-/// The failure for a client that is newer than this node and asks for an unknown consistency.
-pub(super) fn unknown_consistency(number: i32) -> Failure {
-    Failure::invalid(format!(
-        "unknown consistency {number}; this node supports 0 (linearizable) to 2 (stale)"
-    ))
-    .in_field("consistency")
 }

@@ -21,7 +21,7 @@ fn builder() -> Builder<'static> {
 /// Both versions of the protocol have the same messages, in different packages.
 macro_rules! version {
     ($version:ident, $build:ident) => {
-        pub(super) use $version::service as $version;
+        pub(crate) use $version::service as $version;
 
         mod $version {
             use super::*;

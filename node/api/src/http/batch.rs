@@ -2,11 +2,11 @@
 
 use super::exchange::Exchange;
 use super::input::{self, bounded};
-use super::node::ItemResult;
 use super::parameters::PARENTS;
 use super::problem::{Problem, accepted};
 use super::reply::{self, Headers, Reply};
-use crate::service::calls;
+use super::tree_node::ItemResult;
+use crate::calls;
 use bytes::Bytes;
 use dtkv_contract::v1::{self, Code};
 use schemars::JsonSchema;

@@ -2,8 +2,8 @@
 
 use super::problem::Problem;
 use super::routes::Takes;
+use crate::admission::Hold;
 use crate::service::Service;
-use crate::service::admission::Hold;
 use axum::body::{BodyDataStream, HttpBody};
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;

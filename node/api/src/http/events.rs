@@ -1,13 +1,13 @@
 //! Watches as server-sent events. The id of an event is its cursor, which is valid on every node.
 
 use super::exchange::Exchange;
-use super::node::Content;
 use super::parameters::{
     AFTER, CONSISTENCY, COUNT, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP, TEMPORARY, WATCH,
 };
 use super::problem::Problem;
 use super::reply::{self, Headers, Reply};
-use crate::service::plain_watch::{Responses, StateWatch};
+use super::tree_node::Content;
+use crate::watch::plain::{Responses, StateWatch};
 use axum::body::Body;
 use axum::response::Response;
 use dtkv_contract::v1::{self, Code, EventKind, WatchCursor};

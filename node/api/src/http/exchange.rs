@@ -6,12 +6,13 @@ use super::problem::Problem;
 use super::query::{self, Query};
 use super::routes::Route;
 use crate::access::{Need, Pass};
-use crate::service::admission::Hold;
-use crate::service::caller::Caller;
-use crate::service::calls::Call;
-use crate::service::cluster::is_accepted;
-use crate::service::plain_watch::{Plain, Responses};
-use crate::service::{Service, status};
+use crate::admission::Hold;
+use crate::caller::Caller;
+use crate::caller::cluster_id::is_accepted;
+use crate::calls::Call;
+use crate::errors;
+use crate::service::Service;
+use crate::watch::plain::{Plain, Responses};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::request::Parts;
@@ -124,7 +125,7 @@ fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Pr
     let own = service.0.store.cluster_id();
     let wanted = head.headers.get(cluster_id::METADATA).and_then(|id| id.to_str().ok()).unwrap_or_default();
     if !is_accepted(&own, wanted, false) {
-        return Err(status::from_v1(cluster_id::mismatch(&own, wanted)).into());
+        return Err(errors::from_v1(cluster_id::mismatch(&own, wanted)).into());
     }
     Ok(pass)
 }

@@ -1,18 +1,18 @@
 //! Locks. Unlike a gRPC call, a request can wait for its grant: the node keeps its place in the queue.
 
 use super::exchange::Exchange;
-use super::node::Node;
 use super::parameters::{HOLD, WAIT};
 use super::problem::{Problem, accepted};
 use super::query::encode;
 use super::reply::{self, Headers, Reply};
-use super::write::written;
-use super::writer::Owner;
+use super::tree_node::Node;
+use super::write_key::written;
+use super::write_options::Owner;
+use crate::calls::forward::may_retry;
+use crate::calls::scan::ScanRequest;
+use crate::calls::{self, Needs};
 use crate::service::TIMEOUT_MAX;
-use crate::service::calls::{self, Needs};
-use crate::service::forward::may_retry;
-use crate::service::plain_watch::StateWatch;
-use crate::service::scan::ScanRequest;
+use crate::watch::plain::StateWatch;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};

@@ -1,14 +1,14 @@
 //! Everything that one owner has in a group.
 
 use super::exchange::Exchange;
-use super::node::Node;
 use super::parameters::{AFTER, KEYS_ONLY};
 use super::problem::{Problem, accepted};
 use super::query::encode;
 use super::read::{limit, link};
 use super::reply::{self, Headers, Reply};
-use super::writer::Owner;
-use crate::service::calls;
+use super::tree_node::Node;
+use super::write_options::Owner;
+use crate::calls;
 use dtkv_contract::v1;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -3,13 +3,13 @@
 use super::conditions::Conditions;
 use super::events;
 use super::exchange::Exchange;
-use super::node::{self, Node};
 use super::parameters::{AFTER, COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH};
 use super::problem::{Problem, accepted};
 use super::query::encode;
 use super::reply::{self, Headers, Reply};
-use crate::service::calls;
-use crate::service::scan::{ScanRequest, ScanResponse};
+use super::tree_node::{self, Node};
+use crate::calls;
+use crate::calls::scan::{ScanRequest, ScanResponse};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::{self, Code};
@@ -77,7 +77,7 @@ fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u6
         return reply::json(&Found { node: Node::from(&*node), index, lag_ms, page: None });
     }
     let value = node.value.take().unwrap_or_default();
-    reply::typed(if node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value)
+    reply::typed(if tree_node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value)
 }
 
 fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
@@ -85,9 +85,9 @@ fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64
         .with("etag", format_args!("\"{}\"", node.update_index))
         .with("vary", "accept")
         .with("dtkv-index", index)
-        .with("dtkv-kind", node::kind(node))
+        .with("dtkv-kind", tree_node::kind(node))
         .with_any("dtkv-ttl-ms", node.ttl_remaining_ms)
-        .with_any("dtkv-owner", node.owner.as_deref().map(node::hex))
+        .with_any("dtkv-owner", node.owner.as_deref().map(tree_node::hex))
         .with_any("dtkv-lag-ms", lag_ms)
 }
 
@@ -113,7 +113,7 @@ async fn list(exchange: &Exchange) -> Reply {
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
     } else {
-        reply::typed(reply::TEXT, node::lines(&nodes))
+        reply::typed(reply::TEXT, tree_node::lines(&nodes))
     };
     Ok(described(response, &directory, index, lag_ms)
         .with_any("link", next.map(|next| link(exchange, &next))))

@@ -4,8 +4,9 @@ use super::exchange::Exchange;
 use super::parameters::*;
 use super::problem::Problem;
 use super::reply::Reply;
-use super::{batch, cluster, locks, owners, read, txn, write};
-use crate::service::{history, overview};
+use super::{batch, cluster, locks, owners, read, txn, write_key};
+use crate::monitoring::load;
+use crate::monitoring::overview;
 use axum::http::{Method, StatusCode};
 use futures::future::BoxFuture;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -62,16 +63,16 @@ routes! {
         read::get, Takes::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
-        write::put, Takes::Value => write::Written;
+        write_key::put, Takes::Value => write_key::Written;
     /// The same as PUT, for `curl -d`.
     Post: POST "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
-        write::put, Takes::Value => write::Written;
+        write_key::put, Takes::Value => write_key::Written;
     /// Gives a temporary node a new TTL, starting now.
     UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
-        write::renew, Takes::Nothing => write::Written;
+        write_key::renew, Takes::Nothing => write_key::Written;
     /// Removes a value or a directory.
     Remove: DELETE "/v1/groups/{group}/keys/{key}" [RECURSIVE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
-        write::remove, Takes::Nothing => write::Written;
+        write_key::remove, Takes::Nothing => write_key::Written;
 
     /// Reads many nodes at the same index.
     BatchGet: POST "/v1/groups/{group}/batch/get" [CONSISTENCY]
@@ -97,7 +98,7 @@ routes! {
         locks::renew, Takes::Nothing => locks::Grant;
     /// Releases a lock.
     Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER.required(), GUARD, IDEMPOTENCY_KEY]
-        locks::release, Takes::Nothing => write::Written;
+        locks::release, Takes::Nothing => write_key::Written;
 
     /// Lists an owner's temporary nodes and lock entries.
     ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]
@@ -112,7 +113,7 @@ routes! {
     /// Shows the problems, nodes and groups of the cluster.
     Status: GET "/v1/status" [] cluster::status, Takes::Nothing => overview::Status;
     /// Shows the load of the last 15 minutes.
-    History: GET "/v1/history" [NODE] cluster::history, Takes::Nothing => history::Load;
+    History: GET "/v1/history" [NODE] cluster::history, Takes::Nothing => load::Load;
     /// Shows the identity and the rights of the caller.
     WhoAmI: GET "/v1/whoami" [] cluster::who_am_i, Takes::Nothing => cluster::Identity;
     /// Shows the limits for requests.

@@ -2,11 +2,11 @@
 
 use super::exchange::Exchange;
 use super::input::{self, bounded};
-use super::node::ItemResult;
 use super::problem::{Problem, accepted};
 use super::query::milliseconds;
 use super::reply::{self, Headers, Reply};
-use crate::service::calls;
+use super::tree_node::ItemResult;
+use crate::calls;
 use dtkv_contract::v1::compare::Target;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};

@@ -3,8 +3,8 @@
 use super::exchange::Exchange;
 use super::parameters::{GUARD, IDEMPOTENCY_KEY, OWNER};
 use super::problem::Problem;
-use crate::service::caller::Caller;
-use crate::service::calls::Call;
+use crate::caller::Caller;
+use crate::calls::Call;
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -28,7 +28,7 @@ impl Owner {
     }
 
     pub fn text(self) -> String {
-        super::node::hex(&self.0)
+        super::tree_node::hex(&self.0)
     }
 }
 

@@ -33,7 +33,7 @@ const COLUMNS: [Column; 13] = [
 ];
 
 /// Entries that the slowest member of the group is missing, as the leader sees it; 0 on other replicas.
-pub(super) fn lag(status: &GroupStatus) -> u64 {
+pub(crate) fn lag(status: &GroupStatus) -> u64 {
     let lags = status.peers.iter().map(|peer| status.last_index.saturating_sub(peer.match_index));
     lags.max().unwrap_or(0)
 }

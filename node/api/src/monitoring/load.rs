@@ -1,11 +1,8 @@
 //! The load of the last 15 minutes. Each node keeps its own in memory, and the node that a client asks adds them up.
 
-mod tally;
-
-pub(super) use tally::Tally;
-
+use crate::admission::Access;
+use crate::metrics::tally::Sum;
 use crate::service::Service;
-use crate::service::admission::Access;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -15,7 +12,6 @@ use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
-use tally::Sum;
 
 /// Under this name, nodes ask each other for their [`Samples`].
 pub const METHOD: &str = "History";
@@ -122,7 +118,7 @@ impl Service {
     }
 
     /// The load of one node, or of all that respond.
-    pub(super) async fn load(&self, only: Option<NodeId>) -> Result<Load, Failure> {
+    pub(crate) async fn load(&self, only: Option<NodeId>) -> Result<Load, Failure> {
         let of = async |node: NodeId| -> Result<_, Failure> {
             let is_own = node == self.0.store.node_id();
             let samples = if is_own { self.0.history.samples() } else { self.ask_node(node, METHOD).await? };
@@ -188,6 +184,7 @@ impl Interval {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::tally::Tally;
 
     fn sample(age_ms: u64, writes: u32, seconds: f64) -> Sample {
         let tally = Tally::default();

@@ -7,8 +7,8 @@ mod problems;
 #[cfg(test)]
 mod tests;
 
+use crate::monitoring::statuses;
 use crate::service::Service;
-use crate::service::admin::statuses;
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -137,7 +137,7 @@ impl NodeStatus {
 }
 
 impl Service {
-    pub(super) fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> Report {
         let (store, memory_bytes) = (&self.0.store, self.0.memory.bytes());
         Report {
             identity: v1::IdentityResponse { memory_bytes, problems: self.problems(), ..store.identity() },
@@ -147,7 +147,7 @@ impl Service {
     }
 
     /// A recent [`Status`], as JSON.
-    pub(super) async fn overview(&self) -> Bytes {
+    pub(crate) async fn overview(&self) -> Bytes {
         let mut last = self.0.overview.0[self.1 as usize].lock().await;
         if let Some((_, json)) = last.as_ref().filter(|(made, _)| made.elapsed() < AGE_MAX) {
             return json.clone();

@@ -1,6 +1,6 @@
 //! The status page: the state of this node at a glance, as JSON and as HTML.
 
-use crate::service::group_gauges;
+use crate::monitoring::group_gauges;
 use dtkv_client::text::integrity;
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, NodeStatus, Role};
 use serde::Serialize;

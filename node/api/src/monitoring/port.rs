@@ -1,9 +1,9 @@
-//! The HTTP port: metrics and probes for machines, the status page for people.
+//! The monitoring port (`listen.http`): metrics, probes and the status page.
 
+use crate::monitoring::group_gauges::GroupGauges;
+use crate::monitoring::page::Page;
+use crate::monitoring::statuses;
 use crate::service::Service;
-use crate::service::admin::statuses;
-use crate::service::group_gauges::GroupGauges;
-use crate::service::page::Page;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,20 +15,25 @@ use dtkv_node_net::accept::Port;
 use prometheus::Registry;
 use std::sync::Arc;
 
-/// Serves the HTTP port.
-pub struct Http {
+/// Serves the monitoring port.
+pub struct MonitoringPort {
     service: Service,
     registry: Registry,
     groups: GroupGauges,
     notices: Vec<String>,
 }
 
-type Shared = State<Arc<Http>>;
+type Shared = State<Arc<MonitoringPort>>;
 
-impl Http {
+impl MonitoringPort {
     /// `notices` are warnings for the status page.
-    pub fn new(service: Service, registry: Registry, groups: GroupGauges, notices: Vec<String>) -> Http {
-        Http { service, registry, groups, notices }
+    pub fn new(
+        service: Service,
+        registry: Registry,
+        groups: GroupGauges,
+        notices: Vec<String>,
+    ) -> MonitoringPort {
+        MonitoringPort { service, registry, groups, notices }
     }
 
     /// All routes of the port.
@@ -68,37 +73,37 @@ fn typed(content_type: &'static str) -> [(HeaderName, &'static str); 2] {
     [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-store")]
 }
 
-async fn page(State(http): Shared) -> impl IntoResponse {
+async fn page(State(port): Shared) -> impl IntoResponse {
     // The page is a single file and loads nothing from elsewhere.
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
                   frame-ancestors 'none'";
-    ([(CONTENT_SECURITY_POLICY, policy)], typed("text/html; charset=utf-8"), http.view().html())
+    ([(CONTENT_SECURITY_POLICY, policy)], typed("text/html; charset=utf-8"), port.view().html())
 }
 
-async fn status_json(State(http): Shared) -> impl IntoResponse {
-    (typed("application/json"), serde_json::to_string_pretty(&http.view()).unwrap_or_default())
+async fn status_json(State(port): Shared) -> impl IntoResponse {
+    (typed("application/json"), serde_json::to_string_pretty(&port.view()).unwrap_or_default())
 }
 
-async fn metrics(State(http): Shared) -> impl IntoResponse {
-    let service = &http.service.0;
+async fn metrics(State(port): Shared) -> impl IntoResponse {
+    let service = &port.service.0;
     service.metrics.inflight_bytes.set(service.budget.used() as i64);
     let (identity, groups) = (service.store.identity(), statuses(&service.store));
-    let text = http.groups.scrape(&identity, &groups, || telemetry::render(&http.registry));
+    let text = port.groups.scrape(&identity, &groups, || telemetry::render(&port.registry));
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
 }
 
-async fn ready(State(http): Shared) -> impl IntoResponse {
-    if http.service.is_ready() {
+async fn ready(State(port): Shared) -> impl IntoResponse {
+    if port.service.is_ready() {
         // A node whose disk or memory is nearly full still serves reads and removes, so it stays ready.
-        let space = http.service.0.store.check_space().err();
+        let space = port.service.0.store.check_space().err();
         let warning = space.map_or_else(String::new, |failure| format!("warning: {}\n", failure.message));
         return (StatusCode::OK, format!("ready\n{warning}"));
     }
-    let waiting = statuses(&http.service.0.store).into_iter().filter(|status| !status.ready);
+    let waiting = statuses(&port.service.0.store).into_iter().filter(|status| !status.ready);
     let waiting: Vec<String> = waiting.map(|status| format!("g{}", status.group_id)).take(20).collect();
-    let why = if let Some(file) = http.service.awaited_file() {
+    let why = if let Some(file) = port.service.awaited_file() {
         format!("waiting for {file}")
-    } else if http.service.0.store.is_disk_stalled() {
+    } else if port.service.0.store.is_disk_stalled() {
         "the disk is stalled".to_owned()
     } else if waiting.is_empty() {
         "stopping".to_owned()

@@ -3,10 +3,10 @@
 //! Requests other than gRPC go to `web`.
 
 use crate::access::Need;
+use crate::caller::Caller;
+use crate::calls::rights::{self, Row};
+use crate::errors::{self, Details};
 use crate::service::Service;
-use crate::service::caller::Caller;
-use crate::service::rights::{self, Row};
-use crate::service::status::{self, Details};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{Request, Response};
 use dtkv_contract::v1::failure::Reason;
@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 
 /// The gate in front of the services of a port.
 #[derive(Clone)]
-pub(super) struct Gate<S> {
+pub(crate) struct Gate<S> {
     pub service: Service,
     pub routes: S,
     /// The connections are beyond the limit.
@@ -61,7 +61,7 @@ where
         if let (Err(failure), "ListNodes" | "ListGroups", Details::FailureAlone) =
             (&admitted, name, caller.details)
         {
-            let bare = Status::new(status::code(failure.reason), &failure.message).into_http();
+            let bare = Status::new(errors::code(failure.reason), &failure.message).into_http();
             return Box::pin(async { Ok(bare) });
         }
         let call = admitted.map(|()| self.routes.call(request));
@@ -133,7 +133,7 @@ impl Service {
     }
 
     /// The failure for a request message that tonic could not read.
-    pub(super) fn unreadable(&self, status: &Status) -> Failure {
+    pub(crate) fn unreadable(&self, status: &Status) -> Failure {
         Failure::invalid(match status.code() {
             Code::OutOfRange | Code::ResourceExhausted => format!(
                 "the request is larger than the limit of {} bytes (limits.request_bytes_max); send less at a time",

@@ -1,8 +1,12 @@
 //! Answers the calls that peers forward to this node.
 
-use crate::service::audience::Audience;
-use crate::service::plain_watch::{Plain, StateWatch};
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX, calls, history, overview, status};
+use crate::caller::audience::Audience;
+use crate::calls;
+use crate::errors;
+use crate::monitoring::load;
+use crate::monitoring::overview;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
+use crate::watch::plain::{Plain, StateWatch};
 use dtkv_contract::v1::WatchEventsRequest;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -14,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Service {
-    pub(in crate::service) fn answer_peers(&self) {
+    pub(crate) fn answer_peers(&self) {
         // The service owns the transport.
         let service = Arc::downgrade(&self.0);
         self.0.transport.set_forward_handler(Arc::new(move |message, reply| {
@@ -34,7 +38,7 @@ impl Service {
         };
         // The peer adds the address of the leader that its client can reach.
         let body = answer.unwrap_or_else(|failure| {
-            Body::ForwardedFailure(status::to_v1(failure, |_| None).encode_to_vec().into())
+            Body::ForwardedFailure(errors::to_v1(failure, |_| None).encode_to_vec().into())
         });
         // While answers wait for a slow peer, the budget refuses new calls.
         let _hold = self.0.budget.force(body.encoded_len() + REQUEST_OVERHEAD_BYTES);
@@ -51,7 +55,7 @@ impl Service {
                 self.watch_once::<WatchEventsRequest>(&call.identity, request, timeout).await
             }
             overview::METHOD => Ok(self.report().encode_to_vec()),
-            history::METHOD => Ok(self.0.history.samples().encode_to_vec()),
+            load::METHOD => Ok(self.0.history.samples().encode_to_vec()),
             method => {
                 let once = call.once[..].try_into().ok();
                 calls::answer_encoded(

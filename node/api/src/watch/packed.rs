@@ -2,8 +2,10 @@
 //! when the connection asks for them.
 
 use crate::access::{Need, Pass};
-use crate::service::caller::Caller;
-use crate::service::{Service, admission, status};
+use crate::admission;
+use crate::caller::Caller;
+use crate::errors;
+use crate::service::Service;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -100,7 +102,7 @@ impl Drop for Deliveries {
 
 impl Service {
     /// Starts reading a stream. It ends when the client has finished or is gone, and when the node stops.
-    pub(super) fn open_watches(
+    pub(crate) fn open_watches(
         &self,
         caller: Caller,
         pass: Pass,
@@ -139,7 +141,7 @@ impl Service {
         }
     }
 
-    pub(super) fn new_outbox(&self) -> Arc<Outbox> {
+    pub(crate) fn new_outbox(&self) -> Arc<Outbox> {
         let limits = &self.0.options.watch;
         Outbox::new(OutboxOptions {
             window_bytes: limits.window_bytes,
@@ -153,7 +155,7 @@ impl Service {
     fn judge_again(&self, pass: &mut Pass, outbox: &Arc<Outbox>) -> Result<(), Failure> {
         if pass.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) {
             outbox.forbid(|group, key| {
-                Some(status::to_v1(pass.require(group.0, Need::Read(key)).err()?, |_| None))
+                Some(errors::to_v1(pass.require(group.0, Need::Read(key)).err()?, |_| None))
             });
         }
         Ok(())
@@ -194,7 +196,7 @@ impl Service {
         }
     }
 
-    pub(super) fn create_watch(
+    pub(crate) fn create_watch(
         &self,
         group: &Group,
         create: &v1::WatchCreate,
@@ -212,7 +214,7 @@ impl Service {
 }
 
 /// A replica without a leader may miss changes.
-pub(super) fn check_ready(group: &Group) -> Result<(), Failure> {
+pub(crate) fn check_ready(group: &Group) -> Result<(), Failure> {
     if group.is_ready() {
         return Ok(());
     }
@@ -240,7 +242,7 @@ fn checked(create: &v1::WatchCreate) -> Result<WatchRequest, Failure> {
     })
 }
 
-pub(super) fn check_kinds(kinds: &[i32]) -> Result<Vec<v1::EventKind>, Failure> {
+pub(crate) fn check_kinds(kinds: &[i32]) -> Result<Vec<v1::EventKind>, Failure> {
     let kind = |kind: &i32| match v1::EventKind::try_from(*kind) {
         Ok(kind) if kind != v1::EventKind::EventUnspecified => Ok(kind),
         _ => Err(Failure::invalid(format!("unknown kind of event {kind}; this node supports 1 to 4"))

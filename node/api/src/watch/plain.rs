@@ -10,13 +10,12 @@ mod feed;
 mod permit;
 mod state;
 
-pub(super) use state::StateWatch;
+pub(crate) use state::StateWatch;
 
 use crate::access::Pass;
-use crate::service::caller::{Caller, Forwarding};
-use crate::service::calls::{self, Needs};
-use crate::service::forward::{Hop, Route, Target, may_retry};
-use crate::service::kv::Answers;
+use crate::caller::{Caller, Forwarding};
+use crate::calls::forward::{Hop, Route, Target, may_retry};
+use crate::calls::{self, Needs};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
@@ -25,17 +24,16 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_raft::group::Group;
 use feed::{Changes, Feed};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use permit::Permit;
 use prost::Message;
 use std::time::{Duration, Instant};
-use tonic::{Request, Response};
 
 /// The responses of a watch. The first one is ready at once.
-pub(super) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
+pub(crate) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
 
 /// The request of a plain watch.
-pub(super) trait Plain: Message + Default + 'static {
+pub(crate) trait Plain: Message + Default + 'static {
     /// The name of its call in the contract.
     const METHOD: &str;
     type Response: Message + Default;
@@ -74,15 +72,8 @@ struct Watcher<W> {
 }
 
 impl Service {
-    pub(super) async fn open_plain_watch<W: Plain>(&self, request: Request<W>) -> Answers<W::Response> {
-        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
-        let status = move |failure| service.status(caller, failure);
-        let responses = self.plain_watch(caller, pass, request.into_inner()).await.map_err(&status)?;
-        Ok(Response::new(responses.map_err(status).boxed()))
-    }
-
     /// Opens a stream. It ends when the client is gone, when the node stops, and when no replica can serve it.
-    pub(super) async fn plain_watch<W: Plain>(
+    pub(crate) async fn plain_watch<W: Plain>(
         &self,
         caller: Caller,
         pass: Pass,
@@ -100,7 +91,7 @@ impl Service {
     }
 
     /// The next response to a request that a peer has forwarded.
-    pub(super) async fn watch_once<W: Plain>(
+    pub(crate) async fn watch_once<W: Plain>(
         &self,
         identity: &str,
         request: Bytes,

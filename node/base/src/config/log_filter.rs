@@ -103,7 +103,10 @@ fn current_name(target: &str) -> String {
     let module = path.split([':', '[']).next().unwrap_or(path);
     match MOVED.iter().find(|(_, modules)| modules.contains(&module)) {
         Some((prefix, _)) => format!("{prefix}{path}"),
-        None if module == "service" => format!("dtkv_node_api{}", &path[module.len()..]),
+        // Its modules have other names now, so a filter for any of them applies to all.
+        None if module == "service" => {
+            format!("dtkv_node_api{}", path.find('[').map_or("", |span| &path[span..]))
+        }
         None => target.to_owned(),
     }
 }
@@ -127,6 +130,8 @@ mod tests {
             ("info, dtkv_node::group=Warning", "info,dtkv_node_raft::group=warn"),
             ("dtkv_node::engine::commit=off", "dtkv_node_engine::commit=off"),
             ("dtkv_node::service=warn,dtkv_node::dev=off", "dtkv_node_api=warn,dtkv_node::dev=off"),
+            ("dtkv_node::service::web=off", "dtkv_node_api=off"),
+            ("dtkv_node::service::kv[call{id=1}]=warn", "dtkv_node_api[call{id=1}]=warn"),
             ("warn,h2", "warn,h2=info"),
             ("dtkv_node", "dtkv_node=info"),
             ("info,[request{id=1}]=warn", "info,[request{id=1}]=warn"),

@@ -1,5 +1,5 @@
 use super::*;
-use crate::service::admission::{Checked, check};
+use crate::admission::{Checked, check};
 use dtkv_contract::limits::{KEY_BYTES_MAX, LOCK_KEY_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use dtkv_contract::v1::failure::Reason;
 

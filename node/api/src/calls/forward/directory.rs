@@ -109,7 +109,7 @@ impl Service {
     }
 
     /// Asks every node, including this one, for its replica of a group.
-    pub(in crate::service) fn survey(
+    pub(crate) fn survey(
         &self,
         group: GroupId,
     ) -> impl Stream<Item = (NodeId, Result<pb::ReplicaState, Failure>)> + Unpin {
@@ -133,7 +133,7 @@ impl Service {
         futures::stream::iter([(me, self.replica_state(group))]).chain(peers)
     }
 
-    pub(super) fn replica_state(&self, group: GroupId) -> Result<pb::ReplicaState, Failure> {
+    pub(crate) fn replica_state(&self, group: GroupId) -> Result<pb::ReplicaState, Failure> {
         let replica = self.0.store.group(group)?;
         Ok(pb::ReplicaState {
             leader_id: replica.leader().map_or(0, |leader| leader.0),

@@ -1,7 +1,7 @@
 //! Chooses the node for each attempt of a call, and decides whether there may be another attempt.
 
-use crate::service::caller::{Caller, Forwarding};
-use crate::service::calls::Needs;
+use crate::caller::{Caller, Forwarding};
+use crate::calls::Needs;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -23,7 +23,7 @@ pub enum Target {
 }
 
 /// The attempts of one call.
-pub(in crate::service) struct Route<'a> {
+pub(crate) struct Route<'a> {
     service: &'a Service,
     caller: Caller,
     group: GroupId,
@@ -35,7 +35,7 @@ pub(in crate::service) struct Route<'a> {
 }
 
 /// Whether another attempt is both safe and promising. Overload is left to the client, which must slow down.
-pub(in crate::service) fn may_retry(needs: Needs, failure: &Failure) -> bool {
+pub(crate) fn may_retry(needs: Needs, failure: &Failure) -> bool {
     let may_have_happened = needs == Needs::Write && failure.outcome_unknown;
     !may_have_happened
         && matches!(
@@ -129,7 +129,7 @@ impl<'a> Route<'a> {
 }
 
 impl Service {
-    pub(in crate::service) fn target(&self, node: NodeId) -> Target {
+    pub(crate) fn target(&self, node: NodeId) -> Target {
         if node == self.0.store.node_id() { Target::Here } else { Target::Peer(node) }
     }
 }

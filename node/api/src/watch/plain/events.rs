@@ -1,7 +1,7 @@
 //! The messages of `WatchEvents`.
 
 use super::{Changes, Plain, check_keys};
-use crate::service::watch::check_kinds;
+use crate::watch::packed::check_kinds;
 use bytes::Bytes;
 use dtkv_contract::v1::{self, WatchCursor, WatchEventsRequest, WatchEventsResponse};
 use dtkv_node_base::failure::Failure;

@@ -1,9 +1,10 @@
 //! Serves a plain watch from this node's replica, by reading packed watches as a client would.
 
 use super::Plain;
-use crate::service::metrics::Gauged;
-use crate::service::watch::check_ready;
-use crate::service::{Service, status};
+use crate::errors;
+use crate::metrics::Gauged;
+use crate::service::Service;
+use crate::watch::packed::check_ready;
 use bytes::Bytes;
 use dtkv_contract::packed::delivery::{Delivery, deliveries};
 use dtkv_contract::v1::{self, Code};
@@ -100,7 +101,7 @@ impl Drop for Feed {
 fn end(ended: &v1::WatchEnded) -> Result<v1::WatchEnd, Failure> {
     let v1::WatchEnded { code, oldest_index, latest_index, .. } = *ended;
     match &ended.failure {
-        Some(failure) if ended.code() == Code::Success => Err(status::from_v1(failure.clone())),
+        Some(failure) if ended.code() == Code::Success => Err(errors::from_v1(failure.clone())),
         _ => Ok(v1::WatchEnd { code, oldest_index, latest_index }),
     }
 }

@@ -1,0 +1,177 @@
+//! Admits packed operations and passes them to their group. Every read and write of keys comes through here.
+
+use crate::access::{Pass, Writes};
+use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use bytes::Bytes;
+use dtkv_contract::packed::Kind;
+use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::v1::{Code, Consistency};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::Group;
+use dtkv_node_raft::group::propose::WriteFrame;
+use dtkv_node_raft::group::read::ReadFrame;
+use dtkv_node_raft::group::reply::{Answer, Reply};
+use std::time::Instant;
+
+/// Packed operations for one group, as received.
+pub(crate) struct Submission {
+    pub group: GroupId,
+    pub ops: Bytes,
+    pub count: u32,
+    pub access: Access,
+    pub consistency: Consistency,
+    pub deadline: Instant,
+    /// Generation of the group for which the scope's sequence was issued; 0: not known.
+    pub generation: u64,
+    /// The only operation names another client than its scope, which frames must not do; see `caller::Once`.
+    pub has_other_owner: bool,
+}
+
+impl Service {
+    /// Passes operations to their group. `reply` is called exactly once, with the memory reserved for the
+    /// answer. Without a pass, the caller's rights have already been checked.
+    pub(crate) fn submit<F>(&self, submission: Submission, pass: Option<&Pass>, reply: F)
+    where
+        F: FnOnce(Result<Answer, Failure>, Option<Hold>) + Send + 'static,
+    {
+        match self.admit(&submission, pass) {
+            Ok((_, group, _, writes)) if is_of_another_group(&submission, &group) => {
+                writes.discard();
+                let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
+                reply(Ok(Answer { results, ..Answer::default() }), None);
+            }
+            Ok((checked, group, hold, writes)) => {
+                let ops = if writes.needs_codes() { submission.ops.clone() } else { Bytes::new() };
+                pass_to_group(submission, checked, &group, hold, move |answer, hold| {
+                    let codes =
+                        || answer.iter().flat_map(|answer| admission::codes(&ops, &answer.results)).collect();
+                    writes.record(answer.as_ref().map(|answer| answer.index), codes);
+                    reply(answer, hold);
+                });
+            }
+            Err(failure) => reply(Err(failure), None),
+        }
+    }
+
+    fn admit(
+        &self,
+        submission: &Submission,
+        pass: Option<&Pass>,
+    ) -> Result<(Checked, Group, Hold, Writes), Failure> {
+        let Submission { ref ops, count, access, .. } = *submission;
+        let group = self.0.store.group(submission.group)?;
+        let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
+        let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
+        // Rights come first, because a refusal for its cost shows the caller something of the values that it names.
+        if let Some(pass) = pass {
+            let (scope, covered) = scope::take(ops, count)?;
+            let forbidden;
+            (writes, forbidden) =
+                pass.check_frame(submission.group.0, scope, covered, count, access == Access::Read)?;
+            if !forbidden.is_empty() {
+                checked = Checked::Partly(admission::split(covered, scope, access, &forbidden));
+            }
+        }
+        match self.reserve(submission, &checked, &group) {
+            Ok(hold) => Ok((checked, group, hold, writes)),
+            Err(failure) => {
+                writes.discard();
+                Err(failure)
+            }
+        }
+    }
+
+    /// Reserves memory for a request, and for what its writes will probably create and read.
+    fn reserve(&self, submission: &Submission, checked: &Checked, group: &Group) -> Result<Hold, Failure> {
+        let bytes = submission.ops.len() + REQUEST_OVERHEAD_BYTES;
+        if submission.access == Access::Read {
+            return self.0.budget.take(bytes);
+        }
+        let proceeding = match checked {
+            Checked::All => &submission.ops,
+            Checked::Partly(partly) => &partly.ops,
+        };
+        let expected = cost::check(proceeding, group, self.0.engine.format())?;
+        let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;
+        cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
+        self.check_disk(&submission.ops)?;
+        Ok(hold)
+    }
+
+    /// Refuses writes while too much data waits for the disk, and writes that grow the data while the disk or
+    /// the memory is nearly full.
+    pub(crate) fn check_disk(&self, ops: &[u8]) -> Result<(), Failure> {
+        if self.0.store.is_full() && admission::grows(ops) {
+            self.0.store.check_space()?;
+        }
+        let (waiting, limit) = (self.0.engine.queue_bytes(), self.0.options.queue_bytes_max);
+        if waiting <= limit {
+            return Ok(());
+        }
+        let message = format!("{waiting} bytes wait for the disk of this node, the limit is {limit}");
+        Err(Failure::overloaded(message, admission::RETRY_AFTER_MS))
+    }
+
+    /// Like `submit`, for callers that wait.
+    pub(super) async fn ask(&self, submission: Submission) -> Result<(Answer, Option<Hold>), Failure> {
+        let (send, receive) = tokio::sync::oneshot::channel();
+        self.submit(submission, None, move |answer, hold| {
+            // The caller may be gone.
+            let _ = send.send(answer.map(|answer| (answer, hold)));
+        });
+        let dropped = || Failure::internal("the request was dropped without an answer").unknown();
+        receive.await.unwrap_or_else(|_| Err(dropped()))
+    }
+}
+
+/// The failure for a client that is newer than this node and asks for an unknown consistency.
+pub(crate) fn unknown_consistency(number: i32) -> Failure {
+    Failure::invalid(format!(
+        "unknown consistency {number}; this node supports 0 (linearizable) to 2 (stale)"
+    ))
+    .in_field("consistency")
+}
+
+/// Whether the sequence in the scope belongs to a destroyed group. It is then no longer known what became of
+/// the write.
+fn is_of_another_group(submission: &Submission, group: &Group) -> bool {
+    let is_other = submission.generation != 0 && submission.generation != group.generation();
+    is_other && submission.ops.first() == Some(&(Kind::Scope as u8))
+}
+
+fn pass_to_group<F>(submission: Submission, checked: Checked, group: &Group, hold: Hold, reply: F)
+where
+    F: FnOnce(Result<Answer, Failure>, Option<Hold>) + Send + 'static,
+{
+    let Submission { ops, count, access, consistency, deadline, .. } = submission;
+    let give = move |answer: Result<Answer, Failure>| {
+        let mut hold = hold;
+        let answer = answer.and_then(|answer| {
+            hold.check_room(answer.results.len(), access)?;
+            hold.grow(answer.results.len());
+            Ok(answer)
+        });
+        reply(answer, Some(hold));
+    };
+    let (ops, count, reply): (Bytes, u32, Reply) = match checked {
+        Checked::All => (ops, count, Box::new(give)),
+        Checked::Partly(partly) if partly.count == 0 => return give(spliced(&partly, Answer::default())),
+        Checked::Partly(partly) => {
+            let (ops, count) = (partly.ops.clone(), partly.count);
+            (ops, count, Box::new(move |answer| give(answer.and_then(|answer| spliced(&partly, answer)))))
+        }
+    };
+    match access {
+        Access::Write => group.propose(WriteFrame { ops, count, deadline, reply }),
+        Access::Read => group.read(ReadFrame { ops, count, consistency, deadline, reply }),
+    }
+}
+
+fn spliced(partly: &Partly, answer: Answer) -> Result<Answer, Failure> {
+    match partly.splice(&answer.results) {
+        Ok(results) => Ok(Answer { results, ..answer }),
+        Err(malformed) => Err(Failure::internal(malformed.to_string()).unknown()),
+    }
+}

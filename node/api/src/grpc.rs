@@ -1,0 +1,9 @@
+//! The gRPC services. They only decode, delegate and convert.
+
+pub mod admin;
+pub mod health;
+pub mod kv;
+pub mod pipe;
+pub(crate) mod reflection;
+
+type CallResult<A> = Result<tonic::Response<A>, tonic::Status>;

@@ -1,0 +1,5 @@
+//! Serves watches: `packed` to the Rust client, and `plain` to other languages and the HTTP API. Both read from an
+//! outbox of `dtkv_node_machine::watch`.
+
+pub mod packed;
+pub(crate) mod plain;
