@@ -1,5 +1,6 @@
-//! Dashboards and alerts of users find the operator's metrics in every later release.
+//! Dashboards and alerts of users find the operator's metrics in every later release, and a page lists them.
 
+use dtkv_checker::reference;
 use dtkv_checker::released::{check, metrics};
 use dtkv_operator::metrics::Metrics;
 
@@ -19,4 +20,8 @@ fn the_operator_has_the_metrics_that_it_had() {
     all.nodes("namespace", "cluster", "state", 1);
     let text = String::from_utf8(all.render()).expect("text");
     check("operator-metrics", &metrics(&text), |_| false).expect("the released metrics");
+    let clusters =
+        ["dtkv_operator_condition", "dtkv_operator_groups", "dtkv_operator_nodes", "dtkv_operator_last_"];
+    let tables = reference::metrics(&text, &[("Clusters", &clusters), ("The operator itself", &[""])]);
+    reference::check("operator/docs/reference/metrics.md", &tables).expect("the page of metrics");
 }

@@ -12,8 +12,9 @@
 //! ([`locks`]) and writes that must happen exactly once ([`once`]). They report violations as a broken
 //! [`promise`](mod@promise).
 //!
-//! Tests of all crates [`wait`] for conditions here, and [`leftover`] stops the nodes that a test leaves behind. Two
-//! modules check the code itself: [`released`] keeps what users rely on, and [`layers`] keeps crates acyclic.
+//! Tests of all crates [`wait`] for conditions here, and [`leftover`] stops the nodes that a test leaves behind. Three
+//! modules check the project itself: [`released`] keeps what users rely on, [`reference`](mod@reference) keeps pages up
+//! to date, and [`layers`] keeps crates acyclic.
 
 pub mod events;
 pub mod expiry;
@@ -26,6 +27,7 @@ pub mod order;
 pub mod planted;
 pub mod promise;
 pub mod provenance;
+pub mod reference;
 pub mod released;
 pub mod search;
 pub mod seeds;

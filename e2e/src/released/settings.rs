@@ -1,29 +1,63 @@
-//! The settings of nodes.
+//! The settings of nodes, as `dtkv-node config --print-default` prints them.
 
 use crate::cluster::place;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// Every setting, like `node.id`, as `dtkv-node` prints them.
+/// A section of the configuration file.
+#[derive(Debug)]
+pub struct Section {
+    /// Like `node`.
+    pub name: String,
+    /// What its settings are about.
+    pub meaning: String,
+    /// In the order of the file.
+    pub settings: Vec<Setting>,
+}
+
+/// A setting.
+#[derive(Debug)]
+pub struct Setting {
+    /// With its section, like `node.id`.
+    pub name: String,
+    /// In TOML; empty if there is none.
+    pub default: String,
+    /// Its documentation.
+    pub meaning: String,
+}
+
+/// All sections with their settings.
 ///
 /// # Errors
-/// When it does not print them.
-pub fn settings() -> Result<BTreeSet<String>> {
+/// When `dtkv-node` does not print them.
+pub fn sections() -> Result<Vec<Section>> {
     let output = Command::new(place::program("dtkv-node")?).args(["config", "--print-default"]).output()?;
     let text = String::from_utf8(output.stdout).context("the default file is text")?;
-    let mut section = "";
-    let mut all = BTreeSet::new();
+    let mut sections: Vec<Section> = Vec::new();
+    let mut comment = Vec::new();
     for line in text.lines() {
+        if let Some(text) = line.strip_prefix("# ") {
+            comment.push(text);
+            continue;
+        }
+        let meaning = std::mem::take(&mut comment).join(" ");
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            section = name;
-        } else if let Some((key, _)) = line.strip_prefix('#').and_then(|rest| rest.split_once(" =")) {
-            // Explanations can have an equals sign, too.
-            if !key.contains(' ') {
-                all.insert(format!("{section}.{key}"));
-            }
+            sections.push(Section { name: name.to_owned(), meaning, settings: Vec::new() });
+        } else if let Some((key, default)) = line.strip_prefix('#').and_then(|rest| rest.split_once(" =")) {
+            let section = sections.last_mut().context("a setting outside of a section")?;
+            let name = format!("{}.{key}", section.name);
+            section.settings.push(Setting { name, default: default.trim().to_owned(), meaning });
         }
     }
-    ensure!(all.len() > 30, "only {} settings were found", all.len());
-    Ok(all)
+    ensure!(sections.len() > 5, "only {} sections were found", sections.len());
+    Ok(sections)
+}
+
+/// The name of every setting, like `node.id`.
+///
+/// # Errors
+/// As [`sections`].
+pub fn settings() -> Result<BTreeSet<String>> {
+    Ok(sections()?.into_iter().flat_map(|section| section.settings).map(|setting| setting.name).collect())
 }

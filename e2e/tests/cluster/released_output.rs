@@ -1,12 +1,13 @@
 //! What scripts and dashboards of users read: the JSON that `dtkv` prints, and the metrics of nodes.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_e2e::checker::reference;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, wait_until};
 use dtkv_e2e::contract::{Call, Pipe};
 use dtkv_e2e::released::{Fields, check, metrics};
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::net::TcpStream;
 
 const OWNER: &str = "000102030405060708090a0b0c0d0e0f";
 /// Temporary, for a long time.
@@ -56,6 +57,17 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     ("watch", &[&["d", "-E", "--from", "1", "-n", "1"]], ""),
 ];
 
+/// The sections of the page of metrics, with the prefixes of their metrics.
+const SECTIONS: &[(&str, &[&str])] = &[
+    ("Node and process", &["dtkv_node_", "dtkv_memory_", "dtkv_process_"]),
+    ("Requests of clients", &["dtkv_service_"]),
+    ("Groups", &["dtkv_group_"]),
+    ("Watches", &["dtkv_watch_"]),
+    ("Disk", &["dtkv_engine_"]),
+    ("Traffic between nodes", &["dtkv_transport_"]),
+    ("Connections and security", &[""]),
+];
+
 /// Runs a command, and adds the fields of all objects that it prints.
 async fn print(
     cluster: &Cluster,
@@ -73,12 +85,38 @@ async fn print(
 }
 
 /// The metrics of every node that runs.
-async fn all_metrics(cluster: &Cluster) -> Result<BTreeSet<String>> {
-    let mut all = BTreeSet::new();
+async fn all_metrics(cluster: &Cluster) -> Result<String> {
+    let mut all = String::new();
     for node in cluster.running() {
-        all.extend(metrics(&http_get(&cluster.node(node).http_address(), "/metrics").await?.1));
+        all += &http_get(&cluster.node(node).http_address(), "/metrics").await?.1;
     }
     Ok(all)
+}
+
+/// Causes the first event of the metrics that appear only with it.
+async fn use_every_metric(cluster: &mut Cluster) -> Result<()> {
+    let get = Call::Get { key: String::new() };
+    let refused = Pipe::open(cluster.kv(1).await?).await?.call(99, &get).await?;
+    ensure!(refused.is_some_and(|answer| answer.is_err()), "there is no group 99");
+    drop(TcpStream::connect(cluster.node(1).client_address()).await?);
+    cluster.node(3).wipe()?;
+    cluster.restart(3).await?;
+    let patience = Duration::from_secs(30);
+    wait_until("a node without a disk to refuse the others", patience, async || {
+        Ok(Ok::<_, ()>(cluster.metric(3, "dtkv_transport_refused_hellos_total").await?))
+    })
+    .await?;
+    wait_until("a closed connection to be counted", patience, async || {
+        Ok(Ok::<_, ()>(cluster.metric(1, "dtkv_handshakes_refused_total").await?))
+    })
+    .await?;
+    wait_until("a follower to forward an HTTP request", patience, async || {
+        let follower = if cluster.leader(1).await? == 1 { 2 } else { 1 };
+        http_get(&cluster.node(follower).client_address(), "/v1/groups/1/keys/d.a").await?;
+        Ok(Ok::<_, ()>(cluster.metric(follower, "dtkv_service_forwarded_total").await?))
+    })
+    .await?;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -114,16 +152,9 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     }
     check("dtkv-json", fields.lines(), |line| fields.may_have(line))?;
 
-    // Two metrics begin with a refusal: of a frame for no group, and of other nodes by one that has lost its disk.
-    let get = Call::Get { key: String::new() };
-    let refused = Pipe::open(cluster.kv(1).await?).await?.call(99, &get).await?;
-    ensure!(refused.is_some_and(|answer| answer.is_err()), "there is no group 99");
-    cluster.node(3).wipe()?;
-    cluster.restart(3).await?;
-    wait_until("a node without a disk to refuse the others", Duration::from_secs(30), async || {
-        Ok(Ok::<_, ()>(cluster.metric(3, "dtkv_transport_refused_hellos_total").await?))
-    })
-    .await?;
-    check("node-metrics", &all_metrics(&cluster).await?, |_| false)?;
+    use_every_metric(&mut cluster).await?;
+    let served = all_metrics(&cluster).await?;
+    check("node-metrics", &metrics(&served), |_| false)?;
+    reference::check("node/docs/reference/metrics.md", &reference::metrics(&served, SECTIONS))?;
     cluster.finish()
 }

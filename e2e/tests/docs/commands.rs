@@ -1,9 +1,8 @@
 //! Commands in code blocks and between backquotes: each must be one that its program would accept.
 
 use super::pages::{self, Page};
-use anyhow::{Context, Result};
-use dtkv_e2e::cluster::place;
-use std::process::Command;
+use anyhow::Result;
+use dtkv_e2e::released::Help;
 
 /// How pages call a program, and its name.
 const PROGRAMS: [(&[&str], &str); 4] = [
@@ -72,16 +71,15 @@ fn shell(page: &Page) -> Vec<(usize, String)> {
     found
 }
 
-/// With `--help` behind it a command is read, but not carried out.
+/// Why the program would refuse these arguments, if it would.
 fn fault(program: &str, arguments: &[String]) -> Result<Option<String>> {
     // A word in capitals in place of the subcommand stands for any.
     if arguments.first().is_some_and(|word| word.chars().all(|c| !c.is_lowercase()) && !word.starts_with('-'))
     {
         return Ok(None);
     }
-    let mut command = Command::new(place::program(program)?);
-    command.args(arguments.iter().filter(|word| *word != "…")).arg("--help");
-    let output = command.output().with_context(|| format!("run {program}"))?;
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).filter(|word| *word != "…").collect();
+    let output = Help::run(program, &arguments)?;
     let says = || String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_owned();
     Ok((!output.status.success()).then(says))
 }
@@ -102,6 +100,17 @@ fn commands_are_accepted() -> Result<()> {
     }
     assert!(faults.is_empty(), "commands that are not accepted:\n{}", faults.join("\n"));
     assert!(checked > 50, "only {checked} commands were found");
+    Ok(())
+}
+
+#[test]
+fn the_systemd_unit_starts_a_node() -> Result<()> {
+    let unit = include_str!("../../../node/docs/dtkv-node.service");
+    let line =
+        unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/")).expect("ExecStart");
+    let words = commands(line).concat();
+    let (program, arguments) = call(&words).expect("a program of ours");
+    assert_eq!((program, fault(program, arguments)?), ("dtkv-node", None));
     Ok(())
 }
 

@@ -22,27 +22,32 @@ pub struct Line {
     pub block: Option<String>,
 }
 
+/// The repository.
+pub fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
 /// Every page that people read.
 pub fn all() -> Result<Vec<Page>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut paths = Vec::new();
-    find(&root, &mut paths)?;
-    ensure!(paths.len() > 10, "only {} pages below {}", paths.len(), root.display());
+    let paths = files("", "md")?;
+    ensure!(paths.len() > 10, "only {} pages below {}", paths.len(), root().display());
     paths.into_iter().map(read).collect()
 }
 
-fn find(directory: &Path, pages: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(directory).with_context(|| format!("read {}", directory.display()))? {
+/// The files with this extension in a folder of the repository and below it.
+pub fn files(folder: impl AsRef<Path>, extension: &str) -> Result<Vec<PathBuf>> {
+    let (directory, mut found) = (root().join(folder), Vec::new());
+    for entry in fs::read_dir(&directory).with_context(|| format!("read {}", directory.display()))? {
         let entry = entry?;
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
         let is_ours = !name.starts_with('.') && name != "target" && name != "node_modules";
         if is_ours && entry.file_type()?.is_dir() {
-            find(&path, pages)?;
-        } else if is_ours && name.ends_with(".md") {
-            pages.push(path);
+            found.extend(files(path, extension)?);
+        } else if is_ours && path.extension().is_some_and(|own| own == extension) {
+            found.push(path);
         }
     }
-    Ok(())
+    Ok(found)
 }
 
 fn read(path: PathBuf) -> Result<Page> {

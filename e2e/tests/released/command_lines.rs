@@ -1,21 +1,12 @@
 //! Commands, options, variables and arguments of the programs, as their help texts show them.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use dtkv_client::text::count;
-use dtkv_e2e::cluster::place;
-use dtkv_e2e::released::check;
+use dtkv_e2e::released::{Entry, Help, check};
 use std::collections::BTreeSet;
-use std::process::{Command, Output};
 
 /// Nothing that takes one of several words takes this one.
 const NO_WORD: &str = "%";
-
-/// With `--help` behind it a command is read, but not carried out.
-fn help(program: &str, arguments: &[&str]) -> Result<Output> {
-    let mut command = Command::new(place::program(program)?);
-    command.args(arguments).arg("--help").env_clear();
-    command.output().with_context(|| format!("run {program}"))
-}
 
 fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
     Some(text.split_once(start)?.1.split_once(end)?.0.trim())
@@ -23,67 +14,37 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
 
 /// The words that an option or argument takes, if it does not take any.
 fn words(program: &str, path: &[&str], option: &[&str]) -> Result<Vec<String>> {
-    let refused = String::from_utf8(help(program, &[path, option, &[NO_WORD]].concat())?.stderr)?;
+    let refused = String::from_utf8(Help::run(program, &[path, option, &[NO_WORD]].concat())?.stderr)?;
     let words = between(&refused, "[possible values: ", "]").unwrap_or_default();
     Ok(words.split_terminator(", ").map(str::to_owned).collect())
 }
 
-/// The options in a help text, each with its description in one line.
-fn options(text: &str) -> Vec<String> {
-    let mut all: Vec<String> = Vec::new();
-    let mut is_option = false;
-    for line in text.lines() {
-        let begins = line.starts_with("  -") || line.starts_with("      --");
-        is_option = begins || is_option && (line.is_empty() || line.starts_with("       "));
-        match all.last_mut() {
-            _ if begins => all.push(line.trim().to_owned()),
-            Some(option) if is_option => *option += &format!(" {}", line.trim()),
-            _ => {}
-        }
-    }
-    all
-}
-
 /// How an option is written, in each way: by its names and by its variable. The last name is the long one.
-fn names(option: &str) -> (Vec<&str>, Vec<String>) {
-    let names: Vec<&str> = option.split([' ', ',']).filter(|word| !word.is_empty()).collect();
-    let names = &names[..names.iter().take_while(|word| word.starts_with('-')).count()];
-    let takes_value = option.split(' ').nth(names.len()).is_some_and(|word| word.starts_with(['<', '[']));
+fn names(option: &Entry) -> (Vec<&str>, Vec<String>) {
+    let names: Vec<&str> = option.name.split([' ', ',']).filter(|word| word.starts_with('-')).collect();
+    let takes_value = option.name.contains(['<', '[']);
     let value = if takes_value { " VALUE" } else { "" };
     let mut ways: Vec<String> = names.iter().map(|name| format!("{name}{value}")).collect();
-    let variable = between(option, "[env:", "]").and_then(|variable| variable.split('=').next());
+    let variable = option.remark("env").and_then(|variable| variable.split('=').next());
     ways.extend(
         variable.into_iter().zip(names.last()).map(|(variable, name)| format!("{name} by {variable}")),
     );
-    (names.to_vec(), ways)
+    (names, ways)
 }
 
 /// The least that a command needs, and each number of arguments that it takes.
-fn calls(text: &str) -> Vec<String> {
-    let usage = between(text, "Usage: ", "\n").unwrap_or_default();
+fn calls(help: &Help) -> Vec<String> {
+    let usage = help.usage.lines().next().unwrap_or_default();
     let is_part = |c: char| c == '-' || c.is_ascii_lowercase();
     let needed = usage.split(|c| !is_part(c)).filter(|word| word.starts_with("--") && word.len() > 2);
     let needed: String = needed.map(|option| format!(" {option}")).collect();
-    let arguments = text.lines().take_while(|line| *line != "Options:");
-    let arguments: Vec<&str> =
-        arguments.filter(|line| line.starts_with("  <") || line.starts_with("  [")).collect();
-    let least = arguments.iter().filter(|line| line.starts_with("  <")).count();
-    let last = arguments.last().and_then(|line| line.split_whitespace().next());
-    let is_open = last.is_some_and(|name| name.ends_with("..."));
-    let mut calls: Vec<String> = (least..=arguments.len())
+    let least = help.arguments.iter().filter(|argument| argument.name.starts_with('<')).count();
+    let is_open = help.arguments.last().is_some_and(|argument| argument.name.ends_with("..."));
+    let mut calls: Vec<String> = (least..=help.arguments.len())
         .map(|number| format!("{needed} with {}", count(number, "argument")))
         .collect();
     calls.extend(is_open.then(|| format!("{needed} with more arguments")));
     calls
-}
-
-/// The names of the commands in a help text.
-fn commands(text: &str) -> impl Iterator<Item = &str> {
-    let lines = between(text, "\nCommands:\n", "\n\n").unwrap_or_default().lines();
-    // What is indented further belongs to a description.
-    let names =
-        lines.filter(|line| !line.starts_with("   ")).filter_map(|line| line.split_whitespace().next());
-    names.filter(|name| *name != "help")
 }
 
 /// A program, and everything that its users type.
@@ -103,16 +64,14 @@ impl Program {
 
     /// Adds a command and those below it.
     fn add(&mut self, path: &[&str]) -> Result<()> {
-        let output = help(self.name, path)?;
-        ensure!(output.status.success(), "{} {path:?} has no help: {output:?}", self.name);
-        let text = String::from_utf8(output.stdout)?;
+        let help = Help::read(self.name, path)?;
         let called = [&[self.name], path].concat().join(" ");
-        let is_group = between(&text, "Usage: ", "\n").is_some_and(|usage| usage.ends_with(" <COMMAND>"));
+        let is_group = help.usage.lines().next().is_some_and(|usage| usage.ends_with(" <COMMAND>"));
         if !is_group {
-            self.all.extend(calls(&text).iter().map(|call| format!("{called}{call}")));
+            self.all.extend(calls(&help).iter().map(|call| format!("{called}{call}")));
             self.all.extend(words(self.name, path, &[])?.iter().map(|word| format!("{called} {word}")));
         }
-        let options = self.options(path, &text)?;
+        let options = self.options(path, &help)?;
         let (common, own): (Vec<_>, Vec<_>) = options.into_iter().partition(|way| self.common.contains(way));
         if !path.is_empty() && common.len() == self.common.len() {
             self.all.insert(format!("{called} with the options of {}", self.name));
@@ -123,14 +82,14 @@ impl Program {
             self.common =
                 own.into_iter().filter(|way| !["-V", "--version"].contains(&way.as_str())).collect();
         }
-        commands(&text).try_for_each(|name| self.add(&[path, &[name]].concat()))
+        help.commands.iter().try_for_each(|command| self.add(&[path, &[&command.name]].concat()))
     }
 
     /// The options of a command in each way, and with each word that they take.
-    fn options(&self, path: &[&str], text: &str) -> Result<BTreeSet<String>> {
+    fn options(&self, path: &[&str], help: &Help) -> Result<BTreeSet<String>> {
         let mut all = BTreeSet::new();
-        for option in options(text) {
-            let (names, ways) = names(&option);
+        for option in help.options.iter().chain(&help.global_options) {
+            let (names, ways) = names(option);
             let name = names.last().context("an option without a name")?;
             if self.common.contains(&format!("{name} VALUE")) {
                 // To ask for its words once is enough.
@@ -152,7 +111,7 @@ impl Program {
             return false;
         }
         let words: Vec<&str> = call.split(' ').skip(1).collect();
-        let Ok(output) = help(self.name, &words) else { return false };
+        let Ok(output) = Help::run(self.name, &words) else { return false };
         // `VALUE` stands for one.
         let is_known =
             call.ends_with(" VALUE") && String::from_utf8_lossy(&output.stderr).contains("invalid value");
