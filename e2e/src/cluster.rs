@@ -15,7 +15,7 @@ mod shared;
 pub mod wall_clock;
 
 pub use fault::LeaderFault;
-pub use observe::{http_get, wait_until};
+pub use observe::http_get;
 pub use process::{NodeProcess, Ports};
 pub use program::{Output, run_program, run_program_with};
 pub use security::{Keys, RELOAD_MS};

@@ -35,7 +35,6 @@ mod resizer;
 mod shared;
 mod supervisor;
 pub mod tools;
-mod wait;
 
 pub use component::Component;
 pub use guard::run as run_guard;
@@ -47,4 +46,3 @@ pub use namespace::{Namespace, is_pod_ready};
 pub use ready::is_ready as is_node_ready;
 pub use shared::{Kubernetes, PREPARED, Start};
 pub use supervisor::run as run_supervisor;
-pub use wait::eventually;

@@ -2,39 +2,15 @@
 
 use super::Cluster;
 use crate::checker::promise;
-use anyhow::{Context, Result, bail};
+use crate::checker::wait::wait_until;
+use anyhow::{Context, Result};
 use dtkv_client::v1::{GroupStatus, Role, TreeDigestResponse};
-use std::fmt::Debug;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-const POLL: Duration = Duration::from_millis(50);
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Calls `ask` repeatedly until it returns `Ok(Ok(_))`.
-///
-/// # Errors
-/// When that does not happen within `within`. The message contains `what` and the last result.
-pub async fn wait_until<T, S: Debug>(
-    what: &str,
-    within: Duration,
-    mut ask: impl AsyncFnMut() -> Result<Result<T, S>>,
-) -> Result<T> {
-    let deadline = Instant::now() + within;
-    loop {
-        let seen = match ask().await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(seen)) => format!("{seen:?}"),
-            Err(error) => format!("{error:#}"),
-        };
-        if Instant::now() >= deadline {
-            bail!("timed out after {within:?} waiting for {what}; last result: {seen}");
-        }
-        sleep(POLL).await;
-    }
-}
 
 /// Sends an HTTP GET request, and returns status and body.
 ///
@@ -112,31 +88,20 @@ impl Cluster {
     /// # Errors
     /// When two trees differ at the same index, or the replicas do not reach the same index in time.
     pub async fn same_digest(&self, group: u32, nodes: &[u64]) -> Result<TreeDigestResponse> {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        'again: loop {
+        let what = format!("the replicas of g{group} to reach the same index");
+        let digests = wait_until(&what, Duration::from_secs(30), async || {
             let mut digests = Vec::new();
             for &node in nodes {
-                match self.admin(node).tree_digest(group).await {
-                    Ok(digest) => digests.push((node, digest)),
-                    // Right after the restart of a node, the old channel may still report it as unavailable.
-                    Err(_) if Instant::now() < deadline => {
-                        sleep(POLL).await;
-                        continue 'again;
-                    }
-                    Err(error) => return Err(error.into()),
-                }
+                digests.push((node, self.admin(node).tree_digest(group).await?));
             }
-            let (_, first) = digests.first().context("no nodes to compare")?;
-            if digests.iter().all(|(_, digest)| digest.applied_index == first.applied_index) {
-                let is_same = digests.iter().all(|(_, digest)| digest == first);
-                promise!(is_same, "the trees of g{group} differ at the same index: {digests:#?}");
-                return Ok(first.clone());
-            }
-            if Instant::now() > deadline {
-                bail!("the replicas of g{group} do not reach the same index: {digests:#?}");
-            }
-            sleep(POLL).await;
-        }
+            let are_level = digests.windows(2).all(|pair| pair[0].1.applied_index == pair[1].1.applied_index);
+            Ok(if are_level { Ok(digests) } else { Err(digests) })
+        })
+        .await?;
+        let (_, first) = digests.first().context("no nodes to compare")?;
+        let is_same = digests.iter().all(|(_, digest)| digest == first);
+        promise!(is_same, "the trees of g{group} differ at the same index: {digests:#?}");
+        Ok(first.clone())
     }
 
     /// The sum of all samples of a node's metrics whose line starts with `name`.

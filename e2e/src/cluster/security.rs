@@ -1,6 +1,7 @@
 //! Certificates, tokens and rules for a cluster.
 
-use super::{Cluster, wait_until};
+use super::Cluster;
+use crate::checker::wait::wait_until;
 use anyhow::{Context, Result};
 use dtkv_client::{Client, ClientBuilder};
 use dtkv_credentials::issue::{Authority, DAY};

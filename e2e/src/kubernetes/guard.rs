@@ -2,6 +2,7 @@
 
 use super::layout::{Running, Settings, State};
 use super::{certificates, cgroup, cleanup, config, forward, ready, resizer};
+use crate::checker::wait::wait_until;
 use crate::image::{Kind, Recipe};
 use anyhow::{Context, Result, bail};
 use std::fs::{File, TryLockError};
@@ -180,7 +181,7 @@ fn spawn_init(state: &State, settings: &Settings) -> Result<Init> {
 
 /// The only child of a process.
 async fn child_of(parent: u32) -> Result<u32> {
-    super::eventually("a child process", Duration::from_secs(10), async || {
+    wait_until("a child process", Duration::from_secs(10), async || {
         for entry in std::fs::read_dir("/proc")?.flatten() {
             let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else {
                 continue;

@@ -2,8 +2,8 @@
 
 use super::guard::{UP_WITHIN, is_locked, try_lock};
 use super::layout::{NODES_MAX, Settings, State};
-use super::wait::eventually;
 use super::{cleanup, ready, tools};
+use crate::checker::wait::wait_until;
 use crate::cluster::place::program;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -92,7 +92,7 @@ pub async fn wait_running(directory: &Path) -> Result<Option<Settings>> {
     let ready = async {
         // If another process has just started the cluster, these files do not exist yet.
         let begun = async || state.running().and_then(|_| Ok(Some(state.settings()?)));
-        let settings = eventually("the files of the cluster exist", UP_WITHIN, begun).await?;
+        let settings = wait_until("the files of the cluster exist", UP_WITHIN, begun).await?;
         ready::wait(&state, &settings).await?;
         Ok(Some(settings))
     };

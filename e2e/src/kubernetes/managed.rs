@@ -2,7 +2,7 @@
 //! service that writes.
 
 use super::namespace::{Namespace, is_pod_ready};
-use super::wait::eventually;
+use crate::checker::wait::wait_until;
 use crate::image::Kind;
 use crate::sample::{Record, now_ms};
 use anyhow::{Context, Result, ensure};
@@ -266,7 +266,7 @@ impl Managed {
             let more = self.record().await?.writes_since(&before, groups);
             Ok((more >= count).then_some(()))
         };
-        eventually(&format!("each group acknowledges {count} more writes"), LONG, ask).await
+        wait_until(&format!("each group acknowledges {count} more writes"), LONG, ask).await
     }
 
     /// Runs a step while the writer is active, and prints its duration and the longest stall.
@@ -318,7 +318,7 @@ impl Managed {
         self.namespace.api::<DtKvCluster>().delete(&self.name, &DeleteParams::default()).await?;
         self.namespace.wait_gone::<DtKvCluster>(&self.name, LONG).await?;
         let ask = async || Ok(self.pods().await?.is_empty().then_some(()));
-        eventually("the pods of the deleted cluster are gone", LONG, ask).await
+        wait_until("the pods of the deleted cluster are gone", LONG, ask).await
     }
 
     /// The pods of the operator.
@@ -357,7 +357,7 @@ impl Managed {
         };
         self.namespace.wait_for(RELEASE, LONG, scaled).await?;
         let ask = async || Ok((self.operators().await?.len() == replicas as usize).then_some(()));
-        eventually(&format!("the operator has {replicas} pods"), LONG, ask).await
+        wait_until(&format!("the operator has {replicas} pods"), LONG, ask).await
     }
 
     /// Restores the state before the first installation: no operator and no custom resource definitions. Deletes all

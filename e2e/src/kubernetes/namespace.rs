@@ -2,7 +2,7 @@
 
 use super::shared::Kubernetes;
 use super::tools;
-use super::wait::eventually;
+use crate::checker::wait::wait_until;
 use crate::cluster::Output;
 use anyhow::{Context, Result};
 use k8s_openapi::NamespaceResourceScope;
@@ -134,7 +134,7 @@ impl Namespace {
         let mut last = "does not exist".to_owned();
         let api = self.api::<K>();
         let what = format!("{kind} {name} satisfies the condition");
-        let waited = eventually(&what, within, async || {
+        let waited = wait_until(&what, within, async || {
             let Some(object) = api.get_opt(name).await? else { return Ok(None) };
             last = format!("was last seen as {object:?}");
             Ok(wanted(&object).then_some(object))
@@ -154,7 +154,7 @@ impl Namespace {
     {
         let api = self.api::<K>();
         let ask = async || Ok(api.get_opt(name).await?.is_none().then_some(()));
-        eventually(&format!("{name} is gone"), within, ask).await
+        wait_until(&format!("{name} is gone"), within, ask).await
     }
 
     /// Waits until a pod is ready.

@@ -1,7 +1,7 @@
 //! Waits until a started cluster can run pods, and completes its setup.
 
 use super::layout::{CONTROL_PLANE, Settings, State};
-use super::wait::eventually;
+use crate::checker::wait::wait_until;
 use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::{Node, ServiceAccount};
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -32,21 +32,21 @@ pub async fn client_config(kubeconfig: &Path) -> Result<Config> {
 pub async fn wait(state: &State, settings: &Settings) -> Result<()> {
     let client = Client::try_from(client_config(&state.kubeconfig()).await?).context("client")?;
     let nodes: Api<Node> = Api::all(client.clone());
-    eventually("the API server answers", LONG, async || Ok(Some(nodes.list(&ListParams::default()).await?)))
+    wait_until("the API server answers", LONG, async || Ok(Some(nodes.list(&ListParams::default()).await?)))
         .await?;
     set_up(&client).await?;
-    eventually("all nodes are ready", LONG, async || {
+    wait_until("all nodes are ready", LONG, async || {
         let list = nodes.list(&ListParams::default()).await?;
         let ready = list.items.iter().filter(|node| is_ready(node)).count();
         Ok((ready == settings.nodes as usize).then_some(()))
     })
     .await?;
     let accounts: Api<ServiceAccount> = Api::default_namespaced(client);
-    eventually("the default service account exists", LONG, async || {
+    wait_until("the default service account exists", LONG, async || {
         Ok(accounts.get_opt("default").await?.map(drop))
     })
     .await?;
-    eventually("DNS is ready", LONG, async || Ok(dns_is_ready(state)?.then_some(()))).await
+    wait_until("DNS is ready", LONG, async || Ok(dns_is_ready(state)?.then_some(()))).await
 }
 
 /// Whether the node has the condition `Ready`.
@@ -70,7 +70,7 @@ async fn set_up(client: &Client) -> Result<()> {
     let classes: Api<StorageClass> = Api::all(client.clone());
     let parameters = PatchParams::apply("dtkv-kubernetes").force();
     // The API server may reject the request until it has started completely.
-    eventually("the storage class is created", LONG, async || {
+    wait_until("the storage class is created", LONG, async || {
         Ok(Some(classes.patch("standard", &parameters, &Patch::Apply(&class)).await?))
     })
     .await?;

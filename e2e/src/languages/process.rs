@@ -1,6 +1,7 @@
 //! A program whose output a test reads while it runs.
 
-use crate::cluster::{Output, place, wait_until};
+use crate::checker::wait::wait_until;
+use crate::cluster::{Output, place};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::{Child, Command, Stdio};

@@ -1,7 +1,8 @@
 //! A node that listens on all IPv4 and IPv6 addresses, which is what the operator configures in IPv6 clusters.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::cluster::{http_get, place, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{http_get, place};
 use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::Duration;

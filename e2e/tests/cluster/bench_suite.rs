@@ -1,7 +1,8 @@
 //! `dtkv bench suite`, which starts nodes of its own and must leave nothing behind.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::cluster::{place, run_program_with, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{place, run_program_with};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::Path;

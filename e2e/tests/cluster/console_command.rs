@@ -3,15 +3,14 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, place};
 use dtkv_e2e::relay::Relay;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const KEY: &str = "/v1/groups/1/keys/shop?timeout=30s";
 
 /// The command with one endpoint, on a machine without a browser.

@@ -1,7 +1,8 @@
 //! A user without Kubernetes secures a cluster with nothing but `dtkv` and `dtkv-node`.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::cluster::{ClusterOptions, NodeProcess, Output, Ports, place, run_program_with, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{ClusterOptions, NodeProcess, Output, Ports, place, run_program_with};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

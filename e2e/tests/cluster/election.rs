@@ -2,13 +2,13 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_client::{AutoRenewalLock, Leadership, Lock};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::checker::{self, promise};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(4);
-const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Candidate {
     election: AutoRenewalLock,

@@ -1,10 +1,11 @@
 //! Every error of every call comes from one table, with details that any language can read.
 
-use super::plain_client::{self, PATIENCE, failure, http, kv, origin, outsider, put, with};
+use super::plain_client::{self, failure, http, kv, origin, outsider, put, with};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, DESCRIPTOR};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt, stream};

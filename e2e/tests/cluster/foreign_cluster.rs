@@ -5,14 +5,14 @@ use dtkv_client::v1::TreeDigestResponse;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Change, Client, Consistency, Error};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 const HOLD: Duration = Duration::from_secs(300);
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Starts another cluster with one node and one group, in which `key` is "theirs".
 async fn start_other(name: &str) -> Result<Cluster> {

@@ -1,11 +1,12 @@
 //! Any node answers any call, or says where to go.
 
-use super::plain_client::{self, PATIENCE, events_through, failure, http, kv, origin, outsider, put, with};
+use super::plain_client::{self, events_through, failure, http, kv, origin, outsider, put, with};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::admin_client::AdminClient;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code, Consistency};
+use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::Cluster;
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,11 @@
 //! A client that knows only a node without a replica, while the nodes behind it fail.
 
-use super::plain_client::{self, PATIENCE, events_through, failure, kv, outsider, put};
+use super::plain_client::{self, events_through, failure, kv, outsider, put};
 use anyhow::{Result, ensure};
 use dtkv_client::v1::{GetRequest, WatchCursor, WatchEventsRequest};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, LeaderFault, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, LeaderFault};
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::time::Duration;

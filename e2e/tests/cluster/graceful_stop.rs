@@ -2,7 +2,8 @@
 
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, ELECTION_MS_MIN, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, ELECTION_MS_MIN};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::Duration;
 

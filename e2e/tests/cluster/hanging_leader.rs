@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Group;
 use dtkv_client::v1::Role;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
 //! The output of the command line when a node of the cluster hangs.
 
 use anyhow::{Result, ensure};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
 /// Time without a response after which other nodes consider a node lost.

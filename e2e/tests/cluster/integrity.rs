@@ -4,14 +4,13 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::Integrity;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use prost::Message;
 use rocksdb::{DB, Options};
 use serde_json::Value;
 use std::path::Path;
-use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 const NODES: [u64; 3] = [1, 2, 3];
 /// Where a node keeps the verdict of the last comparison of group 1.

@@ -5,8 +5,9 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::packed::lock::entry_key;
 use dtkv_client::v1::Code;
 use dtkv_client::{Client, Group, Lock, LockToken};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::checker::{self, promise};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,7 +19,6 @@ const QUEUE: u64 = 4;
 const LOCK: &str = "locks.lock";
 const NUMBER: &str = "locks.number";
 const HOLD: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Time limit for clients in a queue while three leaders fail in a row.
 const LONG: Duration = Duration::from_secs(300);
 
@@ -93,7 +93,7 @@ async fn queue_up(
         let entry = entry_key(LOCK.as_bytes(), &client.client_id());
         let passes = tokio::spawn(pass(client.group(1).lock(LOCK)?, granted.clone()));
         wait_until("a place in the queue", PATIENCE, async || {
-            Ok(if passes.is_finished() || group.get(&entry).await?.is_some() { Ok(()) } else { Err(()) })
+            Ok(passes.is_finished() || group.get(&entry).await?.is_some())
         })
         .await?;
         passing.push(passes);

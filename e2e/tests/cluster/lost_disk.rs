@@ -3,7 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ async fn a_follower_that_lost_its_disk_comes_back_as_a_new_node() -> Result<()> 
     cluster.restart(old).await?;
     let identity = wait_until("the empty node", Duration::from_secs(10), async || {
         // The channel may still report the node as unavailable.
-        Ok(Ok::<_, ()>(cluster.admin(old).identity().await?))
+        Ok(Some(cluster.admin(old).identity().await?))
     })
     .await?;
     ensure!(identity.cluster_id.is_empty(), "an empty disk knows a cluster");

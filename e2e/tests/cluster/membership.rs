@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::ErrorKind;
 use dtkv_client::v1::failure::Reason;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::Duration;
 
@@ -68,7 +69,7 @@ async fn a_group_grows_to_five_voters_and_shrinks_to_three_others_under_load() -
     let index = change(&cluster, 1, &[3, 4, 5]).await.context("three others")?;
     for node in [1, 2] {
         wait_until("the replica to be destroyed", Duration::from_secs(20), async || {
-            Ok(Ok::<_, ()>(cluster.admin(node).destroy_replica(1, index).await?))
+            Ok(Some(cluster.admin(node).destroy_replica(1, index).await?))
         })
         .await?;
         let gone = cluster.status(node, 1).await;

@@ -3,7 +3,8 @@
 
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, run_program, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, run_program};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -3,12 +3,12 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::{Consistency, GetRequest};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::Duration;
 
 const KEY: &str = "fence";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn start(name: &str) -> Result<(Cluster, Workload)> {
     let cluster =

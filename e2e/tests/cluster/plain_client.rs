@@ -6,17 +6,15 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::{Failure, PutRequest, WatchEventsResponse, WatchedEvent};
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use prost::Message;
-use std::time::Duration;
 use tonic::transport::Uri;
 use tonic::{Code, Request, Status, Streaming};
 use tonic_types::StatusExt;
-
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub type Http = Client<HttpConnector, tonic::body::Body>;
 

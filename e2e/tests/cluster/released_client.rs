@@ -1,11 +1,12 @@
 //! Rust clients before 0.8.0 read the details of an error as a bare `Failure`, and follow leaders by it.
 
-use super::plain_client::{PATIENCE, put};
+use super::plain_client::put;
 use super::upgrade::earlier;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use prost::Message;
 use std::process::Stdio;
 use tokio::io::AsyncWriteExt;

@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::reference;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use dtkv_e2e::contract::{Call, Pipe};
 use dtkv_e2e::released::{Fields, check, metrics};
 use serde_json::Value;
@@ -103,17 +104,17 @@ async fn use_every_metric(cluster: &mut Cluster) -> Result<()> {
     cluster.restart(3).await?;
     let patience = Duration::from_secs(30);
     wait_until("a node without a disk to refuse the others", patience, async || {
-        Ok(Ok::<_, ()>(cluster.metric(3, "dtkv_transport_refused_hellos_total").await?))
+        Ok(Some(cluster.metric(3, "dtkv_transport_refused_hellos_total").await?))
     })
     .await?;
     wait_until("a closed connection to be counted", patience, async || {
-        Ok(Ok::<_, ()>(cluster.metric(1, "dtkv_handshakes_refused_total").await?))
+        Ok(Some(cluster.metric(1, "dtkv_handshakes_refused_total").await?))
     })
     .await?;
     wait_until("a follower to forward an HTTP request", patience, async || {
         let follower = if cluster.leader(1).await? == 1 { 2 } else { 1 };
         http_get(&cluster.node(follower).client_address(), "/v1/groups/1/keys/d.a").await?;
-        Ok(Ok::<_, ()>(cluster.metric(follower, "dtkv_service_forwarded_total").await?))
+        Ok(Some(cluster.metric(follower, "dtkv_service_forwarded_total").await?))
     })
     .await?;
     Ok(())

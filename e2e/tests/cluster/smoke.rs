@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::{self, Code, failure::Reason};
 use dtkv_client::{ListOptions, PutOptions};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use dtkv_e2e::contract::{Answer, Pipe, Row, table, unary};
 use prost::Message;
 use std::time::Duration;

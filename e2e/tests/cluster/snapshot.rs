@@ -3,7 +3,8 @@
 use anyhow::{Result, ensure};
 use dtkv_client::{Group, RemoveOptions};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use futures::future::try_join_all;
 use std::time::Duration;

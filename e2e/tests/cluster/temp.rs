@@ -4,6 +4,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::Group;
 use dtkv_e2e::checker::expiry::Expiry;
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wall_clock};
 use std::io::Write;
 use std::time::Duration;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 const TTL: Duration = Duration::from_secs(4);
 /// TTL of the node that is renewed throughout the test: longer than an election, shorter than the test.
 const KEPT_TTL: Duration = Duration::from_secs(8);
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn temporary_nodes_expire_after_their_ttl_and_never_before() -> Result<()> {

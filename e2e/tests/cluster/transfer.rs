@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use dtkv_client::ErrorKind;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, ELECTION_MS_MIN};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 

@@ -2,13 +2,13 @@
 
 use super::http::curl::Curl;
 use super::plain_client;
-use super::security::callers::eventually;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GetRequest, Integrity};
 use dtkv_client::{Client, Compare, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, place, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, place};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use flate2::read::GzDecoder;
 use std::io::Write;
@@ -97,7 +97,7 @@ async fn speaks_http(cluster: &Cluster, node: u64) -> Result<()> {
     let path = format!("keys/http{}?ttl=1h&timeout=300ms", rand::random::<u32>());
     let answer = curl.send("-d v -H 'Idempotency-Key: k'", &path).await?;
     ensure!(matches!(answer.status, 201 | 503 | 504), "{}", answer.text());
-    eventually(async || {
+    wait_until("a healthy group", PATIENCE, async || {
         let status = curl.expect("", "/v1/status", 200).await?;
         ensure!(status.json["groups"][0]["state"] == "ok", "{}", status.text());
         Ok(())

@@ -1,11 +1,12 @@
 //! Concurrent writers: watches report every event once and in order while leaders are killed, paused and transferred,
 //! and a follower is killed.
 
-use super::watching::{PATIENCE, all_events, all_states, end};
+use super::watching::{all_events, all_states, end};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Group;
 use dtkv_e2e::checker::events::{Log, verify_states};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

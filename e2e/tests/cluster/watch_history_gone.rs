@@ -1,10 +1,11 @@
 //! Watchers that reconnect too late: the history is no longer available, so they report a gap and continue with the
 //! current state.
 
-use super::watching::{PATIENCE, Writer, all_events, all_states, end, serving};
+use super::watching::{Writer, all_events, all_states, end, serving};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Change;
 use dtkv_e2e::checker::events::verify_states;
+use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! After a rolling restart, watches return to the nodes that had them before.
 
-use super::watching::{PATIENCE, Writer, all_events, end};
+use super::watching::{Writer, all_events, end};
 use anyhow::{Result, ensure};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
 const GROUPS: u32 = 12;
@@ -10,7 +11,8 @@ const GROUPS: u32 = 12;
 const WATCHES: usize = 20;
 /// Clients with one watch.
 const CLIENTS: usize = 24;
-/// Clients avoid a node for a while after its failure.
+/// Clients avoid a node for 45 s after its failure, look for a better one every 10 to 20 s, and then move gradually. So the
+/// test waits for about a minute.
 const RETURN_MAX: Duration = Duration::from_secs(180);
 
 async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use dtkv_client::{Change, EventWatch, Group, StateWatch};
 use dtkv_e2e::checker::events::{Event, Log, Seen};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,7 +11,6 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The last value that a test writes.
 pub const END: &str = "the end";
 
@@ -46,12 +46,8 @@ impl Writer {
     /// Waits until `more` further writes have been acknowledged.
     pub async fn progress(&self, more: usize) -> Result<()> {
         let wanted = self.acknowledged.load(Ordering::Relaxed) + more;
-        let enough = async {
-            while self.acknowledged.load(Ordering::Relaxed) < wanted {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(PATIENCE, enough).await.context("writes are acknowledged")
+        wait_until("more writes", PATIENCE, async || Ok(self.acknowledged.load(Ordering::Relaxed) >= wanted))
+            .await
     }
 
     /// Stops the writer and returns its writes, each of which was applied once.

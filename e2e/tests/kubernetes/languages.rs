@@ -3,9 +3,10 @@
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::names;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
-use dtkv_e2e::kubernetes::{Namespace, eventually, is_pod_ready};
+use dtkv_e2e::kubernetes::{Namespace, is_pod_ready};
 use dtkv_e2e::languages::counting::{counted, watched};
 use dtkv_e2e::languages::{BUNDLES_IN_IMAGE, Language};
 use k8s_openapi::api::core::v1::Pod;
@@ -65,7 +66,7 @@ async fn progress(namespace: &Namespace, language: Language) -> Result<()> {
         // Errors of the examples end the wait at once; those of the API server do not.
         Ok(is_reached().map(|it| it.then_some(())).transpose())
     };
-    eventually("more writes and their events", LONG, ask).await.flatten().context(language)
+    wait_until("more writes and their events", LONG, ask).await.flatten().context(language)
 }
 
 /// Waits until each language holds its lock and is registered.
@@ -78,7 +79,7 @@ async fn wait_owned(managed: &Managed, address: &str) -> Result<()> {
         }
         Ok(Some(()))
     };
-    eventually("all locks and registrations exist", LONG, ask).await
+    wait_until("all locks and registrations exist", LONG, ask).await
 }
 
 #[tokio::test]

@@ -3,10 +3,11 @@
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvRebalance, NodeState, RebalanceMode, RebalancePhase, condition, names};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Output, place};
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
-use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually, tools};
+use dtkv_e2e::kubernetes::{Kubernetes, Namespace, tools};
 use dtkv_e2e::released::check_output;
 use dtkv_e2e::sample::Plain;
 use flate2::read::GzDecoder;
@@ -39,7 +40,7 @@ async fn wait_voters(managed: &Managed, wanted: u32) -> Result<BTreeMap<u64, u32
         let voters = voters(managed).await?;
         Ok((voters.values().sum::<u32>() == wanted).then_some(voters))
     };
-    eventually(&format!("{wanted} voters on all nodes"), Duration::from_secs(20), ask).await
+    wait_until(&format!("{wanted} voters on all nodes"), Duration::from_secs(20), ask).await
 }
 
 async fn uids(managed: &Managed) -> Result<BTreeMap<String, String>> {
@@ -81,7 +82,7 @@ async fn volumes_grow(managed: &Managed) -> Result<()> {
         let has_grown = |(asked, has): &(String, String)| asked == "2Gi" && has == "2Gi";
         Ok((sizes.len() == 5 && sizes.iter().all(has_grown)).then_some(()))
     };
-    eventually("5 volumes have the new size", LONG, ask).await?;
+    wait_until("5 volumes have the new size", LONG, ask).await?;
     managed.wait_settled().await?;
     ensure!(uids(managed).await? == before, "a pod was recreated to resize its volume");
     Ok(())

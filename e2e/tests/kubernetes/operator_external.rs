@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, External, ExternalType, names};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::place;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
-use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually};
+use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::ResourceExt;
 use std::collections::BTreeSet;
@@ -71,13 +72,13 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     for address in &addresses {
         let get =
             async || outside(cluster, address, &["--credentials", &credentials, "get", "outside"]).map(Some);
-        eventually("a client outside connects with TLS", LONG, get).await?;
+        wait_until("a client outside connects with TLS", LONG, get).await?;
     }
 
     managed.edit(|spec| spec.external = None).await?;
     let own = [names::client_service(managed.name()), names::peers_service(managed.name())];
     let is_gone = async || Ok((services(&managed).await? == BTreeSet::from(own.clone())).then_some(()));
-    eventually("the Services for clients outside are gone", LONG, is_gone).await?;
+    wait_until("the Services for clients outside are gone", LONG, is_gone).await?;
     let ended = managed.wait_settled().await?;
     ensure!(ended.status.is_some_and(|status| status.external.is_none()), "the status still names addresses");
     managed.namespace.finish().await

@@ -2,8 +2,9 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_another_ready};
-use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually, is_pod_ready};
+use dtkv_e2e::kubernetes::{Kubernetes, Namespace, is_pod_ready};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use std::collections::BTreeSet;
@@ -57,7 +58,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
         managed.namespace.api::<PersistentVolumeClaim>().delete(&claim, &DeleteParams::default()).await?;
         delete_now(&managed, &managed.pod(3)).await?;
         let ask = async || Ok((managed.ids().await? == [1, 2, 4, 5]).then_some(()));
-        eventually("node 5 has taken the place of node 3", LONG, ask).await?;
+        wait_until("node 5 has taken the place of node 3", LONG, ask).await?;
         managed.wait_settled().await
     };
     managed.under_writer("a volume lost, its node replaced", lose).await?;
@@ -78,7 +79,7 @@ async fn none_is_granted(managed: &Managed, ids: &[u64]) -> Result<()> {
 
 async fn granted(managed: &Managed, id: u64) -> Result<()> {
     let ask = async || Ok(managed.evict(id).await?.then_some(()));
-    eventually(&format!("the eviction of node {id} is granted"), LONG, ask).await
+    wait_until(&format!("the eviction of node {id} is granted"), LONG, ask).await
 }
 
 #[tokio::test]

@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvClusterSpec, DtKvNode, names};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, RELEASE, has_condition};
-use dtkv_e2e::kubernetes::{Namespace, eventually};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
 use kube::ResourceExt;
@@ -127,7 +128,7 @@ async fn earlier_versions_are_put_right(managed: &Managed) -> Result<()> {
         managed.namespace.pod_log(&operators.first().context("an operator")?.name_any(), false).await
     };
     let is_logged = async || Ok(log().await?.contains(words).then_some(()));
-    eventually("the log names the missing permission", LONG, is_logged).await?;
+    wait_until("the log names the missing permission", LONG, is_logged).await?;
     // Completing this takes several reconciles.
     managed.edit(|spec| spec.groups.count += 1).await?;
     let settled = managed.wait_settled().await?;

@@ -3,8 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_crds::{DtKvCluster, Retention, names};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_settled};
-use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually, tools};
+use dtkv_e2e::kubernetes::{Kubernetes, Namespace, tools};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use rustix::process::{Pid, Signal, kill_process};
@@ -308,6 +309,6 @@ async fn a_cluster_that_is_deleted_and_made_again_finds_its_volumes() -> Result<
         let claims = managed.namespace.list::<PersistentVolumeClaim>(&label).await?;
         Ok(claims.is_empty().then_some(()))
     };
-    eventually("the volumes are gone", LONG, ask).await?;
+    wait_until("the volumes are gone", LONG, ask).await?;
     managed.namespace.finish().await
 }

@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, DtKvClusterSpec, Enforcement, names};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
-use dtkv_e2e::kubernetes::{Namespace, eventually};
 use k8s_openapi::api::core::v1::{Affinity, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
@@ -25,7 +26,7 @@ async fn zones(managed: &Managed) -> Result<BTreeMap<u64, String>> {
         let zones = nodes.iter().map(|node| Some((node.spec.node_id, node.spec.zone.clone()?)));
         Ok(zones.collect::<Option<BTreeMap<u64, String>>>())
     };
-    eventually("every node has a zone", LONG, ask).await
+    wait_until("every node has a zone", LONG, ask).await
 }
 
 fn is_unschedulable(pod: &Pod) -> bool {
@@ -35,7 +36,7 @@ fn is_unschedulable(pod: &Pod) -> bool {
 
 async fn wait_unschedulable(managed: &Managed) -> Result<()> {
     let ask = async || Ok(managed.pods().await?.iter().any(is_unschedulable).then_some(()));
-    eventually("a pod finds no machine", LONG, ask).await
+    wait_until("a pod finds no machine", LONG, ask).await
 }
 
 async fn has_three_volumes(managed: &Managed) -> Result<()> {

@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::definitions;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::Output;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, workspace};
-use dtkv_e2e::kubernetes::{Namespace, eventually};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -245,7 +246,7 @@ async fn kubectl_explains_the_fields_in_words() -> Result<()> {
     for (resource, path, sentence) in EXPLAINED {
         let field = [&[*resource], *path].concat().join(".");
         let explain = async || managed.namespace.kubectl(&["explain", &field]).await.map(Some);
-        let said = plain(&eventually("the API server has published the schema", LONG, explain).await?);
+        let said = plain(&wait_until("the API server has published the schema", LONG, explain).await?);
         let texts = descriptions(resource, path)?;
         ensure!(texts.len() > 2 && said.contains(sentence), "{field}: {said}");
         for text in texts {

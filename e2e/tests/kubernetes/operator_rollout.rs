@@ -1,6 +1,7 @@
 //! Changes of settings, versions and the operator itself while a service writes.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, RELEASE, has_condition};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -38,7 +39,7 @@ async fn a_changed_setting_rolls_through_all_nodes_and_a_bad_one_stops_at_the_fi
         pods.values().filter(|uid| after.values().any(|old| old == *uid)).count() == 2
     };
     let ask = async || Ok(is_stuck(&uids(&managed).await?).then_some(()));
-    dtkv_e2e::kubernetes::eventually("one node has the image that does not exist", LONG, ask).await?;
+    wait_until("one node has the image that does not exist", LONG, ask).await?;
     managed.more_writes(50).await?;
     ensure!(is_stuck(&uids(&managed).await?), "the rollout continued although a node did not restart");
     managed.edit(|spec| spec.image = Some(good.clone())).await?;

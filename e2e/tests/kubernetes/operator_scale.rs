@@ -3,9 +3,10 @@
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvNode, names};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::image::Kind;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_settled};
-use dtkv_e2e::kubernetes::{Namespace, eventually};
 use dtkv_e2e::sample::Plain;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
@@ -27,7 +28,7 @@ async fn spread_over_zones(managed: &Managed) -> Result<()> {
         Ok(Some(()))
     };
     // The operator updates the `DtKvNode` objects just after the cluster's object.
-    eventually("replicas of every group in three zones", Duration::from_secs(10), ask).await
+    wait_until("replicas of every group in three zones", Duration::from_secs(10), ask).await
 }
 
 /// Zones of each group's voters, according to the `DtKvNode` objects.
@@ -80,7 +81,7 @@ async fn plain_grpc(managed: &Managed) -> Result<Plain> {
     };
     let then = last().await.unwrap_or_default().rounds;
     let ask = async || Ok(Some(last().await?).filter(|plain| plain.rounds >= then + 2));
-    eventually("all groups answer plain gRPC", LONG, ask).await
+    wait_until("all groups answer plain gRPC", LONG, ask).await
 }
 
 /// Deletes a pod that leads groups. The new pod has another address.
@@ -135,7 +136,7 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
         scale(&managed, 3).await?;
         let is_draining = |node: &DtKvNode| node.spec.offline;
         let ask = async || Ok(managed.nodes().await?.iter().any(is_draining).then_some(()));
-        eventually("a node drains", LONG, ask).await?;
+        wait_until("a node drains", LONG, ask).await?;
         scale(&managed, 5).await?;
         managed.wait_settled().await
     };

@@ -1,8 +1,8 @@
 //! Calls a node with curl, and checks every response against the node's OpenAPI document.
 
 use super::contract::Contract;
-use crate::cluster::plain_client::PATIENCE;
 use anyhow::{Context, Result, ensure};
+use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::Cluster;
 use serde_json::Value;
 use std::process::Stdio;

@@ -2,10 +2,9 @@
 
 use super::curl::Curl;
 use super::locks;
-use crate::cluster::plain_client::PATIENCE;
-use crate::cluster::security::callers::eventually;
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 const WRITES: [(&str, &str); 8] = [
@@ -23,10 +22,9 @@ const WRITES: [(&str, &str); 8] = [
 async fn write_all(cluster: &Cluster, node: u64) -> Result<Vec<String>> {
     let (curl, mut answers) = (Curl::new(cluster, node).await?.with("-H 'Idempotency-Key: one'"), Vec::new());
     for (options, path) in WRITES {
-        let answered = async || {
-            Some(curl.send(options, path).await?).filter(|answer| answer.status < 500).context("no leader")
-        };
-        let answer = eventually(answered).await?;
+        let answered =
+            async || Ok(Some(curl.send(options, path).await?).filter(|answer| answer.status < 500));
+        let answer = wait_until("a leader", PATIENCE, answered).await?;
         promise!(answer.status < 300, "{options} {path}: {}", answer.text());
         answers.push(answer.text());
     }
@@ -66,8 +64,9 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     let mut cluster = Cluster::start("http-status", "it stops nodes", options).await?;
     let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
     let (curl, other) = (Curl::new(&cluster, leader).await?, Curl::new(&cluster, follower).await?);
-    let shows =
-        async |path: &str, part: &str| eventually(async || curl.steps(&[("", path, 200, part)]).await).await;
+    let shows = async |path: &str, part: &str| {
+        wait_until(part, PATIENCE, async || curl.steps(&[("", path, 200, part)]).await).await
+    };
     other.expect("-d v", "keys/k?ttl=1h", 201).await?;
     shows("/v1/status", r#""problems":[]"#).await?;
     shows("/v1/status", r#""temporary":1"#).await?;
@@ -89,6 +88,9 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     curl.steps(&[("-d v", "keys/a?timeout=300ms", 504, r#""outcome":"unknown""#)]).await?;
     cluster.node_mut(third).kill()?;
     shows("/v1/status", "g1 cannot serve, because too few").await?;
-    eventually(async || curl.steps(&[("-d v", "keys/b?timeout=300ms", 503, "did_not_happen")]).await).await?;
+    wait_until("a definite failure", PATIENCE, async || {
+        curl.steps(&[("-d v", "keys/b?timeout=300ms", 503, "did_not_happen")]).await
+    })
+    .await?;
     cluster.finish()
 }

@@ -1,14 +1,14 @@
 //! Requests that wait for a lock.
 
 use super::curl::{Curl, Running};
-use crate::cluster::security::callers::eventually;
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use serde_json::Value;
 
 async fn until_waiting(curl: &Curl, count: usize) -> Result<()> {
-    eventually(async || {
+    wait_until("the queue", PATIENCE, async || {
         let queue = curl.expect("", "locks/l", 200).await?.json;
         ensure!(queue["waiting"].as_array().map(Vec::len) == Some(count), "{queue}");
         Ok(())

@@ -1,10 +1,11 @@
 //! TLS, rights, and pages of other sites.
 
 use super::curl::Curl;
-use crate::cluster::security::callers::{bearer, eventually, rules};
+use crate::cluster::security::callers::{bearer, rules};
 use anyhow::{Result, ensure};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,10 +66,9 @@ async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Resu
     ] {
         promise!(job.send(options, path).await?.status == 403, "{options} {path} was not forbidden");
     }
-    eventually(async || {
+    wait_until("the audit line", PATIENCE, async || {
         let is_mkdir = |line: &str| [&certified, "Mkdir", "app.d"].iter().all(|part| line.contains(part));
-        ensure!(std::fs::read_to_string(&audit)?.lines().any(is_mkdir));
-        Ok(())
+        Ok(std::fs::read_to_string(&audit)?.lines().any(is_mkdir))
     })
     .await?;
 

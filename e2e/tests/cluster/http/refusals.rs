@@ -1,8 +1,8 @@
 //! Requests that break a rule or a limit.
 
 use super::curl::Curl;
-use crate::cluster::security::callers::eventually;
 use anyhow::{Result, ensure};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
         ClusterOptions::new(1, 1).with("limits.connections_max", 12).with("limits.handshakes_max", 12);
     let cluster = Cluster::start("http-connections", "it has low limits", options).await?;
     let (curl, mut watches) = (Curl::new(&cluster, 1).await?, Vec::new());
-    eventually(async || {
+    wait_until("the limit of connections", PATIENCE, async || {
         let mut watch = curl.start("", "keys/k?watch")?;
         watch.line().await?;
         watches.push(watch);
@@ -72,6 +72,6 @@ async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
     })
     .await?;
     drop(watches);
-    eventually(async || curl.expect("", "keys", 200).await).await?;
+    wait_until("a free connection", PATIENCE, async || curl.expect("", "keys", 200).await.map(drop)).await?;
     cluster.finish()
 }

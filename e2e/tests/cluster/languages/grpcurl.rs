@@ -1,7 +1,8 @@
 //! grpcurl, which knows the contract only from reflection. Its JSON has bytes in base64 and 64-bit numbers as strings.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::cluster::{Cluster, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::Cluster;
 use dtkv_e2e::languages::{PATIENCE, Process, grpcurl};
 use serde_json::{Deserializer, Value, json};
 

@@ -4,7 +4,8 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::{Group, ListOptions, Node};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, wait_until};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::languages::{self, Balancer, Language, PATIENCE, Process};
 use futures::future::try_join_all;
 use rustix::process::Signal;

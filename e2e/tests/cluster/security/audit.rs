@@ -1,9 +1,10 @@
 //! The audit of a node.
 
-use super::callers::{client, eventually, kv, refused, rules};
-use crate::cluster::plain_client::{PATIENCE, put};
+use super::callers::{client, kv, refused, rules};
+use crate::cluster::plain_client::put;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason::Forbidden;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -65,13 +66,13 @@ async fn a_full_disk_under_the_audit_stops_no_write() -> Result<()> {
     let (cluster, _) = start(&file).await?;
     let group = client(&cluster, "app").await?.group(1);
     futures::future::try_join_all((0..100).map(|_| group.put("secret", "v"))).await?;
-    let lost = async || {
-        (cluster.metric(1, "dtkv_audit_lines_lost_total").await? >= 100.0).then_some(()).context("fewer")
-    };
-    eventually(lost).await?;
+    let lost = async || Ok(cluster.metric(1, "dtkv_audit_lines_lost_total").await? >= 100.0);
+    wait_until("100 lost lines", PATIENCE, lost).await?;
     ensure!(cluster.node(1).log().contains("No space left"));
     std::fs::remove_file(&file)?;
-    eventually(async || std::fs::read_to_string(&file)?.find(r#""outcome":"lost""#).context("no line"))
-        .await?;
+    wait_until("a line about the loss", PATIENCE, async || {
+        Ok(std::fs::read_to_string(&file)?.contains(r#""outcome":"lost""#))
+    })
+    .await?;
     cluster.finish()
 }

@@ -1,13 +1,13 @@
 //! Shared by the tests of security: rules, callers, and what they are told.
 
-use crate::cluster::plain_client::{Http, PATIENCE};
+use crate::cluster::plain_client::Http;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::{Client, Error};
 use dtkv_credentials::Files;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, wait_until};
+use dtkv_e2e::cluster::Cluster;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -89,9 +89,4 @@ impl IntoError for Status {
     fn into_error(self) -> Error {
         Error::from(&self)
     }
-}
-
-/// Waits until the check passes.
-pub async fn eventually<T>(mut check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-    wait_until("a check to pass", PATIENCE, async || check().await.map(Ok::<T, ()>)).await
 }

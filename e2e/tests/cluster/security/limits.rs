@@ -1,12 +1,13 @@
 //! Limits against greedy callers.
 
-use super::callers::{eventually, kv, refused, rules};
-use crate::cluster::plain_client::{PATIENCE, put};
+use super::callers::{kv, refused, rules};
+use crate::cluster::plain_client::put;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason::{Forbidden, Overloaded};
 use dtkv_credentials::connect::Connector;
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{Credentials, Files};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -32,7 +33,8 @@ async fn an_identity_cannot_take_the_connections_of_others() -> Result<()> {
     }
     refused(kv(&cluster, 1, "a").await?.put(put("k")).await, Overloaded, "token:a has 2 connections")?;
     held.remove(0);
-    eventually(async || Ok(kv(&cluster, 1, "a").await?.put(put("k")).await?)).await?;
+    wait_until("a free connection", PATIENCE, async || Ok(kv(&cluster, 1, "a").await?.put(put("k")).await))
+        .await?;
 
     // A certificate counts without a call.
     let certified = keys.issue("c", Role::Client("c".to_owned()))?;
@@ -74,7 +76,7 @@ async fn a_caller_gets_little_time_and_few_bytes_before_it_is_known() -> Result<
     }
     // Each is closed or reset.
     let _ = timeout(PATIENCE, silent.read_to_end(&mut Vec::new())).await?;
-    eventually(async || {
+    wait_until("refused handshakes", PATIENCE, async || {
         let count = async |why| {
             cluster
                 .metric(1, &format!("dtkv_handshakes_refused_total{{port=\"client\",reason={why:?}}}"))

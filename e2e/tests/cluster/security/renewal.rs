@@ -1,7 +1,5 @@
 //! Certificates and CAs are replaced while the cluster works.
 
-use super::callers::eventually;
-use crate::cluster::plain_client::PATIENCE;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Change;
 use dtkv_client::v1::TlsState;
@@ -10,6 +8,7 @@ use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, Keys, RELOAD_MS, http_get};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::{Duration, SystemTime};
@@ -24,9 +23,11 @@ async fn renew_all(cluster: &Cluster) -> Result<()> {
     for id in cluster.node_ids() {
         let files = Files::read(&cluster.keys().issue(&format!("n{id}"), Role::Node(id))?)?;
         let new = Certificate::all("", &files.certificate.context("a certificate")?)?.remove(0).fingerprint;
-        eventually(async || {
-            (state(cluster, id).await?.certificate == new).then_some(()).context("the old one")
-        })
+        wait_until(
+            "the new certificate",
+            PATIENCE,
+            async || Ok(state(cluster, id).await?.certificate == new),
+        )
         .await?;
     }
     Ok(())
@@ -79,7 +80,7 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
     // The node sees the newest certificate of the client, and old connections are closed.
     let marked = cluster.keys().files(Role::Operator, SystemTime::now() - DAY)?;
     cluster.keys().store("operator", &marked)?;
-    eventually(async || {
+    wait_until("old connections to close", PATIENCE, async || {
         ensure!(cluster.admin(1).who_am_i().await?.not_after < loaded.not_after - DAY.as_secs() / 2);
         let open =
             async |port| cluster.metric(1, &format!("dtkv_connections{{port={port:?},tls=\"true\"}}")).await;
@@ -114,9 +115,10 @@ async fn bad_files_change_nothing_and_a_node_that_starts_with_them_waits() -> Re
         let noticed = async || {
             Some(state(&cluster, 1).await?)
                 .filter(|state| state.problem.contains(words))
-                .context(words.to_owned())
+                .context("not reported")
+                .map(Some)
         };
-        promise!(eventually(noticed).await?.certificate == before, "{words}");
+        promise!(wait_until(words, PATIENCE, noticed).await?.certificate == before, "{words}");
         cluster.new_client().await?.group(1).put("key", words).await?;
     }
     cluster.node_mut(1).kill()?;

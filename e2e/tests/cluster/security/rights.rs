@@ -1,8 +1,8 @@
 //! Every call obeys the rules, through whichever node it comes.
 
-use super::callers::{Kv, client, eventually, kv, refused, rules, stranger};
+use super::callers::{Kv, client, kv, refused, rules, stranger};
 use crate::cluster::errors::call;
-use crate::cluster::plain_client::{self, PATIENCE, failure, http, origin, outsider, put};
+use crate::cluster::plain_client::{self, failure, http, origin, outsider, put};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::failure::Reason::Forbidden;
@@ -11,6 +11,7 @@ use dtkv_client::{Error, ListOptions};
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{owner, write_file};
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use futures::stream;
 use prost::Message;
@@ -203,7 +204,7 @@ async fn a_broken_file_opens_nothing_and_a_node_certificate_always_gets_in() -> 
     let saved = rules("enforce", &[("anyone", "open", "read")], &[]).replace('\n', "\r\n");
     cluster.set_rules(&format!("\u{feff}{saved}")).await?;
     write_file(&cluster.keys().access_file(), "", false)?;
-    eventually(async || cluster.admin(1).identity().await?.problems.pop().context("no problem")).await?;
+    wait_until("a problem", PATIENCE, async || Ok(cluster.admin(1).identity().await?.problems.pop())).await?;
     let anyone = client(&cluster, "anyone").await?.group(1);
     anyone.get("open").await?;
     refused(anyone.get("closed").await, Forbidden, "rules for it: read open")?;

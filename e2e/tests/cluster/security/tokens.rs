@@ -1,7 +1,7 @@
 //! Tokens of ServiceAccounts, and static ones.
 
-use super::callers::{bearer, client, eventually, kv, refused, rules, stranger};
-use crate::cluster::plain_client::{PATIENCE, origin, put, with};
+use super::callers::{bearer, client, kv, refused, rules, stranger};
+use crate::cluster::plain_client::{origin, put, with};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -10,6 +10,7 @@ use dtkv_client::v1::failure::Reason::{Forbidden, Unauthenticated};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_credentials::token;
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use futures::TryStreamExt;
@@ -91,7 +92,10 @@ async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Re
         Unauthenticated,
         "not signed",
     )?;
-    eventually(async || cluster.node(1).log().find("is not accepted").context("no line")).await?;
+    wait_until("the refusal in the log", PATIENCE, async || {
+        Ok(cluster.node(1).log().contains("is not accepted"))
+    })
+    .await?;
     promise!(!cluster.node(1).log().contains(parts[2]), "the log has a token");
     cluster.finish()
 }

@@ -1,13 +1,14 @@
 //! Who gets a connection, and the way from plaintext to TLS and back.
 
-use super::callers::{client, eventually, refused, stranger};
-use crate::cluster::plain_client::{PATIENCE, origin, put};
+use super::callers::{client, refused, stranger};
+use crate::cluster::plain_client::{origin, put};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Client;
 use dtkv_client::v1::failure::Reason::{Precondition, Unauthenticated};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_credentials::Files;
 use dtkv_credentials::names::Role;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, Keys, http_get, run_program};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::SystemTime;
@@ -54,7 +55,7 @@ async fn roll(cluster: &mut Cluster, mode: &str, workload: &Workload) -> Result<
         cluster.node_mut(id).terminate(PATIENCE).await?;
         cluster.restart(id).await?;
         let http = cluster.node(id).http_address();
-        eventually(async || (http_get(&http, "/readyz").await?.0 == 200).then_some(()).context("not ready"))
+        wait_until("the node to be ready", PATIENCE, async || Ok(http_get(&http, "/readyz").await?.0 == 200))
             .await?;
         workload.progress(100).await?;
     }

@@ -6,8 +6,9 @@ mod earlier;
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, names};
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed, RELEASE, workspace};
-use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually};
+use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +43,7 @@ async fn claims(managed: &Managed) -> Result<BTreeSet<String>> {
 
 async fn operators(managed: &Managed, wanted: usize) -> Result<()> {
     let ask = async || Ok((managed.operators().await?.len() == wanted).then_some(()));
-    eventually(&format!("{wanted} operators"), LONG, ask).await
+    wait_until(&format!("{wanted} operators"), LONG, ask).await
 }
 
 async fn uninstall_operator(managed: &Managed) -> Result<()> {
@@ -175,7 +176,7 @@ async fn volumes_outlive_the_release(managed: &Managed) -> Result<()> {
     managed.namespace.helm(&uninstall).await?;
     managed.namespace.wait_gone::<DtKvCluster>(managed.name(), LONG).await?;
     let ask = async || Ok(managed.pods().await?.is_empty().then_some(()));
-    eventually("the pods of the uninstalled cluster are gone", LONG, ask).await?;
+    wait_until("the pods of the uninstalled cluster are gone", LONG, ask).await?;
     ensure!(claims(managed).await? == volumes, "{volumes:?} became {:?}", claims(managed).await?);
     let left = by_hand::volumes(managed, "ClusterDeleted").await?;
     ensure!(left == volumes, "{volumes:?} are left of the cluster, {left:?} are listed");

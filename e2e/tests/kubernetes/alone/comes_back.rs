@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::DtKvCluster;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed};
-use dtkv_e2e::kubernetes::{Kubernetes, Namespace, eventually};
+use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
 use std::time::{Duration, Instant};
@@ -26,7 +27,7 @@ async fn make(managed: &Managed, api: &Api<DtKvCluster>) -> Result<()> {
 async fn is_reconciled(managed: &Managed, api: &Api<DtKvCluster>, what: &str) -> Result<()> {
     let began = Instant::now();
     let ask = async || Ok(api.get(managed.name()).await?.status.map(drop));
-    eventually(&format!("{what}: the cluster is reconciled"), SECONDS, ask).await?;
+    wait_until(&format!("{what}: the cluster is reconciled"), SECONDS, ask).await?;
     println!("{what}: reconciled after {} ms", began.elapsed().as_millis());
     Ok(())
 }
@@ -47,7 +48,7 @@ async fn clusters_are_reconciled_soon_after_definitions_or_permissions_are_resto
 
     managed.namespace.kubectl(&[&["delete", "crd"], &DEFINITIONS[..]].concat()).await?;
     let is_noticed = async || Ok(log().await?.contains("cannot read clusters").then_some(()));
-    eventually("the operator misses the definitions", LONG, is_noticed).await?;
+    wait_until("the operator misses the definitions", LONG, is_noticed).await?;
     managed.helm("upgrade", &["--set", &watched]).await?;
     let api = managed.namespace.api::<DtKvCluster>();
     make(&managed, &api).await?;
@@ -59,7 +60,7 @@ async fn clusters_are_reconciled_soon_after_definitions_or_permissions_are_resto
     let api = Api::namespaced(managed.namespace.client(), &second);
     make(&managed, &api).await?;
     let is_noticed = async || Ok(log().await?.contains("is forbidden").then_some(()));
-    eventually("the operator misses its role", LONG, is_noticed).await?;
+    wait_until("the operator misses its role", LONG, is_noticed).await?;
     managed.helm("upgrade", &["--set", &watched]).await?;
     is_reconciled(&managed, &api, "namespace created again").await?;
     ensure!(operator(&managed).await? == process, "the operator was restarted");

@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::names;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::managed::{Managed, is_settled};
-use dtkv_e2e::kubernetes::{HOSTNAME, Kubernetes, MachineObjects, Namespace, eventually, is_node_ready};
+use dtkv_e2e::kubernetes::{HOSTNAME, Kubernetes, MachineObjects, Namespace, is_node_ready};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
@@ -117,7 +118,7 @@ async fn machines_are_neither_lost_with_their_objects_nor_known_by_their_names_a
             |node: &Node| is_node_ready(node) && node.labels().get(HOSTNAME) == Some(&node.name_any());
         Ok((nodes.len() == names_of_machines.len() && nodes.iter().all(is_back)).then_some(()))
     };
-    eventually("the machines are as they were", LONG, are_back).await?;
+    wait_until("the machines are as they were", LONG, are_back).await?;
     let of_test = format!("of={}", managed.namespace.name());
     managed.namespace.kubectl(&["delete", "pv,storageclass", "-l", &of_test, "--wait=false"]).await?;
     managed.namespace.finish().await

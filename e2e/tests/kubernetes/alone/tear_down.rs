@@ -1,7 +1,8 @@
 //! A Kubernetes cluster leaves nothing on the machine after it is stopped, or after its guard is killed.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::kubernetes::{Kubernetes, State, down, eventually};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::kubernetes::{Kubernetes, State, down};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -89,7 +90,7 @@ async fn nothing_is_left_of_a_cluster_that_was_stopped_or_whose_guard_was_killed
         i32::try_from(state.running()?.guard_pid).ok().and_then(Pid::from_raw).context("a process id")?;
     kill_process(guard, Signal::KILL)?;
     let gone = async || Ok(processes(&state, Some(&namespace)).is_empty().then_some(()));
-    eventually("all processes are gone", Duration::from_secs(60), gone).await?;
+    wait_until("all processes are gone", Duration::from_secs(60), gone).await?;
     drop(cluster);
     ensure!(down(state.directory())?, "there was no cluster to stop");
     ensure!(look(&state) == before, "{:#?}\nbefore: {before:#?}", look(&state));

@@ -3,8 +3,9 @@
 use super::{SECURE, dtkv, plugin, refused, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Tls, TlsMode, condition, names};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, has_condition};
-use dtkv_e2e::kubernetes::{Namespace, eventually};
 use k8s_openapi::api::core::v1::Pod;
 
 /// Sets the mode. After one roll, the operator must wait for the current writer, which the next one would lock out.
@@ -46,7 +47,7 @@ async fn a_cluster_goes_from_plaintext_to_required_and_back_while_it_is_written_
     managed.start_writer_with(&[trust(&managed)]).await?;
     second_roll(&managed, names::ANNOTATION_REFUSE_PLAINTEXT, "Encrypted").await?;
     refused(dtkv(&managed, WRITER, "ls").await, "TLS")?;
-    eventually("a status without warnings", LONG, async || plugin(&managed, "status").await.map(Some))
+    wait_until("a status without warnings", LONG, async || plugin(&managed, "status").await.map(Some))
         .await?;
     ensure!(plugin(&managed, "connect -- dtkv ls").await?.contains("sample"));
 

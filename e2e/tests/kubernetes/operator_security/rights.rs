@@ -6,8 +6,9 @@ use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, workspace};
-use dtkv_e2e::kubernetes::{Namespace, eventually};
 use dtkv_e2e::relay::Relay;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
@@ -48,7 +49,7 @@ async fn only_insiders_operate(managed: &Managed) -> Result<()> {
     refused(dtkv(managed, "orders-1", "node undrain 2").await, "operator epoch")?;
     // At least one of them does not lead yet.
     for line in ["transfer 1 orders-2", "transfer 1 orders-3"] {
-        eventually(line, LONG, async || plugin(managed, line).await.map(Some)).await?;
+        wait_until(line, LONG, async || plugin(managed, line).await.map(Some)).await?;
     }
     Ok(())
 }
@@ -73,7 +74,7 @@ async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
     }
     refused(plugin(managed, "connect -- dtkv get order").await, "credentials")?;
     dtkv(managed, "orders-1", "get order").await?;
-    eventually("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
+    wait_until("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
         .await
         .map(drop)
 }

@@ -1,7 +1,8 @@
 //! `kubectl dtkv` on a cluster that Helm installed: its volumes, and a restart of all nodes.
 
-use super::{LONG, Managed, Result, claims, ensure, eventually};
+use super::{LONG, Managed, Result, claims, ensure};
 use anyhow::Context;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::place;
 use dtkv_e2e::released::check_output;
 use serde_json::{Value, json};
@@ -34,13 +35,13 @@ pub async fn a_retired_volume_is_deleted(managed: &Managed) -> Result<()> {
     managed.namespace.kubectl(&["scale", "dtkv", managed.name(), "--replicas=3"]).await?;
     managed.wait_settled().await?;
     let ask = async || Ok(Some(volumes(managed, "Retired").await?).filter(|retired| !retired.is_empty()));
-    let retired = eventually("a retired volume", LONG, ask).await?;
+    let retired = wait_until("a retired volume", LONG, ask).await?;
     let names: Vec<&str> = retired.iter().map(String::as_str).collect();
     ensure!(names.len() == 1, "{names:?}");
     let deleted = dtkv(managed, &["volumes", "delete", names[0], "--yes"]).await?;
     ensure!(deleted == json!({ "deleted": names }), "{deleted}");
     let ask = async || Ok((!claims(managed).await?.contains(names[0])).then_some(()));
-    eventually("the volume claim is gone", LONG, ask).await
+    wait_until("the volume claim is gone", LONG, ask).await
 }
 
 /// All pods are recreated with the same volumes.
