@@ -2,24 +2,53 @@
 //! running the tests.
 
 mod cluster {
-    mod any_address;
-    mod bad_input;
-    mod bench_suite;
-    mod command_line;
+    /// How clients find nodes, and what they do when an address leads elsewhere.
+    mod addresses {
+        mod any_address;
+        mod external;
+        mod foreign_cluster;
+    }
+    /// The command line.
+    mod commands {
+        mod bench_suite;
+        mod console;
+        mod credentials;
+        mod hanging_node;
+        mod output;
+        mod tour;
+    }
     mod console;
-    mod console_command;
-    mod credentials_commands;
-    mod destroy_group;
-    mod election;
-    mod errors;
-    mod external;
-    mod false_alarm;
-    mod foreign_cluster;
-    mod forwarding;
-    mod forwarding_faults;
-    mod graceful_stop;
-    mod hanging_leader;
-    mod hanging_node;
+    /// Replicas whose stored state is old, damaged or lost.
+    mod disks {
+        mod integrity;
+        mod lost_disk;
+        mod older_copy;
+        mod snapshot;
+    }
+    /// Nodes that are killed, paused, stopped or cut off while clients write.
+    mod faults {
+        mod false_alarm;
+        mod graceful_stop;
+        mod hanging_leader;
+        mod kill_leader;
+        mod once;
+        mod partition;
+        mod restart_all;
+    }
+    /// The administration of groups.
+    mod groups {
+        mod destroy;
+        mod membership;
+        mod transfer;
+    }
+    /// The gRPC contract.
+    mod grpc {
+        mod bad_input;
+        pub mod errors;
+        mod forwarding;
+        mod forwarding_faults;
+        mod smoke;
+    }
     /// The HTTP API, through curl.
     mod http {
         mod contract;
@@ -31,8 +60,6 @@ mod cluster {
         mod refusals;
         mod watches;
     }
-    mod integrity;
-    mod kill_leader;
     /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {
         mod credentials;
@@ -42,20 +69,26 @@ mod cluster {
         mod once;
         mod owners;
     }
-    mod locks;
-    mod lost_disk;
-    mod membership;
-    mod memory;
-    mod older_copy;
-    mod once;
-    mod open_files;
-    mod overload;
-    mod partition;
+    /// Nodes at the limits of their resources.
+    mod limits {
+        mod memory;
+        mod open_files;
+        mod overload;
+    }
+    /// Temporary nodes, locks and elections.
+    mod owners {
+        mod election;
+        mod locks;
+        mod temp;
+    }
     mod plain_client;
-    mod released_client;
-    mod released_output;
-    mod released_programs;
-    mod restart_all;
+    /// What programs, scripts and dashboards of earlier releases rely on.
+    mod released {
+        mod client;
+        mod output;
+        mod programs;
+    }
+    /// TLS, tokens, rights and the audit.
     mod security {
         mod audit;
         pub mod callers;
@@ -65,16 +98,14 @@ mod cluster {
         mod tokens;
         mod transport;
     }
-    mod smoke;
-    mod snapshot;
-    mod temp;
-    mod tour;
-    mod transfer;
     mod upgrade;
-    mod watch_concurrent_writes;
-    mod watch_every_node_lost;
-    mod watch_history_gone;
-    mod watch_leader_lost;
-    mod watch_return;
-    mod watching;
+    /// Watches while nodes fail.
+    mod watches {
+        mod concurrent_writes;
+        mod every_node_lost;
+        mod history_gone;
+        mod leader_lost;
+        mod recording;
+        mod rolling_restart;
+    }
 }

@@ -1,7 +1,7 @@
 //! Every call obeys the rules, through whichever node it comes.
 
 use super::callers::{Kv, client, kv, refused, rules, stranger};
-use crate::cluster::errors::call;
+use crate::cluster::grpc::errors::call;
 use crate::cluster::plain_client::{self, failure, http, origin, outsider, put};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;

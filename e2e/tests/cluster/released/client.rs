@@ -1,7 +1,7 @@
 //! Rust clients before 0.8.0 read the details of an error as a bare `Failure`, and follow leaders by it.
 
-use super::plain_client::put;
-use super::upgrade::earlier;
+use crate::cluster::plain_client::put;
+use crate::cluster::upgrade::earlier;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_e2e::checker::promise;

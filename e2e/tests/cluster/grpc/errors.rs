@@ -1,6 +1,6 @@
 //! Every error of every call comes from one table, with details that any language can read.
 
-use super::plain_client::{self, failure, http, kv, origin, outsider, put, with};
+use crate::cluster::plain_client::{self, failure, http, kv, origin, outsider, put, with};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, DESCRIPTOR};

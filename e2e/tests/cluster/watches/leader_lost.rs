@@ -1,6 +1,6 @@
 //! Watches that the leader serves continue on another node after the leader is killed.
 
-use super::watching::{Writer, all_events, all_states, end, serving};
+use super::recording::{Writer, all_events, all_states, end, serving};
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::events::verify_states;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};

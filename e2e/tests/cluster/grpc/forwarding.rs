@@ -1,6 +1,6 @@
 //! Any node answers any call, or says where to go.
 
-use super::plain_client::{self, events_through, failure, http, kv, origin, outsider, put, with};
+use crate::cluster::plain_client::{self, events_through, failure, http, kv, origin, outsider, put, with};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::admin_client::AdminClient;

@@ -1,6 +1,6 @@
 //! A client that knows only a node without a replica, while the nodes behind it fail.
 
-use super::plain_client::{self, events_through, failure, kv, outsider, put};
+use crate::cluster::plain_client::{self, events_through, failure, kv, outsider, put};
 use anyhow::{Result, ensure};
 use dtkv_client::v1::{GetRequest, WatchCursor, WatchEventsRequest};
 use dtkv_e2e::checker::promise;

@@ -6,9 +6,9 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program, run_program
 use std::path::Path;
 use std::time::Duration;
 
-const README: &str = include_str!("../../../README.md");
-const TOUR: &str = include_str!("../../../client/docs/command-line.md");
-const HTTP: &str = include_str!("../../../client/docs/http.md");
+const README: &str = include_str!("../../../../README.md");
+const TOUR: &str = include_str!("../../../../client/docs/command-line.md");
+const HTTP: &str = include_str!("../../../../client/docs/http.md");
 const WITHIN: Duration = Duration::from_secs(120);
 /// Prompt before each command on the page.
 const MARK: &str = "@@ next @@";

@@ -1,6 +1,6 @@
 //! Watches lose, repeat and reorder no events while every node is killed in turn.
 
-use super::watching::{Writer, all_events, all_states, end};
+use super::recording::{Writer, all_events, all_states, end};
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::events::verify_states;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};

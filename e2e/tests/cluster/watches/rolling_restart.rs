@@ -1,6 +1,6 @@
 //! After a rolling restart, watches return to the nodes that had them before.
 
-use super::watching::{Writer, all_events, end};
+use super::recording::{Writer, all_events, end};
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};

@@ -1,7 +1,7 @@
 //! Watchers that reconnect too late: the history is no longer available, so they report a gap and continue with the
 //! current state.
 
-use super::watching::{Writer, all_events, all_states, end, serving};
+use super::recording::{Writer, all_events, all_states, end, serving};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Change;
 use dtkv_e2e::checker::events::verify_states;

@@ -1,7 +1,7 @@
 //! Concurrent writers: watches report every event once and in order while leaders are killed, paused and transferred,
 //! and a follower is killed.
 
-use super::watching::{all_events, all_states, end};
+use super::recording::{all_events, all_states, end};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Group;
 use dtkv_e2e::checker::events::{Log, verify_states};
