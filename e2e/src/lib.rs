@@ -5,6 +5,7 @@ pub mod contract;
 pub mod image;
 pub mod kubernetes;
 pub mod languages;
+pub mod programs;
 pub mod relay;
 pub mod released;
 pub mod sample;

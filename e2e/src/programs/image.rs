@@ -1,9 +1,9 @@
 //! Builds container images of the programs in this workspace, as OCI archives.
 
+use crate::image::{Kind, Recipe};
+use crate::kubernetes::tools;
 use anyhow::Result;
 use clap::Parser;
-use dtkv_e2e::image::{Kind, Recipe};
-use dtkv_e2e::kubernetes::tools;
 use std::path::PathBuf;
 
 /// Build container images as OCI archives for `ctr images import`, `podman load`, `skopeo copy oci-archive:` and kind.
@@ -36,7 +36,8 @@ struct Arguments {
     bill_only: bool,
 }
 
-fn main() -> Result<()> {
+/// Runs `dtkv-image`.
+pub fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let own_directory = || Ok(std::env::current_exe()?.parent().map(PathBuf::from).unwrap_or_default());
     let bin_dir = arguments.bin_dir.map_or_else(own_directory, anyhow::Ok)?;

@@ -1,10 +1,10 @@
 //! A sample service that writes to a DtKV cluster and reports which writes were acknowledged.
 
+use crate::checker::promise;
+use crate::sample::{self, Options, Record};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use dtkv_client::Client;
-use dtkv_e2e::checker::promise;
-use dtkv_e2e::sample::{self, Options, Record};
 use std::io::Read;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -79,8 +79,9 @@ impl Run {
     }
 }
 
+/// Runs `dtkv-sample`.
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<()> {
+pub async fn main() -> Result<()> {
     match Arguments::parse().command {
         Command::Write { run, groups, pause_ms, stall_ms, timeout_ms } => {
             let client = run.client()?;

@@ -1,9 +1,9 @@
 //! Measures the cost of idle groups: starts nodes with many groups, sends no requests, and prints the CPU time and
 //! memory of each node.
 
+use crate::cluster::{Cluster, ClusterOptions, NodeProcess};
 use anyhow::{Context, Result};
 use clap::Parser;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,8 +27,9 @@ struct Arguments {
     write: bool,
 }
 
+/// Runs `idle-groups`.
 #[tokio::main]
-async fn main() -> Result<()> {
+pub async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let base = baseline(arguments.nodes).await?;
     let began = Instant::now();

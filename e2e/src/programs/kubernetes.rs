@@ -1,8 +1,8 @@
 //! A Kubernetes cluster on this machine, to try out the operator and to run the tests.
 
+use crate::kubernetes::{self, Kubernetes, Options, Settings, State, tools};
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
-use dtkv_e2e::kubernetes::{self, Kubernetes, Options, Settings, State, tools};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -121,7 +121,8 @@ impl Place {
     }
 }
 
-fn main() -> ExitCode {
+/// Runs `dtkv-kubernetes`.
+pub fn main() -> ExitCode {
     match execute() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,9 +1,9 @@
 //! Starts a cluster that many tests share. Run by `dtkv-run-tests`, or by hand while you work on a test.
 
+use crate::cluster::{Cluster, ClusterOptions, SHARED, place};
+use crate::kubernetes::{Kubernetes, PREPARED};
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, SHARED, place};
-use dtkv_e2e::kubernetes::{Kubernetes, PREPARED};
 use std::path::Path;
 use tokio::io::AsyncReadExt;
 
@@ -30,8 +30,9 @@ enum Kind {
     Kubernetes,
 }
 
+/// Runs `dtkv-test-cluster`.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn main() -> Result<()> {
+pub async fn main() -> Result<()> {
     match Arguments::parse().kind {
         Kind::Store => store().await,
         Kind::Kubernetes => kubernetes().await,
