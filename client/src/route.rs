@@ -341,9 +341,9 @@ impl Router {
     }
 }
 
-type Answer = Result<(Vec<NodeStatus>, Vec<GroupStatus>), Error>;
+type Listing = Result<(Vec<NodeStatus>, Vec<GroupStatus>), Error>;
 
-async fn ask(channels: &Channels, address: Address) -> (Address, Answer) {
+async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
     let answer = match tokio::time::timeout(ASK_TIMEOUT, ask_node(channels, &address)).await {
         Ok(answer) => answer,
         Err(_) => Err(Error::did_not_happen(
@@ -354,7 +354,7 @@ async fn ask(channels: &Channels, address: Address) -> (Address, Answer) {
     (address, answer)
 }
 
-async fn ask_node(channels: &Channels, address: &Address) -> Answer {
+async fn ask_node(channels: &Channels, address: &Address) -> Listing {
     let mut admin = channels.admin(address)?;
     let mut same = admin.clone();
     let answers =

@@ -245,9 +245,9 @@ impl Txn {
             let message = format!("the node's answer cannot be read: {malformed}; please report this");
             Error::outcome_unknown(Reason::Internal, message)
         })? {
-            Answer::Done(succeeded, results) => Ok(TxnDone { index: result.index, succeeded, results }),
-            Answer::Refused(code, None) => Err(Error::refused(code)),
-            Answer::Refused(code, Some((succeeded, op))) => {
+            Unpacked::Done(succeeded, results) => Ok(TxnDone { index: result.index, succeeded, results }),
+            Unpacked::Refused(code, None) => Err(Error::refused(code)),
+            Unpacked::Refused(code, Some((succeeded, op))) => {
                 Err(Error::refused(code).context(place(succeeded, op.into())))
             }
         }
@@ -282,19 +282,19 @@ fn place(succeeded: bool, position: usize) -> String {
     format!("operation {position} of the {branch} branch (counted from 0)")
 }
 
-enum Answer {
+enum Unpacked {
     Done(bool, Vec<OpAnswer>),
     /// The code, and the operation that failed: its branch and position.
     Refused(Code, Option<(bool, u16)>),
 }
 
 /// Reads the packed result of a transaction.
-fn read<'a>(packed: &Bytes, branch: impl FnOnce(bool) -> &'a Vec<TxnOp>) -> Result<Answer, Malformed> {
+fn read<'a>(packed: &Bytes, branch: impl FnOnce(bool) -> &'a Vec<TxnOp>) -> Result<Unpacked, Malformed> {
     let PackedResult::Txn(txn) = packed::results(packed).next(Kind::Txn)? else {
         return Err(Malformed { offset: 0, what: "the result of a transaction" });
     };
     if txn.code != Code::Success {
-        return Ok(Answer::Refused(txn.code, txn.failed_op.map(|op| (txn.succeeded, op))));
+        return Ok(Unpacked::Refused(txn.code, txn.failed_op.map(|op| (txn.succeeded, op))));
     }
     let mut results = packed::results(txn.results);
     let read = |op: &TxnOp| {
@@ -305,7 +305,7 @@ fn read<'a>(packed: &Bytes, branch: impl FnOnce(bool) -> &'a Vec<TxnOp>) -> Resu
         })
     };
     let results = branch(txn.succeeded).iter().map(read).collect::<Result<_, _>>()?;
-    Ok(Answer::Done(txn.succeeded, results))
+    Ok(Unpacked::Done(txn.succeeded, results))
 }
 
 #[cfg(test)]
@@ -327,7 +327,7 @@ mod tests {
         PackedNode { value: b"2", update_index: 7, ..PackedNode::default() }.pack(&mut results);
         let done = TxnResult { code: Code::Success, succeeded: true, failed_op: None, results: &results };
         let branch = |succeeded: bool| if succeeded { &then_ops } else { &else_ops };
-        let Ok(Answer::Done(true, answers)) = read(&packed(done), branch) else { panic!() };
+        let Ok(Unpacked::Done(true, answers)) = read(&packed(done), branch) else { panic!() };
         assert_eq!(answers[0], OpAnswer::Code(Code::SuccessOverwrite));
         let OpAnswer::Node(node) = &answers[1] else { panic!() };
         assert_eq!(
@@ -338,6 +338,6 @@ mod tests {
         assert!(read(&packed(short), branch).is_err());
         let failed = TxnResult { code: Code::DirExists, succeeded: false, failed_op: Some(3), results: b"" };
         let refused = read(&packed(failed), branch);
-        assert!(matches!(refused, Ok(Answer::Refused(Code::DirExists, Some((false, 3))))));
+        assert!(matches!(refused, Ok(Unpacked::Refused(Code::DirExists, Some((false, 3))))));
     }
 }

@@ -55,7 +55,7 @@ pub enum Call {
 
 /// The response to a call, independent of how it was made.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Answer {
+pub struct CallResult {
     /// One code, or one for each item of a batch.
     pub codes: Vec<dtkv_client::v1::Code>,
     /// The index in the response.

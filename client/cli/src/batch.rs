@@ -95,16 +95,16 @@ impl<L: Iterator<Item = Result<String, Unreadable>>> Entries<L> {
 
 /// The answer to one log entry.
 #[derive(Serialize)]
-struct Answer {
+struct EntryReport {
     /// None if no item was valid, so that nothing was sent.
     index: Option<u64>,
-    items: Vec<ItemAnswer>,
+    items: Vec<ItemReport>,
     #[serde(skip)]
     quiet: bool,
 }
 
 #[derive(Serialize)]
-struct ItemAnswer {
+struct ItemReport {
     line: usize,
     op: &'static str,
     key: String,
@@ -113,10 +113,10 @@ struct ItemAnswer {
     done: bool,
 }
 
-impl Report for Answer {
+impl Report for EntryReport {
     fn text(&self) -> String {
         let row =
-            |item: &ItemAnswer| format!("{:>6}  {:3}  {:24}  {}\n", item.line, item.op, item.code, item.key);
+            |item: &ItemReport| format!("{:>6}  {:3}  {:24}  {}\n", item.line, item.op, item.code, item.key);
         self.items.iter().filter(|item| !(self.quiet && item.done)).map(row).collect()
     }
 }
@@ -171,7 +171,7 @@ fn with_progress(fault: Fault, totals: &Totals) -> Fault {
 }
 
 /// Sends the valid items and answers the others locally.
-async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<Answer, Fault> {
+async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<EntryReport, Fault> {
     let mut codes: Vec<Code> = entry.iter().map(|item| item.check().err().unwrap_or(Code::Success)).collect();
     let valid: Vec<usize> = (0..entry.len()).filter(|&at| codes[at] == Code::Success).collect();
     let mut index = None;
@@ -184,7 +184,7 @@ async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<Answe
         }
     }
     let items = entry.into_iter().zip(codes).map(|(item, code)| answer(item, code)).collect();
-    Ok(Answer { index, items, quiet: args.quiet })
+    Ok(EntryReport { index, items, quiet: args.quiet })
 }
 
 async fn write<'a>(
@@ -200,9 +200,9 @@ async fn write<'a>(
     group.batch_put_with(pairs, options).await
 }
 
-fn answer(item: Item, code: Code) -> ItemAnswer {
+fn answer(item: Item, code: Code) -> ItemReport {
     let done = matches!(code, Code::Success | Code::SuccessOverwrite);
-    ItemAnswer { line: item.line, op: item.verb(), key: item.key, code: code.as_str_name(), done }
+    ItemReport { line: item.line, op: item.verb(), key: item.key, code: code.as_str_name(), done }
 }
 
 fn place(entry: &[Item]) -> String {
@@ -264,7 +264,7 @@ mod tests {
             answer(Item { line: 3, key: "a".into(), value: Some("1".into()) }, Code::Success),
             answer(Item { line: 12, key: "b.c".into(), value: None }, Code::NotFound),
         ];
-        let mut report = Answer { index: Some(9), items, quiet: false };
+        let mut report = EntryReport { index: Some(9), items, quiet: false };
         let text = "     3  put  SUCCESS                   a\n    12  rm   NOT_FOUND                 b.c\n";
         assert_eq!(report.text(), text);
         report.quiet = true;

@@ -70,10 +70,10 @@ fn completions(shell: clap_complete::Shell) -> Result<Exit, Fault> {
     Ok(Exit::Done)
 }
 
-type Answer<'a> = Pin<Box<dyn Future<Output = Result<Exit, Fault>> + 'a>>;
+type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<Exit, Fault>> + 'a>>;
 
 /// Runs a command that needs a connection. Boxed, because a single future for all commands would be large.
-pub fn dispatch(context: &Context, command: Command) -> Answer<'_> {
+pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
     match command {
         Command::Put(args) => Box::pin(kv::put(context, args)),
         Command::Get(args) => Box::pin(kv::get(context, args)),

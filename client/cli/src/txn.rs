@@ -11,7 +11,7 @@ use dtkv_client::{OpAnswer, TxnDone, input};
 use serde::Serialize;
 
 #[derive(Serialize)]
-struct Answer {
+struct TxnReport {
     succeeded: bool,
     index: u64,
     results: Vec<OpResult>,
@@ -26,8 +26,8 @@ struct OpResult {
     node: Option<NodeView>,
 }
 
-impl Answer {
-    fn new(done: TxnDone, ops: Vec<Item>) -> Answer {
+impl TxnReport {
+    fn new(done: TxnDone, ops: Vec<Item>) -> TxnReport {
         let result = |(item, answer): (Item, OpAnswer)| {
             let code = answer.code().as_str_name();
             let node = match answer {
@@ -37,11 +37,11 @@ impl Answer {
             OpResult { op: item.verb, key: item.key, code, node }
         };
         let results = ops.into_iter().zip(done.results).map(result).collect();
-        Answer { succeeded: done.succeeded, index: done.index, results }
+        TxnReport { succeeded: done.succeeded, index: done.index, results }
     }
 }
 
-impl Report for Answer {
+impl Report for TxnReport {
     fn text(&self) -> String {
         let held = if self.succeeded { "the conditions held" } else { "the conditions did not hold" };
         let head = format!("{held} (index {})\n", self.index);
@@ -76,6 +76,6 @@ pub async fn run(context: &Context, args: TxnArgs) -> Result<Exit, Fault> {
     let done = txn.commit().await?;
     let exit = if done.succeeded { Exit::Done } else { Exit::Refused };
     let ops = if done.succeeded { input.then_ops } else { input.else_ops };
-    context.print(&Answer::new(done, ops))?;
+    context.print(&TxnReport::new(done, ops))?;
     Ok(exit)
 }

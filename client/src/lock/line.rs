@@ -85,12 +85,12 @@ pub(crate) struct Line {
 }
 
 /// A place in the line. Dropping it starts the next request.
-struct Place {
+struct Ticket {
     before: Option<oneshot::Receiver<()>>,
     _over: oneshot::Sender<()>,
 }
 
-impl Place {
+impl Ticket {
     async fn turn(&mut self) {
         if let Some(before) = &mut self.before {
             // An error also means that the request has ended.
@@ -135,12 +135,12 @@ impl Line {
     }
 
     /// Adds a request to the line; `None` if it is full. Each queued request holds a reference to this object.
-    fn join(self: &Arc<Self>) -> Option<Place> {
+    fn join(self: &Arc<Self>) -> Option<Ticket> {
         if Arc::strong_count(self) > WAITING_MAX {
             return None;
         }
         let (over, is_over) = oneshot::channel();
-        Some(Place { before: self.last.lock().replace(is_over), _over: over })
+        Some(Ticket { before: self.last.lock().replace(is_over), _over: over })
     }
 
     async fn send(&self, group: &Group, request: Request) -> Result<OpAnswer, Error> {
@@ -157,14 +157,14 @@ impl Line {
     /// Sends a request after those before it have ended, within the timeout of the group.
     pub(super) async fn ask(self: &Arc<Self>, group: &Group, request: Request) -> Result<OpAnswer, Error> {
         let (caller, answer) = oneshot::channel();
-        let Some(mut place) = self.join() else { return Err(self.is_blocked()) };
+        let Some(mut ticket) = self.join() else { return Err(self.is_blocked()) };
         let (line, mut group) = (self.clone(), group.clone());
         let deadline = Instant::now() + group.timeout;
         self.shared.runtime.spawn(async move {
-            if tokio::time::timeout_at(deadline, place.turn()).await.is_err() {
+            if tokio::time::timeout_at(deadline, ticket.turn()).await.is_err() {
                 let _ = caller.send(Err(line.is_blocked()));
                 drop(group);
-                return place.turn().await;
+                return ticket.turn().await;
             }
             // If the caller no longer waits, only an unlock is still sent.
             if !caller.is_closed() || matches!(request, Request::Unlock(_)) {
@@ -185,11 +185,11 @@ impl Line {
     /// alive for at most the duration of one request.
     pub(super) fn leave(self: &Arc<Self>, group: &Group, token: Option<u64>) {
         // A full line contains other unlocks. Otherwise the hold ends.
-        let Some(place) = self.join() else { return };
+        let Some(ticket) = self.join() else { return };
         let (line, group) = (self.clone(), group.clone());
         self.shared.runtime.spawn(async move {
             let client = Arc::downgrade(&group.handle);
-            let mut leaving = pin!(line.insist(place, client, Request::Unlock(token)));
+            let mut leaving = pin!(line.insist(ticket, client, Request::Unlock(token)));
             let in_time = tokio::time::timeout(group.timeout, &mut leaving).await;
             drop(group);
             if in_time.is_err() {
@@ -198,8 +198,8 @@ impl Line {
         });
     }
 
-    async fn insist(&self, mut place: Place, client: Weak<Handle>, request: Request) {
-        place.turn().await;
+    async fn insist(&self, mut ticket: Ticket, client: Weak<Handle>, request: Request) {
+        ticket.turn().await;
         for attempt in 1.. {
             let Some(handle) = client.upgrade() else { return };
             let answer = self.send(&Group::of(&handle, self.group), request).await;

@@ -12,7 +12,7 @@ pub(super) struct Order {
     last: Option<Address>,
 }
 
-/// Place in the order; the lowest comes first.
+/// Position in the order; the lowest comes first.
 pub(super) type Rank = (bool, u64);
 
 impl Order {

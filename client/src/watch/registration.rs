@@ -24,7 +24,7 @@ pub(crate) struct Spec {
 
 /// Where a watch is registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// Nowhere; the watch waits for a node.
     Nowhere,
     /// The registration was sent to this node. `is_created` once the node has confirmed it.
@@ -49,7 +49,7 @@ pub(super) enum Audience {
 
 pub(super) struct Registration {
     pub spec: Spec,
-    pub place: Place,
+    pub location: Location,
     pub audience: Audience,
     /// The search for a replica with enough history, while there is one.
     pub search: Option<Search>,
@@ -120,7 +120,7 @@ impl Registration {
     pub fn created(&mut self, created: &v1::WatchCreated) -> bool {
         let known = std::mem::replace(&mut self.generation, created.generation);
         let is_another = known != 0 && created.generation != known;
-        if let Place::At { is_created, .. } = &mut self.place {
+        if let Location::At { is_created, .. } = &mut self.location {
             *is_created = true;
         }
         match &mut self.audience {
@@ -172,7 +172,7 @@ impl Registration {
 
     /// The node has sent every event up to this index.
     pub fn passed(&mut self, index: u64) {
-        let is_created = matches!(self.place, Place::At { is_created: true, .. });
+        let is_created = matches!(self.location, Location::At { is_created: true, .. });
         if let (Audience::Events { cursor, .. }, true) = (&mut self.audience, is_created)
             && cursor.passed(index)
         {
@@ -182,7 +182,7 @@ impl Registration {
 
     /// Whether the watch is registered on this stream.
     pub fn is_on(&self, number: u64) -> bool {
-        matches!(self.place, Place::At { stream, .. } if stream == number)
+        matches!(self.location, Location::At { stream, .. } if stream == number)
     }
 
     pub fn is_unused(&self) -> bool {

@@ -8,7 +8,7 @@ use super::Change;
 use super::cursor::Cursor;
 use super::inbox::{EventInbox, StateInbox};
 use super::links::{Accepted, Incoming, Links};
-use super::registration::{Audience, Delivered, Place, Registration, Spec};
+use super::registration::{Audience, Delivered, Location, Registration, Spec};
 use crate::channel::Address;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
@@ -228,7 +228,7 @@ impl Task {
         let id = inbox.id;
         if let (None, Some(known)) = (from, self.shared_events.get(&spec))
             && let Some(registration) = self.registrations.get_mut(known)
-            && matches!(registration.place, Place::At { is_created: true, .. })
+            && matches!(registration.location, Location::At { is_created: true, .. })
             && let Audience::Events { cursor, inboxes } = &mut registration.audience
         {
             inbox.join(cursor.known());
@@ -249,8 +249,10 @@ impl Task {
         let home = self.homes.entry(spec.group).or_default();
         home.registrations.insert(id);
         home.waiting.insert(id);
-        self.registrations
-            .insert(id, Registration { spec, place: Place::Nowhere, audience, search: None, generation: 0 });
+        self.registrations.insert(
+            id,
+            Registration { spec, location: Location::Nowhere, audience, search: None, generation: 0 },
+        );
         for inbox in inboxes {
             self.by_inbox.insert(*inbox, id);
         }
@@ -298,25 +300,25 @@ impl Task {
     /// Removes a registration from its node.
     fn leave(&mut self, id: u64) {
         let Some(registration) = self.registrations.get(&id) else { return };
-        if let Place::At { stream, watch_id, .. } = &registration.place {
+        if let Location::At { stream, watch_id, .. } = &registration.location {
             self.by_watch_id.remove(watch_id);
             if let Some(link) = self.links.get(*stream) {
                 link.cancel(*watch_id);
             }
         }
-        self.set_place(id, Place::Nowhere);
+        self.set_location(id, Location::Nowhere);
     }
 
     /// Also updates the set of waiting registrations, which avoids a search through all of them.
-    fn set_place(&mut self, id: u64, place: Place) {
+    fn set_location(&mut self, id: u64, location: Location) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
         if let Some(home) = self.homes.get_mut(&registration.spec.group) {
-            match place {
-                Place::Nowhere => home.waiting.insert(id),
-                Place::At { .. } | Place::Resyncing => home.waiting.remove(&id),
+            match location {
+                Location::Nowhere => home.waiting.insert(id),
+                Location::At { .. } | Location::Resyncing => home.waiting.remove(&id),
             };
         }
-        registration.place = place;
+        registration.location = location;
     }
 
     fn finished(&mut self, job: Job) {
@@ -439,7 +441,7 @@ impl Task {
             }
             let Some(registration) = self.registrations.get(&id) else { continue };
             groups.insert(registration.spec.group);
-            self.set_place(id, Place::Nowhere);
+            self.set_location(id, Location::Nowhere);
             match (code, error.reason()) {
                 (Code::Compacted, _) => self.history_is_gone(id, address),
                 (Code::IndexAhead, _)

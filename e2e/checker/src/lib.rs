@@ -112,7 +112,7 @@ pub fn check(history: &History) -> Result<Summary, Violation> {
     let bounds = order::bounds(history)
         .map_err(|wrong| Violation::Order { before: name(wrong.before), after: name(wrong.after) })?;
     provenance::check(history)
-        .map_err(|fault| Violation::Provenance { read: name(fault.read), what: fault.what })?;
+        .map_err(|wrong| Violation::Provenance { read: name(wrong.read), what: wrong.what })?;
     let keys = history.by_key();
     let mut summary =
         Summary { answered: history.answered(), unknown: history.unknown(), keys: keys.len(), gave_up: 0 };

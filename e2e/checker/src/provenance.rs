@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 
 /// A read with an impossible result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub struct ImpossibleRead {
     /// Position of the read.
     pub read: usize,
     /// Why its result is impossible.
@@ -24,24 +24,24 @@ struct Origin {
 ///
 /// # Errors
 /// With the first read that returned a value that was never written, or with the wrong index.
-pub fn check(history: &History) -> Result<(), Fault> {
+pub fn check(history: &History) -> Result<(), ImpossibleRead> {
     let mut origins = origins(history);
     for (read, op) in history.operations.iter().enumerate() {
         let Some(answer) = op.answer else { continue };
         let Outcome::Read { value: Some(value), update_index } = answer.outcome else { continue };
-        let fault = |what: String| Err(Fault { read, what });
+        let impossible = |what: String| Err(ImpossibleRead { read, what });
         let Some(origin) = origins.get_mut(&(op.key, value)) else {
-            return fault(format!("value {value} was never written to this key"));
+            return impossible(format!("value {value} was never written to this key"));
         };
         let Some(seen) = update_index else { continue };
         if answer.index.is_some_and(|index| index < seen) {
-            return fault(format!(
+            return impossible(format!(
                 "saw update index {seen}, which is higher than the applied index of the read"
             ));
         }
         match origin.index {
             Some(index) if index != seen => {
-                return fault(format!(
+                return impossible(format!(
                     "value {value} was written at index {index}, but read with update index {seen}"
                 ));
             }

@@ -1,6 +1,6 @@
 //! Calls as frames on a pipe, without the client library's checks and retries.
 
-use super::{Answer, Call};
+use super::{Call, CallResult};
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::packed::{self, Kind, Op, PackedResult};
 use dtkv_client::v1::kv_client::KvClient;
@@ -46,7 +46,7 @@ impl Pipe {
     ///
     /// # Errors
     /// When the stream ends, or the results do not have the format that packed.md describes.
-    pub async fn call(&mut self, group_id: u32, call: &Call) -> Result<Option<Result<Answer, Failure>>> {
+    pub async fn call(&mut self, group_id: u32, call: &Call) -> Result<Option<Result<CallResult, Failure>>> {
         let Some((ops, count, read)) = pack(call) else { return Ok(None) };
         let frame = Frame { group_id, count, ops: ops.into(), read, ..Frame::default() };
         let reply = self.exchange(frame).await?;
@@ -107,7 +107,7 @@ fn pack(call: &Call) -> Option<(Vec<u8>, u32, bool)> {
     Some((out, count, matches!(call, Call::Get { .. } | Call::BatchGet { .. })))
 }
 
-fn unpack(call: &Call, index: u64, bytes: &[u8]) -> Result<Answer> {
+fn unpack(call: &Call, index: u64, bytes: &[u8]) -> Result<CallResult> {
     let (kind, count) = match call {
         Call::Get { .. } => (Kind::Get, 1),
         Call::BatchGet { keys } => (Kind::Get, keys.len()),
@@ -115,7 +115,7 @@ fn unpack(call: &Call, index: u64, bytes: &[u8]) -> Result<Answer> {
         _ => (Kind::Put, 1),
     };
     let mut reader = packed::results(bytes);
-    let mut answer = Answer { index, ..Answer::default() };
+    let mut answer = CallResult { index, ..CallResult::default() };
     for _ in 0..count {
         match reader.next(kind)? {
             PackedResult::Code(code) => answer.codes.push(code),

@@ -1,6 +1,6 @@
 //! Calls as unary gRPC calls with the generated stub.
 
-use super::{Answer, Call};
+use super::{Call, CallResult};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::{self, Code};
 use tonic::Status;
@@ -10,13 +10,13 @@ fn code(number: i32) -> Code {
     Code::try_from(number).unwrap_or_else(|_| panic!("unknown code {number}"))
 }
 
-fn written(answer: v1::WriteResponse) -> Answer {
-    Answer { codes: vec![code(answer.code)], index: answer.index, values: vec![] }
+fn written(answer: v1::WriteResponse) -> CallResult {
+    CallResult { codes: vec![code(answer.code)], index: answer.index, values: vec![] }
 }
 
-fn batch_written(answer: v1::BatchWriteResponse) -> Answer {
+fn batch_written(answer: v1::BatchWriteResponse) -> CallResult {
     assert_eq!(code(answer.code), Code::Success);
-    Answer { codes: answer.codes.into_iter().map(code).collect(), index: answer.index, values: vec![] }
+    CallResult { codes: answer.codes.into_iter().map(code).collect(), index: answer.index, values: vec![] }
 }
 
 fn value(node: Option<v1::Node>) -> Option<Vec<u8>> {
@@ -31,7 +31,7 @@ fn guard() -> v1::Guard {
 ///
 /// # Errors
 /// With the gRPC status, when the node did not execute the call.
-pub async fn unary(kv: &mut KvClient<Channel>, group_id: u32, call: &Call) -> Result<Answer, Status> {
+pub async fn unary(kv: &mut KvClient<Channel>, group_id: u32, call: &Call) -> Result<CallResult, Status> {
     match call.clone() {
         Call::Get { key } => get(kv, group_id, key).await,
         Call::List { key } => list(kv, group_id, key).await,
@@ -41,7 +41,7 @@ pub async fn unary(kv: &mut KvClient<Channel>, group_id: u32, call: &Call) -> Re
     }
 }
 
-async fn write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<Answer, Status> {
+async fn write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<CallResult, Status> {
     let answer = match call {
         Call::Put { key, value, create_parents } => {
             let key = key.into();
@@ -76,7 +76,7 @@ async fn write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<
     Ok(written(answer?.into_inner()))
 }
 
-async fn batch_write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<Answer, Status> {
+async fn batch_write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<CallResult, Status> {
     let answer = match call {
         Call::BatchPut { items } => {
             let pair = |(key, value): (String, String)| v1::KeyValue { key: key.into(), value: value.into() };
@@ -92,22 +92,26 @@ async fn batch_write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> R
     Ok(batch_written(answer?.into_inner()))
 }
 
-async fn get(kv: &mut KvClient<Channel>, group_id: u32, key: String) -> Result<Answer, Status> {
+async fn get(kv: &mut KvClient<Channel>, group_id: u32, key: String) -> Result<CallResult, Status> {
     let answer = kv.get(v1::GetRequest { group_id, key: key.into(), consistency: 0 }).await?.into_inner();
-    Ok(Answer { codes: vec![code(answer.code)], index: answer.index, values: vec![value(answer.node)] })
+    Ok(CallResult { codes: vec![code(answer.code)], index: answer.index, values: vec![value(answer.node)] })
 }
 
-async fn list(kv: &mut KvClient<Channel>, group_id: u32, key: String) -> Result<Answer, Status> {
+async fn list(kv: &mut KvClient<Channel>, group_id: u32, key: String) -> Result<CallResult, Status> {
     let request = v1::ListRequest { group_id, key: key.into(), ..Default::default() };
     let answer = kv.list(request).await?.into_inner();
     let values = answer.nodes.into_iter().map(|node| value(Some(node))).collect();
-    Ok(Answer { codes: vec![code(answer.code)], index: answer.index, values })
+    Ok(CallResult { codes: vec![code(answer.code)], index: answer.index, values })
 }
 
-async fn batch_get(kv: &mut KvClient<Channel>, group_id: u32, keys: Vec<String>) -> Result<Answer, Status> {
+async fn batch_get(
+    kv: &mut KvClient<Channel>,
+    group_id: u32,
+    keys: Vec<String>,
+) -> Result<CallResult, Status> {
     let keys = keys.into_iter().map(Into::into).collect();
     let answer = kv.batch_get(v1::BatchGetRequest { group_id, keys, consistency: 0 }).await?.into_inner();
     let codes = answer.items.iter().map(|item| code(item.code)).collect();
     let values = answer.items.into_iter().map(|item| value(item.node)).collect();
-    Ok(Answer { codes, index: answer.index, values })
+    Ok(CallResult { codes, index: answer.index, values })
 }

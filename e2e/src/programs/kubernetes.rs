@@ -37,7 +37,7 @@ enum Command {
         #[arg(long, value_delimiter = ',')]
         zones: Option<Vec<String>>,
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
         /// Directory for the logs [default: the state directory with the suffix -logs]
         #[arg(long)]
         logs: Option<PathBuf>,
@@ -45,7 +45,7 @@ enum Command {
     /// Stop a cluster and remove its files, even if some of its processes were killed
     Down {
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
         /// Also remove the logs, unless they are in a directory chosen with `up --logs`
         #[arg(long)]
         remove_logs: bool,
@@ -53,12 +53,12 @@ enum Command {
     /// Print the variables that a shell needs to use the cluster: eval "$(dtkv-kubernetes env)"
     Env {
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
     },
     /// Import images into all nodes
     Load {
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
         /// OCI archives
         #[arg(required = true)]
         files: Vec<PathBuf>,
@@ -66,7 +66,7 @@ enum Command {
     /// Run a program in the network of a node, where it can reach pods and services by name
     Run {
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
         /// Number of the node
         #[arg(long, default_value_t = 1)]
         node: u32,
@@ -77,14 +77,14 @@ enum Command {
     /// Disconnect a node from the network
     Cut {
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
         /// Number of the node
         node: u32,
     },
     /// Reconnect a node that `cut` disconnected
     Heal {
         #[command(flatten)]
-        place: Place,
+        state: StateOption,
         /// Number of the node
         node: u32,
     },
@@ -105,13 +105,13 @@ enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-struct Place {
+struct StateOption {
     /// State directory; each one can hold one cluster [default: ~/.local/state/dtkv/kubernetes]
     #[arg(long)]
     state: Option<PathBuf>,
 }
 
-impl Place {
+impl StateOption {
     fn directory(&self) -> Result<PathBuf> {
         self.state.clone().map_or_else(State::default_directory, Ok)
     }
@@ -134,20 +134,20 @@ pub fn main() -> ExitCode {
 
 fn execute() -> Result<()> {
     match Arguments::parse().command {
-        Command::Up { nodes, zones, place, logs } => up(nodes, zones, &place.directory()?, logs),
-        Command::Down { place, remove_logs } => down(&place.directory()?, remove_logs),
-        Command::Env { place } => {
-            print_environment(&place.cluster()?);
+        Command::Up { nodes, zones, state, logs } => up(nodes, zones, &state.directory()?, logs),
+        Command::Down { state, remove_logs } => down(&state.directory()?, remove_logs),
+        Command::Env { state } => {
+            print_environment(&state.cluster()?);
             Ok(())
         }
-        Command::Load { place, files } => runtime()?.block_on(place.cluster()?.load_images(&files)),
-        Command::Run { place, node, program } => {
+        Command::Load { state, files } => runtime()?.block_on(state.cluster()?.load_images(&files)),
+        Command::Run { state, node, program } => {
             let (name, arguments) = program.split_first().context("no program")?;
-            Err(place.cluster()?.inside(node, name)?.args(arguments).exec())
+            Err(state.cluster()?.inside(node, name)?.args(arguments).exec())
                 .context("enter the network of the node")
         }
-        Command::Cut { place, node } => place.cluster()?.cut_off(node),
-        Command::Heal { place, node } => place.cluster()?.reconnect(node),
+        Command::Cut { state, node } => state.cluster()?.cut_off(node),
+        Command::Heal { state, node } => state.cluster()?.reconnect(node),
         Command::Guard { state, settings, detached } => guard(&state, &settings, detached),
         Command::Init { state } => kubernetes::run_init(&state),
         Command::Supervise { state } => kubernetes::run_supervisor(&state),

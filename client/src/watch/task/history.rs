@@ -1,6 +1,6 @@
 //! Watches whose node does not have enough history.
 
-use super::{Job, Place, SHORT_HISTORY_PAUSE, Task};
+use super::{Job, Location, SHORT_HISTORY_PAUSE, Task};
 use crate::channel::Address;
 use crate::error::Error;
 use crate::group::Group;
@@ -31,7 +31,7 @@ impl Task {
             return;
         };
         let Some(handle) = self.handle.upgrade() else { return };
-        self.set_place(id, Place::Resyncing);
+        self.set_location(id, Location::Resyncing);
         let group = Group::of(&handle, spec.group);
         drop(handle);
         self.jobs.push(Box::pin(async move {
@@ -58,7 +58,7 @@ impl Task {
             Ok((index, change)) => {
                 let full = registration.resynced(index, &change);
                 let group = registration.spec.group;
-                self.set_place(id, Place::Nowhere);
+                self.set_location(id, Location::Nowhere);
                 self.set_aside(id, full);
                 self.settle(group);
             }

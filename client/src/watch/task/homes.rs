@@ -1,7 +1,7 @@
 //! The choice of a replica for watches, in the [order](Order) of their group. Replicas that fail, lag or lack history are
 //! avoided.
 
-use super::{Job, Place, Task};
+use super::{Job, Location, Task};
 use crate::channel::Address;
 use crate::retry;
 use crate::route::Discovery;
@@ -62,7 +62,7 @@ impl Task {
         if let Some(link) = self.links.get(stream) {
             link.create(registration.create(watch_id));
         }
-        self.set_place(id, Place::At { address: address.clone(), stream, watch_id, is_created: false });
+        self.set_location(id, Location::At { address: address.clone(), stream, watch_id, is_created: false });
         self.by_watch_id.insert(watch_id, id);
         if let Some(opening) = opening {
             let shared = self.shared.clone();
@@ -128,7 +128,7 @@ impl Task {
 
     pub(super) fn move_all(&mut self, address: &Address) {
         self.links.remove(address);
-        let is_there = |registration: &Registration| matches!(&registration.place, Place::At { address: at, .. } if at == address);
+        let is_there = |registration: &Registration| matches!(&registration.location, Location::At { address: at, .. } if at == address);
         let there: Vec<u64> =
             self.registrations.iter().filter(|(_, r)| is_there(r)).map(|(id, _)| *id).collect();
         for id in there {

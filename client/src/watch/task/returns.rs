@@ -8,7 +8,7 @@ use super::{Job, LAG_MAX_MS, Task};
 use crate::channel::Address;
 use crate::v1::GroupStatus;
 use crate::watch::links::FAILURE_AGE_MAX;
-use crate::watch::registration::Place;
+use crate::watch::registration::Location;
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -102,7 +102,8 @@ impl Task {
     /// Moves a registration, unless something else has moved it or its group meanwhile.
     fn bring_back_one(&mut self, id: u64, address: &Address) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
-        let is_elsewhere = matches!(&registration.place, Place::At { address: at, .. } if at != address);
+        let is_elsewhere =
+            matches!(&registration.location, Location::At { address: at, .. } if at != address);
         let home = self.homes.get(&registration.spec.group);
         if is_elsewhere && home.is_some_and(|home| home.address.as_ref() == Some(address)) {
             // Its present node has the history, even if the next one does not.

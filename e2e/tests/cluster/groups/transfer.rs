@@ -5,6 +5,7 @@ use dtkv_client::ErrorKind;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, ELECTION_MS_MIN};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
+use std::time::Duration;
 
 const TRANSFERS: usize = 12;
 
@@ -63,8 +64,6 @@ async fn a_transfer_that_cannot_be_is_refused_and_the_leader_goes_on() -> Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_leaders_are_evicted_leads_nothing_until_that_ends() -> Result<()> {
-    use dtkv_e2e::cluster::wait_until;
-    use std::time::Duration;
     let cluster = Cluster::start("evict", "the test drains a node", ClusterOptions::new(3, 6)).await?;
     let node = cluster.leader(1).await?;
     cluster.admin(node).set_leader_eviction(Duration::from_secs(60)).await?;

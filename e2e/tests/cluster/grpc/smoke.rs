@@ -5,11 +5,11 @@ use dtkv_client::v1::{self, Code, failure::Reason};
 use dtkv_client::{ListOptions, PutOptions};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
-use dtkv_e2e::contract::{Answer, Pipe, Row, table, unary};
+use dtkv_e2e::contract::{CallResult, Pipe, Row, table, unary};
 use prost::Message;
 use std::time::Duration;
 
-fn check(row: &Row, answer: &Answer, highest: &mut u64) -> Result<()> {
+fn check(row: &Row, answer: &CallResult, highest: &mut u64) -> Result<()> {
     ensure!(answer.codes == row.codes, "{:?} was answered {:?}, not {:?}", row.call, answer.codes, row.codes);
     if let Some(value) = row.value {
         let seen = answer.values.first().cloned().flatten();

@@ -1,6 +1,6 @@
 //! The OpenAPI document: it describes the responses, the manual shows all its calls, and it only grows.
 
-use super::curl::{Answer, Curl};
+use super::curl::{Curl, HttpResponse};
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::cluster::Cluster;
 use dtkv_e2e::released;
@@ -19,7 +19,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 impl Contract {
-    pub fn check(&self, method: &str, path: &str, answer: &Answer) -> Result<()> {
+    pub fn check(&self, method: &str, path: &str, answer: &HttpResponse) -> Result<()> {
         if method == "HEAD"
             || !path.starts_with("/v1/")
             || path == "/v1/openapi.json"

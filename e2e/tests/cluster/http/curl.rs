@@ -20,7 +20,7 @@ pub struct Curl {
     pub contract: Contract,
 }
 
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: Value,
     pub body: Vec<u8>,
@@ -63,12 +63,12 @@ impl Curl {
         command
     }
 
-    pub async fn send(&self, options: &str, path: &str) -> Result<Answer> {
+    pub async fn send(&self, options: &str, path: &str) -> Result<HttpResponse> {
         let report = r#"--fail-with-body -w '%{stderr}["%{method}", "%{http_code}", %{header_json}]'"#;
         let output = self.command(&format!("{report} {options}"), path).output().await?;
         let (method, status, headers): (String, String, Value) = serde_json::from_slice(&output.stderr)?;
         let json = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let answer = Answer { status: status.parse()?, headers, body: output.stdout, json };
+        let answer = HttpResponse { status: status.parse()?, headers, body: output.stdout, json };
         let call =
             || format!("curl {} {options:.200} {path:.200}: {status} {:.400}", self.options, answer.text());
         ensure!(
@@ -81,7 +81,7 @@ impl Curl {
         Ok(answer)
     }
 
-    pub async fn expect(&self, options: &str, path: &str, status: u16) -> Result<Answer> {
+    pub async fn expect(&self, options: &str, path: &str, status: u16) -> Result<HttpResponse> {
         let answer = self.send(options, path).await?;
         ensure!(
             answer.status == status,
@@ -109,7 +109,7 @@ impl Curl {
     }
 }
 
-impl Answer {
+impl HttpResponse {
     /// Empty if it is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers[name][0].as_str().unwrap_or_default()

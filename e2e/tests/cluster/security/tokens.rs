@@ -2,7 +2,7 @@
 
 use super::callers::{bearer, client, kv, refused, rules, stranger};
 use crate::cluster::plain_client::{origin, put, with};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use dtkv_client::v1::WatchEventsRequest;

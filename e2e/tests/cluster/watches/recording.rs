@@ -7,7 +7,6 @@ use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
