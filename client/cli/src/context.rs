@@ -1,7 +1,7 @@
 //! Connection and settings of a command.
 
 use crate::args::{Guarded, Layout};
-use crate::fault::Fault;
+use crate::error::Fault;
 use crate::output::{self, Report};
 use crate::settings::{Credentials, Settings};
 use dtkv_client::admin::Admin;

@@ -1,27 +1,13 @@
 //! The `dtkv` command line.
 
-mod admin;
 mod args;
-mod batch;
-mod bench;
+mod commands;
 mod context;
-mod credentials;
-mod fault;
-mod kv;
-mod kv_report;
-mod lock;
-mod open_console;
+mod error;
+mod input;
 mod output;
-mod overview;
-mod owners;
 mod run;
 mod settings;
-mod shell;
-mod source;
-mod txn;
-mod txn_input;
-mod watch;
-mod words;
 
 use std::process::ExitCode;
 

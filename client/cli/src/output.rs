@@ -1,5 +1,7 @@
 //! Prints answers: each report renders itself as text for people, or as JSON.
 
+pub mod keys;
+
 pub use dtkv_cli::report::{Layout, Report, render, write};
 pub use dtkv_client::text::{age, count, count_of, nodes, pairs, size, table};
 use serde::{Serialize, Serializer};

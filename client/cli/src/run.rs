@@ -1,11 +1,12 @@
 //! Parses the command line, runs the command and returns its exit code.
 
 use crate::args::{BenchArgs, BenchCommand, Cli, Command};
+use crate::commands::credentials::{cert, token, whoami};
+use crate::commands::{admin, batch, bench, console, keys, lock, overview, owners, shell, txn, watch};
 use crate::context::Context;
-use crate::credentials::{cert, token, whoami};
-use crate::fault::{Exit, Fault};
+use crate::error::{Exit, Fault};
 use crate::settings::{File, Settings, home};
-use crate::{admin, args, batch, bench, kv, lock, open_console, output, overview, owners, shell, txn, watch};
+use crate::{args, output};
 use clap::CommandFactory;
 use std::future::Future;
 use std::pin::Pin;
@@ -37,7 +38,7 @@ fn run(cli: Cli) -> Result<Exit, Fault> {
         Command::Shell => shell::run(&runtime, settings),
         Command::Cert(command) => cert::run(command, settings.layout),
         Command::Token(args) => token::run(args, settings.layout),
-        Command::Console(args) => runtime.block_on(open_console::run(&settings, &args)),
+        Command::Console(args) => runtime.block_on(console::run(&settings, &args)),
         // It starts the nodes that it needs.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
@@ -75,12 +76,12 @@ type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<Exit, Fault>> + 'a>>
 /// Runs a command that needs a connection. Boxed, because a single future for all commands would be large.
 pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
     match command {
-        Command::Put(args) => Box::pin(kv::put(context, args)),
-        Command::Get(args) => Box::pin(kv::get(context, args)),
-        Command::Ls(args) => Box::pin(kv::ls(context, args)),
-        Command::Rm(args) => Box::pin(kv::rm(context, args)),
-        Command::Mkdir(args) => Box::pin(kv::mkdir(context, args)),
-        Command::Cas(args) => Box::pin(kv::cas(context, args)),
+        Command::Put(args) => Box::pin(keys::put(context, args)),
+        Command::Get(args) => Box::pin(keys::get(context, args)),
+        Command::Ls(args) => Box::pin(keys::ls(context, args)),
+        Command::Rm(args) => Box::pin(keys::rm(context, args)),
+        Command::Mkdir(args) => Box::pin(keys::mkdir(context, args)),
+        Command::Cas(args) => Box::pin(keys::cas(context, args)),
         Command::Watch(args) => Box::pin(watch::run(context, args)),
         Command::Batch(args) => Box::pin(batch::run(context, args)),
         Command::Ttl(args) => Box::pin(owners::ttl(context, args)),
@@ -95,9 +96,7 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Digest(args) => Box::pin(admin::digest(context, args)),
         Command::SetAside(command) => Box::pin(admin::set_aside(context, command)),
         Command::Console(args) => {
-            Box::pin(
-                async move { open_console::run_with(context.client.clone(), &context.settings, &args).await },
-            )
+            Box::pin(async move { console::run_with(context.client.clone(), &context.settings, &args).await })
         }
         Command::Limits => Box::pin(admin::limits(context)),
         Command::Whoami => Box::pin(whoami::run(context)),

@@ -1,7 +1,7 @@
 //! Settings of a command. Flags override the environment, which overrides the configuration file.
 
 use crate::args::{Freshness, Global, Layout, write_duration};
-use crate::fault::Fault;
+use crate::error::Fault;
 use dtkv_client::input::{self, Unreadable};
 use serde::Deserialize;
 use std::io::ErrorKind;
@@ -189,7 +189,7 @@ mod tests {
     fn unknown_word_in_the_file_is_named() {
         let fault = File::parse("grup = 4", Path::new("/x/config.toml")).unwrap_err();
         assert!(fault.message.contains("/x/config.toml") && fault.message.contains("grup"), "{fault}");
-        assert_eq!(fault.exit, crate::fault::Exit::Usage);
+        assert_eq!(fault.exit, crate::error::Exit::Usage);
     }
 
     #[test]

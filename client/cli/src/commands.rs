@@ -1,0 +1,14 @@
+//! What each command does. `args` has their grammar, and `run` selects one.
+
+pub mod admin;
+pub mod batch;
+pub mod bench;
+pub mod console;
+pub mod credentials;
+pub mod keys;
+pub mod lock;
+pub mod overview;
+pub mod owners;
+pub mod shell;
+pub mod txn;
+pub mod watch;

@@ -1,0 +1,78 @@
+//! The addresses of nodes for clients outside the nodes' network.
+
+use super::patient;
+use super::report::Outcome;
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use crate::output::count;
+use dtkv_client::admin::{Admin, NodeInfo};
+use dtkv_client::v1::ExternalAddress;
+use futures::future::join_all;
+use serde_json::{Map, Value, json};
+
+/// Shows the addresses. One node is enough, because all have the same.
+pub async fn show(context: &Context) -> Result<Exit, Fault> {
+    let admin = context.admin();
+    let mut fault = Fault::failed("no node belongs to this cluster");
+    for node in nodes(&admin).await? {
+        match admin.node(node.address.client_address).list_external_addresses().await {
+            Ok(known) => {
+                context.print(&listed(&known.addresses))?;
+                return Ok(Exit::Done);
+            }
+            Err(error) => fault = Fault::from(error).at(format!("n{}", node.address.node_id)),
+        }
+    }
+    Err(fault)
+}
+
+/// Sets the addresses on every node, because each node returns the addresses of all.
+pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exit, Fault> {
+    let admin = patient(context);
+    let nodes = nodes(&admin).await?;
+    let known: Vec<u64> = nodes.iter().map(|node| node.address.node_id).collect();
+    if let Some((stranger, _)) = addresses.iter().find(|(id, _)| !known.contains(id)) {
+        let known = crate::output::nodes(&known);
+        return Err(Fault::usage(format!(
+            "n{stranger} is not a node of this cluster; its nodes are {known}"
+        )));
+    }
+    let wanted: Vec<ExternalAddress> =
+        addresses.into_iter().map(|(node_id, address)| ExternalAddress { node_id, address }).collect();
+    let (admin, wanted) = (&admin, &wanted);
+    let sent = join_all(nodes.iter().map(|node| async move {
+        let at = format!("n{} still has the old addresses; repeat the command", node.address.node_id);
+        let call = async {
+            node.identity.as_ref().map_err(dtkv_client::Error::clone)?;
+            admin.node(&*node.address.client_address).set_external_addresses(wanted.clone()).await
+        };
+        call.await.map_err(|error| Fault::from(error).at(at))
+    }));
+    if let Some(fault) = sent.await.into_iter().filter_map(Result::err).max_by_key(|fault| fault.exit) {
+        return Err(fault);
+    }
+    let text = match wanted.len() {
+        0 => format!("external addresses removed from {}", count(nodes.len(), "node")),
+        some => {
+            format!("external addresses of {} set on {}", count(some, "node"), count(nodes.len(), "node"))
+        }
+    };
+    context.print(&Outcome::new(text, by_node(wanted)))?;
+    Ok(Exit::Done)
+}
+
+async fn nodes(admin: &Admin) -> Result<Vec<NodeInfo>, Fault> {
+    Ok(admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect())
+}
+
+fn listed(addresses: &[ExternalAddress]) -> Outcome {
+    let line = |one: &ExternalAddress| format!("n{} {}", one.node_id, one.address);
+    let lines: Vec<String> = addresses.iter().map(line).collect();
+    let text = if lines.is_empty() { "there are no external addresses".to_owned() } else { lines.join("\n") };
+    Outcome::new(text, by_node(addresses))
+}
+
+fn by_node(addresses: &[ExternalAddress]) -> Value {
+    let entry = |one: &ExternalAddress| (one.node_id.to_string(), Value::from(one.address.clone()));
+    json!({ "external_addresses": addresses.iter().map(entry).collect::<Map<_, _>>() })
+}

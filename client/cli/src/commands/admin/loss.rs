@@ -1,0 +1,204 @@
+//! `cluster accept-loss`: lets groups continue whose majority has gone back in time.
+
+use super::report::Outcome;
+use super::{cluster_id, patient};
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use crate::output::{count, nodes};
+use dtkv_client::admin::{GroupInfo, GroupView};
+use dtkv_client::v1::GroupStatus;
+use serde_json::json;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub async fn accept(
+    context: &Context,
+    confirm: Option<String>,
+    without: &[u64],
+    only: &[u32],
+) -> Result<Exit, Fault> {
+    let admin = patient(context);
+    let cluster_id = cluster_id(&admin).await?;
+    if let Some(confirm) = confirm.as_ref().filter(|confirm| **confirm != cluster_id) {
+        return Err(Fault::usage(format!(
+            "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was changed"
+        )));
+    }
+    let known = admin.nodes().await?;
+    let silent = known.iter().filter(|node| !node.tombstone && node.identity.is_err());
+    let silent: Vec<u64> = silent.map(|node| node.address.node_id).collect();
+    let mut calls = BTreeMap::new();
+    let mut plan = BTreeMap::new();
+    for group in admin.groups().await?.groups {
+        if only.is_empty() || only.contains(&group.group_id) {
+            let chosen = choose(&group, without, &silent)
+                .map_err(|why| Fault::refused(format!("g{}: {why}; nothing was changed", group.group_id)))?;
+            // Voters that an earlier decision has let vote may still wait for a log that is given up now.
+            let counts = |replica: &&GroupStatus| !replica.gone_back && replica.failure.is_empty();
+            let informed = group.replicas.iter().filter(counts).map(|replica| replica.node_id);
+            if !chosen.is_empty() || group.leader.is_none() && has_given_up_all_others(&group, without) {
+                let nodes: Vec<u64> = informed.chain(chosen.iter().copied()).collect();
+                calls.insert(group.group_id, (newest_log(&group, &chosen), nodes));
+            }
+            plan.extend((!chosen.is_empty()).then_some((group.group_id, chosen)));
+        }
+    }
+    if confirm.is_some() {
+        // Only a person decides this, also where an operator manages the cluster.
+        let epochs = known.into_iter().filter_map(|node| node.identity.ok());
+        let admin = admin.with_epoch(epochs.map(|identity| identity.operator_epoch).max().unwrap_or(0));
+        for (group, (newest, nodes)) in &calls {
+            for node in nodes {
+                let accepted = admin.node(*node).accept_loss(*group, &cluster_id, *newest).await;
+                accepted
+                    .map_err(|e| Fault::from(e).at(format!("g{group} on n{node}; repeat the command")))?;
+            }
+        }
+    }
+    let mut lines: Vec<String> = plan
+        .iter()
+        .map(|(group, chosen)| format!("g{group}: accept the loss on {}", nodes(chosen)))
+        .collect();
+    lines.push(match (plan.len(), &confirm) {
+        (0, _) => "no group waits for replicas that went back in time; nothing was changed".to_owned(),
+        (groups, Some(_)) => format!("{} can elect a leader again", count(groups, "group")),
+        (_, None) => format!("nothing was changed; to do this, add --confirm {cluster_id}"),
+    });
+    let groups: Vec<_> = plan.iter().map(|(id, nodes)| json!({ "group_id": id, "nodes": nodes })).collect();
+    context
+        .print(&Outcome::new(lines.join("\n"), json!({ "accepted": confirm.is_some(), "groups": groups })))?;
+    Ok(Exit::Done)
+}
+
+/// The replicas that must vote again so that the group has a majority. They are as few as possible, so the next leader
+/// needs the vote of every replica that is whole, and has the newest log that is left. `silent` are the nodes of the
+/// cluster that do not answer.
+fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>, String> {
+    let running = || group.replicas.iter().filter(|replica| replica.failure.is_empty());
+    let mut gone_back: Vec<&GroupStatus> = running().filter(|replica| replica.gone_back).collect();
+    if gone_back.is_empty() {
+        return Ok(Vec::new());
+    }
+    gone_back.sort_by_key(|replica| Reverse((replica.last_term, replica.last_index)));
+    let view = GroupView::from(group.clone());
+    let mut voting: BTreeSet<u64> = running().filter(|r| !r.gone_back).map(|r| r.node_id).collect();
+    let mut chosen = Vec::new();
+    for voters in [&view.voters, &view.outgoing_voters].into_iter().filter(|voters| !voters.is_empty()) {
+        let mut candidates = gone_back.iter().map(|replica| replica.node_id).filter(|id| voters.contains(id));
+        while 2 * voters.iter().filter(|id| voting.contains(id)).count() <= voters.len() {
+            let next = candidates
+                .next()
+                .ok_or("most voters do not answer, or have no replica; leave it out with --only")?;
+            chosen.extend(voting.insert(next).then_some(next));
+        }
+    }
+    if chosen.is_empty() {
+        return Ok(chosen);
+    }
+    let members = view.voters.iter().chain(&view.outgoing_voters).chain(&view.learners);
+    let is_away = |id: &&u64| !group.missing.contains(id) && running().all(|replica| replica.node_id != **id);
+    if let Some(id) = members.filter(is_away).find(|id| !without.contains(id)) {
+        return Err(format!(
+            "the replica on n{id} does not answer, and may have the lost writes; bring it back, or give it up with \
+             --without {id}"
+        ));
+    }
+    if running().all(|replica| replica.gone_back)
+        && let Some(id) = silent.iter().find(|id| !without.contains(id))
+    {
+        return Err(format!(
+            "all replicas that answer went back in time, so the group may have moved to n{id}, which does not \
+             answer; bring it back, or give it up with --without {id}"
+        ));
+    }
+    let newest = newest_log(group, &chosen);
+    let is_ahead = |replica: &&GroupStatus| (replica.last_term, replica.last_index) > newest;
+    match running().find(is_ahead).map(|replica| replica.node_id) {
+        Some(id) => Err(format!(
+            "the replica on n{id} cannot lead, but has writes that the voters have lost, and would differ from them; \
+             save what you need with stale reads, then stop n{id} for good and give it up with --without {id}"
+        )),
+        None => Ok(chosen),
+    }
+}
+
+/// Whether some voters are given up, and all others answer.
+fn has_given_up_all_others(group: &GroupInfo, without: &[u64]) -> bool {
+    let answers = |id: &u64| group.replicas.iter().any(|replica| replica.node_id == *id);
+    !without.is_empty() && group.voters.iter().all(|id| answers(id) || without.contains(id))
+}
+
+/// The term and index at which the newest log ends among the replicas that will vote.
+fn newest_log(group: &GroupInfo, chosen: &[u64]) -> (u64, u64) {
+    let view = GroupView::from(group.clone());
+    let votes = |replica: &&GroupStatus| {
+        let id = &replica.node_id;
+        let is_voter = view.voters.contains(id) || view.outgoing_voters.contains(id);
+        is_voter && replica.failure.is_empty() && (!replica.gone_back || chosen.contains(id))
+    };
+    let ends = group.replicas.iter().filter(votes).map(|replica| (replica.last_term, replica.last_index));
+    ends.max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A group of three voters. Each replica is a node, whether it has gone back, and the end of its log.
+    fn group(replicas: &[(u64, bool, (u64, u64))]) -> GroupInfo {
+        let voters = vec![1, 2, 3];
+        let replicas = replicas.iter().map(|&(node_id, gone_back, (last_term, last_index))| GroupStatus {
+            node_id,
+            gone_back,
+            last_term,
+            last_index,
+            voters: voters.clone(),
+            ..GroupStatus::default()
+        });
+        let replicas = replicas.collect();
+        GroupInfo { group_id: 1, leader: None, term: 3, voters, learners: vec![], replicas, missing: vec![] }
+    }
+
+    #[test]
+    fn only_the_newest_logs_that_a_majority_needs_are_chosen() {
+        let chosen = |gone_back: [bool; 3]| {
+            choose(
+                &group(&[(1, gone_back[0], (1, 9)), (2, gone_back[1], (2, 5)), (3, gone_back[2], (2, 6))]),
+                &[],
+                &[],
+            )
+        };
+        assert_eq!(chosen([true, false, false]), Ok(vec![]));
+        assert_eq!(chosen([true, true, false]), Ok(vec![2]));
+        assert_eq!(chosen([true, true, true]), Ok(vec![3, 2]));
+    }
+
+    #[test]
+    fn a_voter_that_is_away_must_be_given_up_first() {
+        let two = group(&[(2, true, (1, 5)), (3, false, (1, 5))]);
+        assert!(choose(&two, &[], &[1]).unwrap_err().contains("--without 1"));
+        assert_eq!(choose(&two, &[1], &[1]), Ok(vec![2]));
+        assert!(choose(&group(&[(2, true, (1, 5))]), &[1, 3], &[]).unwrap_err().contains("most voters"));
+    }
+
+    #[test]
+    fn a_learner_that_is_ahead_or_away_must_be_given_up_first() {
+        let with_learner = |learner: &[(u64, bool, (u64, u64))]| {
+            let voters = [(1, true, (1, 5)), (2, true, (1, 4)), (3, false, (1, 6))];
+            GroupInfo { learners: vec![4], ..group(&[&voters[..], learner].concat()) }
+        };
+        let level = with_learner(&[(4, false, (1, 6))]);
+        assert_eq!((choose(&level, &[], &[]), newest_log(&level, &[1])), (Ok(vec![1]), (1, 6)));
+        assert!(choose(&with_learner(&[(4, false, (1, 7))]), &[4], &[]).unwrap_err().contains("stop n4"));
+        assert!(choose(&with_learner(&[]), &[], &[4]).unwrap_err().contains("--without 4"));
+        assert_eq!(choose(&with_learner(&[]), &[4], &[4]), Ok(vec![1]));
+    }
+
+    #[test]
+    fn if_all_replicas_went_back_any_silent_node_may_have_the_group() {
+        let all = |third| group(&[(1, true, (1, 5)), (2, true, (1, 4)), (3, third, (1, 3))]);
+        assert!(choose(&all(true), &[], &[7]).unwrap_err().contains("--without 7"));
+        assert_eq!(choose(&all(true), &[7], &[7]), Ok(vec![1, 2]));
+        assert_eq!(choose(&all(false), &[], &[7]), Ok(vec![1]));
+    }
+}

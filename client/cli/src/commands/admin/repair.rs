@@ -1,0 +1,111 @@
+//! `dtkv group repair`: gives all replicas of a group the state of the one that the user has chosen.
+
+use super::confirm::confirm;
+use super::patient;
+use super::report::Outcome;
+use crate::args::RepairArgs;
+use crate::commands::overview::{MembersTable, find_group};
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use crate::output::{Report, nodes};
+use dtkv_client::admin::{Admin, GroupView};
+use dtkv_client::text::integrity;
+use dtkv_client::v1::Integrity;
+use futures::future::join_all;
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Fault> {
+    let RepairArgs { id, from, wait, yes } = args;
+    let members = MembersTable::from(find_group(context, id).await?);
+    let (others, absent) = targets(&members.group, from)?;
+    let step = match others[..] {
+        [] => format!("This accepts the state of n{from} as it is."),
+        _ => format!(
+            "This keeps the state of n{from}, and sets aside and replaces that of {}.",
+            nodes(&others)
+        ),
+    };
+    confirm(yes, &format!("{}\n{step}", members.text()))?;
+
+    let admin = patient(context);
+    // The source first: a damaged replica sends no state to the others.
+    admin
+        .node(from)
+        .repair_replica(id, from)
+        .await
+        .map_err(|error| Fault::from(error).at(format!("n{from}")))?;
+    let sent = join_all(others.iter().map(async |&node| {
+        let at =
+            format!("the repair has begun, but n{node} has not confirmed it; see dtkv group members {id}");
+        admin.node(node).repair_replica(id, from).await.map_err(|error| Fault::from(error).at(at))
+    }));
+    sent.await.into_iter().collect::<Result<(), Fault>>()?;
+    let repaired: Vec<u64> = others.iter().copied().chain([from]).collect();
+    await_sound(&admin, id, &repaired, wait).await?;
+
+    let text = match others[..] {
+        [] => format!("group {id} continues with the state of n{from}"),
+        _ => format!(
+            "group {id} has the state of n{from}; dtkv set-aside ls lists those of {}",
+            nodes(&others)
+        ),
+    };
+    let json = json!({ "group_id": id, "source": from, "replaced": others, "skipped": absent });
+    context.print(&Outcome::new(text, json))?;
+    for node in absent {
+        eprintln!(
+            "dtkv: note: n{node} has no running replica and was skipped; check dtkv status once it is back"
+        );
+    }
+    Ok(Exit::Done)
+}
+
+/// The members beside the source: those with a running replica, and those without.
+fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Fault> {
+    let (mut running, mut absent) = (Vec::new(), Vec::new());
+    for replica in group.replicas.iter().filter(|replica| replica.member != "none") {
+        let runs =
+            replica.failure.is_empty() && !matches!(replica.role, "unreachable" | "missing" | "stopped");
+        if runs { &mut running } else { &mut absent }.push(replica.node_id);
+    }
+    if !running.contains(&from) {
+        let (id, candidates) = (group.group_id, nodes(&running));
+        return Err(Fault::refused(format!(
+            "n{from} has no running replica of group {id}; these members have one: {candidates}; nothing was changed"
+        )));
+    }
+    running.retain(|node| *node != from);
+    Ok((running, absent))
+}
+
+async fn await_sound(admin: &Admin, id: u32, repaired: &[u64], wait: Duration) -> Result<(), Fault> {
+    let began = Instant::now();
+    loop {
+        let asked =
+            join_all(repaired.iter().map(
+                async |&node| match admin.node(node).group_status(id, false).await {
+                    Ok(status) if status.integrity() == Integrity::Sound && status.ready => None,
+                    Ok(status) if status.integrity() == Integrity::Sound => {
+                        Some(format!("n{node} is not ready"))
+                    }
+                    Ok(status) => Some(format!("n{node} is {}", integrity(status.integrity()))),
+                    Err(error) => Some(format!("n{node} does not answer: {}", error.message())),
+                },
+            ));
+        let unfinished: Vec<String> = asked.await.into_iter().flatten().collect();
+        if unfinished.is_empty() {
+            return Ok(());
+        }
+        if began.elapsed() >= wait {
+            let unfinished = unfinished.join(", ");
+            let message =
+                format!("{unfinished}; the repair continues, and dtkv group members {id} shows its state");
+            return Err(Fault { exit: Exit::Unknown, message });
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

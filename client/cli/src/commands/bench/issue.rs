@@ -1,0 +1,234 @@
+//! The ways to send operations (`--api`).
+
+use super::work::{Drawn, Work};
+use crate::context::Context;
+use crate::error::Fault;
+use bytes::Bytes;
+use dtkv_client::packed::{Kind, Op};
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::kv_client::KvClient;
+use dtkv_client::v1::{Code, GetRequest, PutRequest};
+use dtkv_client::{Client, Error, ErrorKind, Group, OpResult, cluster_id, metadata};
+use std::collections::HashMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::transport::Channel;
+
+/// The result of one operation: success, or a short reason of the failure.
+pub type Outcome = Result<(), String>;
+
+/// One independent client.
+#[derive(Clone)]
+pub enum Connection {
+    Submitted(Submitted),
+    Awaited(Awaited),
+    Unary(Unary),
+}
+
+/// Uses the client's low-level call, which answers by callback.
+#[derive(Clone)]
+pub struct Submitted {
+    groups: Arc<[Group]>,
+    work: Arc<Work>,
+}
+
+impl Submitted {
+    pub fn new(groups: Vec<Group>, work: &Arc<Work>) -> Submitted {
+        Submitted { groups: groups.into(), work: work.clone() }
+    }
+
+    #[inline]
+    pub fn issue(&self, drawn: Drawn, done: impl FnOnce(Outcome) + Send + 'static) {
+        let key = &self.work.keys[drawn.key];
+        let op = match drawn.is_read {
+            true => Op::new(Kind::Get, key, b""),
+            false => Op::new(Kind::Put, key, &self.work.value),
+        };
+        self.groups[drawn.group].submit(&op, move |result| done(outcome(result.as_ref())));
+    }
+}
+
+/// Uses the client's futures.
+#[derive(Clone)]
+pub struct Awaited {
+    groups: Arc<[Group]>,
+    work: Arc<Work>,
+}
+
+impl Awaited {
+    pub fn new(groups: Vec<Group>, work: &Arc<Work>) -> Awaited {
+        Awaited { groups: groups.into(), work: work.clone() }
+    }
+
+    async fn issue(&self, drawn: Drawn) -> Outcome {
+        let (group, key) = (&self.groups[drawn.group], &self.work.keys[drawn.key]);
+        match drawn.is_read {
+            true => match group.get(key).await {
+                Ok(Some(_)) => Ok(()),
+                Ok(None) => Err(Code::NotFound.as_str_name().into()),
+                Err(error) => Err(reason(&error)),
+            },
+            false => group.put(key, &self.work.value).await.map(drop).map_err(|error| reason(&error)),
+        }
+    }
+}
+
+/// Uses unary calls to the nodes that led the groups at the start, or to others that forward them.
+#[derive(Clone)]
+pub struct Unary {
+    /// Id and node of each group.
+    targets: Arc<[(u32, KvClient<Channel>)]>,
+    /// Nodes of other clusters refuse requests with this id, in case one takes over an address.
+    cluster: MetadataValue<Ascii>,
+    /// Has the current token.
+    client: Client,
+    is_forwarded: bool,
+    keys: Arc<[Bytes]>,
+    value: Bytes,
+    consistency: i32,
+    timeout: Duration,
+}
+
+impl Unary {
+    pub fn connect(targets: &Targets, context: &Context, work: &Work) -> Result<Unary, Fault> {
+        let mut channels: HashMap<&str, KvClient<Channel>> = HashMap::new();
+        let mut groups = Vec::new();
+        for (id, address) in &targets.addresses {
+            if !channels.contains_key(address.as_str()) {
+                channels.insert(address, KvClient::new(context.client.bare_channel(address)?));
+            }
+            groups.push((*id, channels[address.as_str()].clone()));
+        }
+        Ok(Unary {
+            targets: groups.into(),
+            cluster: targets.cluster_id.parse().unwrap_or(MetadataValue::from_static("")),
+            client: context.client.clone(),
+            is_forwarded: targets.is_forwarded,
+            keys: work.keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(),
+            value: Bytes::copy_from_slice(&work.value),
+            consistency: dtkv_client::v1::Consistency::from(context.settings.freshness).into(),
+            timeout: context.settings.timeout,
+        })
+    }
+
+    async fn issue(&self, drawn: Drawn) -> Outcome {
+        let (group_id, kv) = &self.targets[drawn.group];
+        let (mut kv, group_id, key) = (kv.clone(), *group_id, self.keys[drawn.key].clone());
+        let code = match drawn.is_read {
+            true => {
+                let request = GetRequest { group_id, key, consistency: self.consistency };
+                kv.get(self.request(request)).await.map(|answer| answer.into_inner().code())
+            }
+            false => {
+                let request = PutRequest { group_id, key, value: self.value.clone(), ..Default::default() };
+                kv.put(self.request(request)).await.map(|answer| answer.into_inner().code())
+            }
+        };
+        code.map_err(|status| reason(&Error::from(&status))).and_then(of_code)
+    }
+
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        *request.metadata_mut() = self.client.token_metadata();
+        request.set_timeout(self.timeout);
+        request.metadata_mut().insert(cluster_id::METADATA, self.cluster.clone());
+        if self.is_forwarded {
+            request
+                .metadata_mut()
+                .insert(metadata::FORWARD, MetadataValue::from_static(metadata::FORWARD_ON));
+        }
+        request
+    }
+}
+
+/// A client whose operations are awaited.
+pub trait Issue: Clone + Send + Sync + 'static {
+    fn issue(&self, drawn: Drawn) -> impl Future<Output = Outcome> + Send;
+}
+
+impl Issue for Awaited {
+    fn issue(&self, drawn: Drawn) -> impl Future<Output = Outcome> + Send {
+        Awaited::issue(self, drawn)
+    }
+}
+
+impl Issue for Unary {
+    fn issue(&self, drawn: Drawn) -> impl Future<Output = Outcome> + Send {
+        Unary::issue(self, drawn)
+    }
+}
+
+/// The nodes that get the unary calls.
+#[derive(Default)]
+pub struct Targets {
+    cluster_id: String,
+    is_forwarded: bool,
+    /// Id and node's address of each group.
+    addresses: Vec<(u32, String)>,
+}
+
+pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> Result<Targets, Fault> {
+    let admin = context.admin();
+    let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
+    let identity = nodes.iter().find_map(|node| node.identity.as_ref().ok());
+    let cluster_id = identity.map(|identity| identity.cluster_id.clone()).unwrap_or_default();
+    let address = |&id: &u32| {
+        let no_leader = || Fault::failed(format!("group {id} has no leader; dtkv groups shows its state"));
+        let group = report.groups.iter().find(|group| group.group_id == id);
+        let leader = group.and_then(|group| group.leader).ok_or_else(no_leader)?;
+        let node = match is_forwarded {
+            false => nodes.iter().find(|node| node.address.node_id == leader).ok_or_else(no_leader)?,
+            true => {
+                let other = nodes.iter().find(|node| node.address.node_id != leader && node.identity.is_ok());
+                other.ok_or_else(|| Fault::failed("--api forwarded needs two running nodes"))?
+            }
+        };
+        Ok((id, node.address.client_address.clone()))
+    };
+    Ok(Targets {
+        cluster_id,
+        is_forwarded,
+        addresses: groups.iter().map(address).collect::<Result<_, Fault>>()?,
+    })
+}
+
+fn outcome(result: Result<&OpResult, &Error>) -> Outcome {
+    result.map_err(reason).and_then(|result| of_code(result.code()))
+}
+
+fn of_code(code: Code) -> Outcome {
+    match code {
+        Code::Success | Code::SuccessOverwrite => Ok(()),
+        code => Err(code.as_str_name().into()),
+    }
+}
+
+/// A short reason. There are few different ones, so that failures can be counted by reason.
+fn reason(error: &Error) -> String {
+    let reason = match error.reason() {
+        Reason::Unspecified => "UNAVAILABLE",
+        reason => reason.as_str_name(),
+    };
+    match error.kind() {
+        ErrorKind::Refused(code) => code.as_str_name().into(),
+        ErrorKind::OutcomeUnknown => format!("{reason} (outcome unknown)"),
+        ErrorKind::InvalidRequest | ErrorKind::DidNotHappen => reason.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_have_few_reasons() {
+        assert_eq!(reason(&Error::refused(Code::NotFound)), "NOT_FOUND");
+        assert_eq!(reason(&Error::did_not_happen(Reason::Overloaded, "x")), "OVERLOADED");
+        assert_eq!(reason(&Error::did_not_happen(Reason::Unspecified, "x")), "UNAVAILABLE");
+        assert_eq!(reason(&Error::outcome_unknown(Reason::Timeout, "x")), "TIMEOUT (outcome unknown)");
+        assert_eq!(of_code(Code::SuccessOverwrite), Ok(()));
+        assert_eq!(of_code(Code::NotFound), Err("NOT_FOUND".into()));
+    }
+}

@@ -1,0 +1,195 @@
+//! `dtkv bench suite`: measures a set of loads on clusters that it starts, for one or two versions of
+//! `dtkv-node`.
+
+mod cluster;
+mod loads;
+mod program;
+mod report;
+
+use super::report::{Run, micros};
+use super::work::Work;
+use crate::args::{BenchArgs, Load, SuiteArgs};
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use crate::output::{self, age, count};
+use crate::settings::{Credentials, Settings};
+use cluster::Cluster;
+use loads::{Stage, Turn};
+use program::Program;
+use report::{Measured, SuiteReport, name};
+use std::io::IsTerminal;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// What the options call the programs.
+const PROGRAMS: [&str; 2] = ["node", "against"];
+/// An overloaded node should show as long latencies, not as failures. Less than a run waits for its last answers.
+const TIMEOUT_MAX: Duration = Duration::from_secs(20);
+/// The group of all loads that use one.
+const GROUP: u32 = 1;
+
+pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, Fault> {
+    let mut programs = vec![Program::find(args.node.as_deref()).await?];
+    if let Some(against) = &args.against {
+        programs.push(Program::find(Some(against)).await?);
+    }
+    let stages = loads::stages(&args.only);
+    let mut measured = Vec::new();
+    let done = tokio::select! {
+        biased;
+        fault = interrupted() => Err(fault),
+        done = measure_all(settings, args, &programs, &stages, &mut measured) => done,
+    };
+    if measured.is_empty() {
+        return done.map(|()| Exit::Done);
+    }
+    // Minutes of measurements are worth showing even if the last one failed.
+    let report = SuiteReport::new(&programs, &stages, &measured, args);
+    output::print(&report, settings.layout)?;
+    done?;
+    Ok(if report.has_failed_load() { Exit::Failed } else { Exit::Done })
+}
+
+/// Completes when the user or the system wants this program to end. Without this, the nodes and their data
+/// would stay.
+async fn interrupted() -> Fault {
+    let caught = async |kind: SignalKind| match signal(kind) {
+        Ok(mut signals) => signals.recv().await.map_or(0, |()| kind.as_raw_value()),
+        Err(_) => std::future::pending().await,
+    };
+    let hang_up = async {
+        // nohup takes the terminal away, and this signal must then stay ignored.
+        if std::io::stdin().is_terminal() {
+            caught(SignalKind::hangup()).await
+        } else {
+            std::future::pending().await
+        }
+    };
+    let number = tokio::select! {
+        number = caught(SignalKind::interrupt()) => number,
+        number = caught(SignalKind::terminate()) => number,
+        number = hang_up => number,
+    };
+    let exit = Exit::Program(u8::try_from(128 + number).unwrap_or(u8::MAX));
+    Fault { exit, message: "interrupted; the nodes and their data were removed".into() }
+}
+
+async fn measure_all(
+    settings: &Settings,
+    args: &SuiteArgs,
+    programs: &[Program],
+    stages: &[Stage],
+    measured: &mut Vec<Measured>,
+) -> Result<(), Fault> {
+    let turns = loads::turns(args.rounds, stages.len(), programs.len());
+    let progress = Progress { args, stages, turns: &turns };
+    progress.begin(programs.len());
+    for (number, turn) in turns.iter().enumerate() {
+        progress.starts(number);
+        let add = |load, run| {
+            progress.measured(turn, load, &run);
+            measured.push(Measured { load, program: turn.program, run });
+        };
+        let done = measure_stage(settings, args, &programs[turn.program], &stages[turn.stage], add).await;
+        done.map_err(|fault| fault.at(PROGRAMS[turn.program]))?;
+    }
+    Ok(())
+}
+
+/// Measures the loads of a stage on a new cluster.
+async fn measure_stage(
+    settings: &Settings,
+    args: &SuiteArgs,
+    program: &Program,
+    stage: &Stage,
+    mut add: impl FnMut(Load, Run),
+) -> Result<(), Fault> {
+    let mut cluster = Cluster::start(program, stage.groups, args.port).await?;
+    let nodes = cluster.process_id();
+    let settings = Settings {
+        endpoints: cluster.endpoints(),
+        address_map: Vec::new(),
+        credentials: Credentials::None,
+        group: GROUP,
+        timeout: settings.patience.min(TIMEOUT_MAX),
+        owner: None,
+        ..settings.clone()
+    };
+    let measure = async {
+        let context = Context::connect(settings, false).await?;
+        for (position, &load) in stage.loads.iter().enumerate() {
+            let bench = loads::arguments(load, args)?;
+            if stage.is_filled && position == 0 {
+                fill(&context, &bench).await.map_err(|fault| fault.at(name(load)))?;
+            }
+            add(load, measure_load(&context, &bench, nodes).await.map_err(|fault| fault.at(name(load)))?);
+        }
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        fault = cluster.ended() => Err(fault),
+        done = measure => done,
+    }
+}
+
+/// Writes all keys of a load.
+async fn fill(context: &Context, args: &BenchArgs) -> Result<(), Fault> {
+    // Keys are written for loads that read them.
+    let args = BenchArgs { mix: Some(100), ..args.clone() };
+    super::prepare(&[context.client.group(GROUP)], &Work::new(1, &args), &args).await
+}
+
+async fn measure_load(context: &Context, args: &BenchArgs, nodes: u32) -> Result<Run, Fault> {
+    let groups = super::chosen_groups(context, args).await?;
+    let runs = super::measure(context, args, &groups, Some(nodes)).await?;
+    runs.into_iter().next().ok_or_else(|| Fault::failed("nothing was measured"))
+}
+
+/// Reports progress on standard error, unless the user wants silence.
+struct Progress<'a> {
+    args: &'a SuiteArgs,
+    stages: &'a [Stage],
+    turns: &'a [Turn],
+}
+
+impl Progress<'_> {
+    fn show(&self, line: &str) {
+        if !self.args.quiet {
+            eprintln!("{line}");
+        }
+    }
+
+    /// About how long the turns take from this one on.
+    fn left(&self, turn: usize) -> String {
+        let times =
+            self.turns[turn..].iter().map(|turn| loads::estimate(&self.stages[turn.stage], self.args));
+        age(times.sum::<Duration>().as_millis() as u64)
+    }
+
+    fn begin(&self, programs: usize) {
+        let loads = self.stages.iter().map(|stage| stage.loads.len()).sum();
+        self.show(&format!(
+            "{}, {}, {}: this takes about {}",
+            count(loads, "load"),
+            count(programs, "program"),
+            count(self.args.rounds as usize, "round"),
+            self.left(0)
+        ));
+    }
+
+    fn starts(&self, number: usize) {
+        let turn = &self.turns[number];
+        let groups = count(self.stages[turn.stage].groups as usize, "group");
+        let (round, program, left) = (turn.round, PROGRAMS[turn.program], self.left(number));
+        self.show(&format!("round {round}  {program:7}  starts a cluster with {groups}; about {left} left"));
+    }
+
+    fn measured(&self, turn: &Turn, load: Load, run: &Run) {
+        let p99 = run.latency.as_ref().map_or("-".into(), |latency| micros(latency.p99_us));
+        let failed = if run.failed > 0 { format!("  {} failed", run.failed) } else { String::new() };
+        let (round, program, load, rate) =
+            (turn.round, PROGRAMS[turn.program], name(load), run.ops_per_second);
+        self.show(&format!("round {round}  {program:7}  {load:11}  {rate:>9} ops/s  p99 {p99:>7}{failed}"));
+    }
+}

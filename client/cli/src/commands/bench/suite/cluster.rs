@@ -1,0 +1,193 @@
+//! A cluster for a measurement: three nodes in one process, with temporary data.
+
+use super::program::Program;
+use crate::error::Fault;
+use rand::RngExt as _;
+use std::fs::File;
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+const NODES: u16 = 3;
+/// `dtkv-node dev` gives each node this many ports, for other nodes, clients and HTTP ...
+const PORTS_OF_NODE: u16 = 3;
+/// ... and the first ports of two nodes have this distance.
+const PORT_DISTANCE: u16 = 10;
+/// Where free ports are looked for: below those that systems give to outgoing connections.
+const PORTS: std::ops::Range<u16> = 10_000..20_000;
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
+/// `dtkv-node dev` ends if some groups have no leader after this time, which many groups on a busy machine may
+/// need. Started again, it goes on with them.
+const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Files with the standard output and standard error of the program.
+const OUTPUT: &str = "output";
+const ERRORS: &str = "errors";
+/// Lines of them in a message.
+const LINES_MAX: usize = 10;
+
+/// Dropping it ends the process, and then removes its data.
+pub struct Cluster {
+    command: Command,
+    process: Child,
+    directory: TempDir,
+    first_port: u16,
+}
+
+impl Cluster {
+    /// Starts the nodes, and waits until all groups have a leader.
+    pub async fn start(program: &Program, groups: u32, port: Option<u16>) -> Result<Cluster, Fault> {
+        let first_port = first_port(port)?;
+        let directory = tempfile::Builder::new().prefix("dtkv-bench-").tempdir().map_err(no_data)?;
+        let file = |name| File::create(directory.path().join(name)).map_err(no_data);
+        let mut command = Command::new(&program.path);
+        command.args(["dev", "--nodes", &NODES.to_string(), "--groups", &groups.to_string()]);
+        command.args(["--port", &first_port.to_string(), "--data"]).arg(directory.path().join("data"));
+        command.stdin(Stdio::null()).stdout(file(OUTPUT)?).stderr(file(ERRORS)?);
+        let process = spawn(&mut command)?;
+        let mut cluster = Cluster { command, process, directory, first_port };
+        cluster.ready().await?;
+        Ok(cluster)
+    }
+
+    async fn ready(&mut self) -> Result<(), Fault> {
+        let begun = Instant::now();
+        let mut started = begun;
+        // The program announces the addresses when it has created all groups and distributed their leaders.
+        let last = self.endpoints().pop().unwrap_or_default();
+        while !self.text(OUTPUT).contains(&format!("clients {last}")) {
+            if let Some(fault) = self.failure() {
+                if started.elapsed() < GIVES_UP_AFTER {
+                    return Err(fault);
+                }
+                self.process = spawn(&mut self.command)?;
+                started = Instant::now();
+            }
+            if begun.elapsed() > READY_TIMEOUT {
+                let limit = READY_TIMEOUT.as_secs();
+                return Err(self.fault(&format!("has not created its groups within {limit} s")));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Completes when the process ends by itself.
+    pub async fn ended(&mut self) -> Fault {
+        loop {
+            if let Some(fault) = self.failure() {
+                return fault;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn failure(&mut self) -> Option<Fault> {
+        match self.process.try_wait() {
+            Ok(None) => None,
+            Ok(Some(status)) => Some(self.fault(&format!("has ended by itself ({status})"))),
+            Err(error) => Some(Fault::from(error)),
+        }
+    }
+
+    fn fault(&self, what: &str) -> Fault {
+        let program = self.command.get_program().display();
+        let errors = self.text(ERRORS);
+        let text = if errors.trim().is_empty() { self.text(OUTPUT) } else { errors };
+        Fault::failed(format!("{program} {what}\n{}", end_of(&text)))
+    }
+
+    /// What the program has written to one of its outputs.
+    fn text(&self, file: &str) -> String {
+        let bytes = std::fs::read(self.directory.path().join(file)).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    /// Client addresses of the nodes.
+    pub fn endpoints(&self) -> Vec<String> {
+        let address =
+            |node| format!("{}:{}", Ipv4Addr::LOCALHOST, self.first_port + PORT_DISTANCE * node + 1);
+        (0..NODES).map(address).collect()
+    }
+
+    pub fn process_id(&self) -> u32 {
+        self.process.id()
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // Nobody needs the data, so the nodes need not stop in order. Both calls fail only if the process has
+        // ended.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn spawn(command: &mut Command) -> Result<Child, Fault> {
+    let started = command.spawn();
+    started.map_err(|e| Fault::failed(format!("cannot run {}: {e}", command.get_program().display())))
+}
+
+fn no_data(error: std::io::Error) -> Fault {
+    let place = std::env::temp_dir();
+    Fault::failed(format!("cannot write to {}: {error}; name another directory with TMPDIR", place.display()))
+}
+
+fn end_of(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
+    match lines.as_slice() {
+        [] => "It printed nothing.".into(),
+        all => {
+            format!("The end of its output:\n  {}", all[all.len().saturating_sub(LINES_MAX)..].join("\n  "))
+        }
+    }
+}
+
+/// The given port, or one that is free, as are the others that the nodes use.
+fn first_port(given: Option<u16>) -> Result<u16, Fault> {
+    const ATTEMPTS: usize = 100;
+    if let Some(first) = given {
+        return match port_in_use(first) {
+            Some(port) => Err(Fault::failed(format!(
+                "port {port} is in use; choose another --port, or omit it to have free ones found"
+            ))),
+            None => Ok(first),
+        };
+    }
+    let mut random = std::iter::repeat_with(|| rand::rng().random_range(PORTS)).take(ATTEMPTS);
+    random.find(|&first| port_in_use(first).is_none()).ok_or_else(|| {
+        Fault::failed(format!(
+            "found no free ports from {} to {}; name some with --port",
+            PORTS.start, PORTS.end
+        ))
+    })
+}
+
+fn port_in_use(first: u16) -> Option<u16> {
+    let mut ports =
+        (0..NODES).flat_map(|node| (0..PORTS_OF_NODE).map(move |port| first + PORT_DISTANCE * node + port));
+    ports.find(|&port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_have_the_end_of_the_output() {
+        let lines: String = (1..=20).map(|n| format!("line {n}\n\n")).collect();
+        let end = end_of(&lines);
+        assert!(end.starts_with("The end of its output:\n  line 11\n") && end.ends_with("line 20"), "{end}");
+        assert_eq!(end_of("\n"), "It printed nothing.");
+    }
+
+    #[test]
+    fn ports_in_use_are_named() {
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let fault = first_port(Some(port)).unwrap_err();
+        assert!(fault.message.starts_with(&format!("port {port} is in use")), "{fault}");
+    }
+}

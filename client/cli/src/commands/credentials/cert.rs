@@ -1,0 +1,134 @@
+//! `dtkv cert`: makes a CA, and certificates that it signs.
+
+use super::{existing, in_directory, of_holder, write};
+use crate::args::{CertCommand, Leaf};
+use crate::error::{Exit, Fault};
+use crate::output::{self, Layout, Report};
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::issue::{Authority, DAY};
+use dtkv_credentials::names::{self, Name, Role};
+use dtkv_credentials::{CERTIFICATE, Credentials, Files, KEY, token};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+#[derive(Serialize)]
+struct Issued {
+    directory: String,
+    cluster_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identity: Option<String>,
+    hosts: Vec<String>,
+    not_after_ms: u64,
+    fingerprint: String,
+}
+
+impl Issued {
+    fn new(directory: &Path, cluster_id: String, certificate: &Certificate) -> Issued {
+        Issued {
+            directory: directory.display().to_string(),
+            cluster_id,
+            identity: names::identity(&certificate.names),
+            hosts: hosts_of(certificate),
+            not_after_ms: certificate.not_after.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+                * 1000,
+            fingerprint: certificate.fingerprint.clone(),
+        }
+    }
+}
+
+impl Report for Issued {
+    fn text(&self) -> String {
+        let mut rows = vec![
+            ("directory", self.directory.clone()),
+            ("cluster", self.cluster_id.clone()),
+            ("identity", self.identity.clone().unwrap_or_default()),
+            ("hosts", self.hosts.join(", ")),
+            ("expires", output::time(self.not_after_ms)),
+        ];
+        rows.retain(|(_, value)| !value.is_empty());
+        output::pairs(&rows)
+    }
+}
+
+pub fn run(command: CertCommand, layout: Layout) -> Result<Exit, Fault> {
+    let issued = match command {
+        CertCommand::Ca { dir, cluster_id, days } => create(&dir, cluster_id, days),
+        CertCommand::Node { leaf, id, hosts } => issue(&leaf, Role::Node(id), hosts),
+        CertCommand::Client { leaf, name } => {
+            token::check_name(&name)?;
+            issue(&leaf, Role::Client(name), Vec::new())
+        }
+        CertCommand::Operator(leaf) => issue(&leaf, Role::Operator, Vec::new()),
+    };
+    output::print(&issued?, layout)?;
+    Ok(Exit::Done)
+}
+
+fn create(directory: &Path, cluster_id: Option<String>, days: u32) -> Result<Issued, Fault> {
+    if let Some((file, _)) = existing(directory)?.present().next() {
+        let path = directory.join(file);
+        return Err(Fault::usage(format!("{} exists; name another directory for a new CA", path.display())));
+    }
+    let cluster_id = cluster_id.unwrap_or_else(|| output::hex(&rand::random::<[u8; 16]>()));
+    let authority = Authority::create(&cluster_id, SystemTime::now(), DAY * days)?;
+    write(&authority.pair().clone().with_ca(&authority.pair().certificate), directory)?;
+    if !names::is_label(&cluster_id) {
+        eprintln!(
+            "dtkv: note: certificates hold only a hash of this id, so give it to dtkv cluster init as well"
+        );
+    }
+    Ok(Issued::new(directory, cluster_id, authority.certificate()))
+}
+
+fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Fault> {
+    let in_ca = in_directory(&leaf.ca);
+    let authority = Authority::read(&leaf.ca).map_err(&in_ca)?;
+    let trusted = Files::read(&leaf.ca).map_err(&in_ca)?.ca.unwrap_or_else(|| authority.certificate().pem());
+    let cluster_id = leaf.cluster_id.clone().or_else(|| authority.cluster()).ok_or_else(|| {
+        Fault::usage(format!("the CA in {} names no cluster; give --cluster-id", leaf.ca.display()))
+    })?;
+    let name = Name::new(role, &cluster_id);
+    let old = to_renew(&leaf.dir, &name)?;
+    if matches!(name.role, Role::Node(_)) {
+        // A renewal that dropped them would lock out all clients.
+        if hosts.is_empty() {
+            hosts.extend(old.iter().flat_map(hosts_of));
+        }
+        let unique: BTreeSet<String> = hosts.into_iter().chain(LOOPBACK.map(String::from)).collect();
+        hosts = unique.into_iter().collect();
+    }
+    let pair = authority.issue(&name, &hosts, SystemTime::now(), DAY * leaf.days)?;
+    let checked = Credentials::new(pair.with_ca(&trusted)).map_err(&in_ca)?;
+    let certificate = Certificate::from_der(&checked.chain()[0])?;
+    write(checked.files(), &leaf.dir)?;
+    if certificate.not_after == authority.certificate().not_after {
+        eprintln!(
+            "dtkv: note: the certificate expires with its CA; dtkv cert ca --help says how to replace that"
+        );
+    }
+    Ok(Issued::new(&leaf.dir, cluster_id, &certificate))
+}
+
+/// The certificate that a new one replaces. A mistyped directory must not cost somebody else their key.
+fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, Fault> {
+    match of_holder(directory)? {
+        (Files { certificate: None, key: None, .. }, _) => Ok(None),
+        (_, Some(old)) if old.names.contains(&name.to_string()) => Ok(Some(old)),
+        (_, old) => {
+            let holder = old.and_then(|old| names::identity(&old.names));
+            Err(Fault::usage(format!(
+                "{} belongs to {}, not to cert:{name}; name another directory, or remove its {CERTIFICATE} and {KEY}",
+                directory.display(),
+                holder.as_deref().unwrap_or("an unknown holder")
+            )))
+        }
+    }
+}
+
+fn hosts_of(certificate: &Certificate) -> Vec<String> {
+    certificate.names.iter().filter(|name| Name::parse(name).is_none()).cloned().collect()
+}

@@ -1,0 +1,59 @@
+//! `dtkv token`: makes a static token, and prints only its hash.
+
+use super::{in_directory, of_holder, write};
+use crate::args::TokenArgs;
+use crate::error::{Exit, Fault};
+use crate::output::{self, Layout, Report};
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::{CA, Files, Problem, token};
+use serde::Serialize;
+use std::path::Path;
+
+#[derive(Serialize)]
+struct Made {
+    directory: String,
+    identity: String,
+    hash: String,
+    /// For `[tokens]` in the access file.
+    line: String,
+}
+
+impl Report for Made {
+    fn text(&self) -> String {
+        format!("{}\n", self.line)
+    }
+}
+
+pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exit, Fault> {
+    let (secret, directory) = (token::generate(&name)?, dir.display().to_string());
+    let (old, _) = of_holder(&dir)?;
+    // Its clients would send the new token before any node knows it.
+    if let Some(old) = old.token {
+        return Err(Fault::usage(format!(
+            "{directory} has a token already, with the hash {}; dtkv token --help says how to replace it",
+            token::hash(old.trim())
+        )));
+    }
+    let ca = ca.map(|ca| trusted(&ca).map_err(in_directory(&ca))).transpose()?;
+    let (identity, hash) = (format!("token:{name}"), token::hash(&secret));
+    let files = Files { ca, token: Some(secret), ..Files::default() };
+    write(&files, &dir)?;
+    if files.ca.or(old.ca).is_none() {
+        eprintln!("dtkv: note: to connect with {directory}, copy the {CA} of the cluster there");
+    }
+    if layout == Layout::Table {
+        eprintln!(
+            "dtkv: note: add the line below [tokens] in the access file; rules name the holder {identity}"
+        );
+    }
+    // In TOML, a bare key with a dot would be a table.
+    let line = if name.contains('.') { format!("{name:?} = {hash:?}") } else { format!("{name} = {hash:?}") };
+    output::print(&Made { directory, identity, hash, line }, layout)?;
+    Ok(Exit::Done)
+}
+
+fn trusted(directory: &Path) -> Result<String, Problem> {
+    let missing = || Problem(format!("{CA} is missing; give --ca a directory that has it"));
+    let pem = Files::read(directory)?.ca.ok_or_else(missing)?;
+    Certificate::all(CA, &pem).map(|_| pem)
+}

@@ -1,0 +1,48 @@
+//! `dtkv whoami`: the caller's identity and rights, as a node sees them.
+
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use crate::output::{self, Report};
+use futures::future::select_ok;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Caller {
+    identity: String,
+    mode: String,
+    rules: Vec<String>,
+    may_operate: bool,
+    owner_prefix: String,
+    /// 0 = never.
+    not_after_ms: u64,
+}
+
+impl Report for Caller {
+    fn text(&self) -> String {
+        let open = if self.mode == "enforce" { "" } else { " (everybody may read and write)" };
+        let mut rows = vec![("identity", self.identity.clone()), ("access", format!("{}{open}", self.mode))];
+        rows.extend(self.rules.iter().map(|rule| ("rule", rule.clone())));
+        rows.push(("may operate", if self.may_operate { "yes" } else { "no" }.to_owned()));
+        if !self.owner_prefix.is_empty() {
+            rows.push(("owner prefix", self.owner_prefix.clone()));
+        }
+        if self.not_after_ms != 0 {
+            rows.push(("expires", output::time(self.not_after_ms)));
+        }
+        output::pairs(&rows)
+    }
+}
+
+pub async fn run(context: &Context) -> Result<Exit, Fault> {
+    let nodes = context.settings.endpoints.iter().map(|endpoint| context.admin().node(endpoint.as_str()));
+    let (first, _) = select_ok(nodes.map(|node| Box::pin(async move { node.who_am_i().await }))).await?;
+    context.print(&Caller {
+        identity: first.identity,
+        mode: first.mode,
+        rules: first.rules,
+        may_operate: first.may_operate,
+        owner_prefix: output::hex(&first.owner_prefix),
+        not_after_ms: first.not_after.saturating_mul(1000),
+    })?;
+    Ok(Exit::Done)
+}

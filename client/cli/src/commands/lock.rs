@@ -1,0 +1,177 @@
+//! `dtkv lock`: runs a command while holding a lock. This is the keeper, which `front` starts.
+
+mod family;
+#[cfg(target_os = "linux")]
+pub mod front;
+mod processes;
+
+use crate::args::LockArgs;
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use crate::output;
+use crate::settings::Settings;
+use dtkv_client::{Lock, LockToken};
+use family::Family;
+use nix::sys::signal::Signal;
+use nix::unistd::getppid;
+use std::io::ErrorKind;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus};
+use std::task::Poll;
+use std::time::Duration;
+use tokio::signal::unix::{self, SignalKind};
+
+/// Environment variable of the keeper: the id of the process that started it.
+const FRONT: &str = "DTKV_LOCK_FRONT";
+/// The lock was lost and the command was stopped.
+const LOST: Exit = Exit::Program(123);
+/// The lock was not granted in time.
+const NOT_GRANTED: Exit = Exit::Program(124);
+const NOT_RUN: Exit = Exit::Program(126);
+const NOT_FOUND: Exit = Exit::Program(127);
+
+pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, Fault> {
+    let mut signals = Signals::new()?;
+    // The store grants a lock again to the client that holds it. With the same client id, two runs of one
+    // owner would both get it.
+    let alone = context.alone().await?;
+    let lock = alone.group().lock(&args.key)?;
+    let granted = tokio::select! {
+        granted = lock.try_lock(args.hold, args.wait) => granted?,
+        signal = signals.next() => {
+            lock.unlock().await?;
+            return Ok(exit_of(128 + signal as i32));
+        }
+    };
+    let Some(token) = granted else {
+        let message = format!("{} was not granted in time: another client holds it", args.key);
+        return Err(Fault { exit: NOT_GRANTED, message });
+    };
+    let result = match start(context, &token, &args) {
+        Ok(family) => Ok(keep(&lock, family, &args, &mut signals).await),
+        Err(fault) => Err(fault),
+    };
+    if let Err(error) = lock.close().await {
+        eprintln!("dtkv: could not release {}; it stays locked until it expires: {error}", args.key);
+    }
+    result
+}
+
+/// Waits until all processes of the command have ended, and stops them if the lock cannot be kept.
+async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Signals) -> Exit {
+    let renewals = tokio::spawn(renew(lock.clone(), args.hold));
+    let exit = loop {
+        tokio::select! {
+            exit = family.gone() => break exit,
+            () = ending(lock, args) => {
+                eprintln!("dtkv: {} was lost or cannot be renewed in time; stopping the command", args.key);
+                // Killed processes need a moment to end.
+                let left = lock.lease_left() * 3 / 4;
+                family.stop(if left.is_zero() { args.grace } else { left.min(args.grace) }).await;
+                break LOST;
+            }
+            signal = signals.next() => {
+                if is_front_gone() {
+                    family.stop(args.grace).await;
+                    break LOST;
+                }
+                family.forward(signal);
+            }
+        }
+    };
+    renewals.abort();
+    // No operation of the lock may still run when it is released.
+    let _ = renewals.await;
+    exit
+}
+
+/// Waits until the lock is lost, or so close to expiry that the command needs the remaining time to stop.
+async fn ending(lock: &Lock, args: &LockArgs) {
+    let needed = args.grace.min(args.hold / 4);
+    while let Some(time) = lock.lease_left().checked_sub(needed).filter(|time| !time.is_zero()) {
+        tokio::select! {
+            () = lock.released() => return,
+            () = tokio::time::sleep(time) => {}
+        }
+    }
+}
+
+fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family, Fault> {
+    let [program, arguments @ ..] = args.command.as_slice() else {
+        return Err(Fault::usage("the command is missing"));
+    };
+    let number = token.fencing_token();
+    let mut command = Command::new(program);
+    command
+        .envs(context.settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner))))
+        .envs(context.settings.credentials.variable())
+        .args(arguments)
+        .env("DTKV_LOCK", &args.key)
+        .env("DTKV_FENCING_TOKEN", number.to_string())
+        .env("DTKV_GUARD", format!("{}:{number}", args.key))
+        .env_remove(FRONT);
+    Family::start(&mut command).map_err(|e| {
+        let exit = if e.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };
+        Fault { exit, message: format!("cannot run {program}: {e}") }
+    })
+}
+
+/// Renews the lock while it is held. If that fails for too long, the lock expires.
+async fn renew(lock: Lock, hold: Duration) {
+    // A hold begins before its answer arrives, sometimes long before.
+    let until_due = || lock.lease_left().saturating_sub(hold * 2 / 3);
+    let mut pause = until_due();
+    loop {
+        tokio::time::sleep(pause).await;
+        let renewed = tokio::time::timeout(lock.lease_left(), lock.update_lease(hold)).await;
+        pause = match renewed {
+            Ok(Ok(_)) => until_due(),
+            _ if lock.token().is_none() => return,
+            _ => hold / 10,
+        };
+    }
+}
+
+/// Whether the process that the user started was killed.
+fn is_front_gone() -> bool {
+    std::env::var(FRONT).is_ok_and(|front| front != getppid().to_string())
+}
+
+/// Runs `dtkv lock` as a separate process, for the shell.
+pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, Fault> {
+    // An interrupt from the terminal also reaches the command, which decides what to do with it.
+    let _interrupts = unix::signal(SignalKind::interrupt())?;
+    let owner = settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner)));
+    let mut program = tokio::process::Command::new(std::env::current_exe()?);
+    program.envs(settings.credentials.variable());
+    Ok(ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))
+}
+
+/// The exit code as in shells: that of the program, or 128 plus the number of the signal that ended it.
+fn ended(status: ExitStatus) -> Exit {
+    exit_of(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)))
+}
+
+fn exit_of(code: i32) -> Exit {
+    Exit::Program(u8::try_from(code).unwrap_or(u8::MAX))
+}
+
+/// The signals that are forwarded to the command.
+struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    fn new() -> std::io::Result<Signals> {
+        let caught = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
+        processes::forwarded().map(caught).collect::<std::io::Result<_>>().map(Signals)
+    }
+
+    async fn next(&mut self) -> Signal {
+        std::future::poll_fn(|context| {
+            let mut signals = self.0.iter_mut();
+            let arrived =
+                signals.find_map(|(signal, all)| all.poll_recv(context).is_ready().then_some(*signal));
+            arrived.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}

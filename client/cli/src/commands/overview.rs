@@ -1,0 +1,202 @@
+//! `groups`, `nodes`, `status` and `group members`: the state of the cluster, with warnings.
+
+mod members;
+mod node;
+mod report;
+mod warnings;
+
+use crate::context::Context;
+use crate::error::{Exit, Fault};
+use dtkv_client::admin::{GroupInfo, GroupView, GroupsReport, NodeInfo};
+pub use members::MembersTable;
+use node::NodeReport;
+use report::{GroupsTable, NodesPage, StatusPage};
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Overview {
+    pub cluster_id: String,
+    pub nodes: Vec<NodeReport>,
+    pub groups: Vec<GroupView>,
+    pub warnings: Vec<String>,
+    /// The same warnings for people: fewer, if many groups have the same problem.
+    #[serde(skip)]
+    pub summary: Vec<String>,
+}
+
+impl Overview {
+    fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Overview {
+        let nodes: Vec<NodeReport> = nodes.into_iter().map(NodeReport::from).collect();
+        let cluster_id = nodes.iter().map(|node| &node.cluster_id).find(|id| !id.is_empty()).cloned();
+        let of_cluster = warnings::of_cluster(&nodes, &report);
+        let groups: Vec<GroupView> = report.groups.into_iter().map(GroupView::from).collect();
+        let warnings = warnings::all(&of_cluster, &groups);
+        let summary = warnings::summed_up(&of_cluster, &groups);
+        Overview { cluster_id: cluster_id.unwrap_or_default(), nodes, groups, warnings, summary }
+    }
+}
+
+/// Names the nodes that did not answer. Returns a failure if groups may be missing in the list for that
+/// reason.
+pub fn note_silence(report: &GroupsReport) -> Exit {
+    for (address, error) in &report.unreachable {
+        eprintln!("dtkv: note: {address} does not answer: {}", error.message());
+    }
+    if !report.is_partial {
+        return Exit::Done;
+    }
+    eprintln!("dtkv: note: groups may be missing, because some nodes did not answer; try again later");
+    Exit::Failed
+}
+
+pub async fn groups(context: &Context) -> Result<Exit, Fault> {
+    let report = context.admin().groups().await?;
+    let exit = note_silence(&report);
+    let groups: Vec<GroupView> = report.groups.into_iter().map(GroupView::from).collect();
+    context.print(&GroupsTable(&groups))?;
+    Ok(exit)
+}
+
+pub async fn nodes(context: &Context) -> Result<Exit, Fault> {
+    let nodes: Vec<NodeReport> = context.admin().nodes().await?.into_iter().map(NodeReport::from).collect();
+    context.print(&NodesPage(&nodes))?;
+    Ok(Exit::Done)
+}
+
+pub async fn members(context: &Context, id: u32) -> Result<Exit, Fault> {
+    context.print(&MembersTable::from(find_group(context, id).await?))?;
+    Ok(Exit::Done)
+}
+
+pub async fn find_group(context: &Context, id: u32) -> Result<GroupInfo, Fault> {
+    let report = context.admin().groups().await?;
+    report.groups.iter().find(|group| group.group_id == id).cloned().ok_or_else(|| no_group(id, &report))
+}
+
+/// The failure of a command for a group that is not in the report.
+pub fn no_group(id: u32, report: &GroupsReport) -> Fault {
+    if !report.is_partial {
+        return Fault::refused(format!("group {id} does not exist; dtkv groups lists all groups"));
+    }
+    let silent: Vec<&str> = report.unreachable.iter().map(|(_, error)| error.message()).collect();
+    Fault::failed(format!("group {id} was not found, but some nodes did not answer: {}", silent.join("; ")))
+}
+
+pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, Fault> {
+    let admin = context.admin();
+    let (nodes, report) = tokio::join!(admin.nodes(), admin.groups());
+    let (nodes, report) = (nodes?, report?);
+    // An endpoint that is no node of the cluster says nothing about the cluster's health.
+    let is_node = |address: &str| nodes.iter().any(|node| node.address.client_address == address);
+    for (address, error) in report.unreachable.iter().filter(|(address, _)| !is_node(address)) {
+        eprintln!(
+            "dtkv: note: {address}, which is no node of the cluster, does not answer: {}",
+            error.message()
+        );
+    }
+    let overview = Overview::of(nodes, report);
+    let exit = if overview.warnings.is_empty() { Exit::Done } else { Exit::Refused };
+    context.print(&StatusPage { overview: &overview, all_groups })?;
+    Ok(exit)
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+    use dtkv_client::Error;
+    use dtkv_client::v1::failure::Reason;
+    use dtkv_client::v1::{GroupStatus, IdentityResponse, NodeAddress, Role};
+
+    /// A healthy replica.
+    pub fn status_of(node_id: u64, role: Role, voters: &[u64]) -> GroupStatus {
+        GroupStatus {
+            group_id: 1,
+            node_id,
+            role: role.into(),
+            term: 3,
+            voters: voters.to_vec(),
+            config_index: 5,
+            commit_index: 120,
+            applied_index: 120,
+            tree_nodes: 10,
+            tree_bytes: 2048,
+            log_bytes: 4096,
+            history_bytes: 1024,
+            ready: true,
+            ..GroupStatus::default()
+        }
+    }
+
+    /// A group of n1, n2 and n3 with these replicas.
+    pub fn group_of(replicas: Vec<GroupStatus>) -> GroupView {
+        info_of(replicas).into()
+    }
+
+    pub fn info_of(replicas: Vec<GroupStatus>) -> GroupInfo {
+        let leader =
+            replicas.iter().find(|status| status.role() == Role::Leader).map(|status| status.node_id);
+        let (term, voters, learners) = (3, vec![1, 2, 3], Vec::new());
+        GroupInfo { group_id: 1, leader, term, voters, learners, replicas, missing: Vec::new() }
+    }
+
+    pub fn node_of(node_id: u64, answers: bool) -> NodeInfo {
+        let address = NodeAddress {
+            node_id,
+            client_address: format!("10.0.0.{node_id}:9332"),
+            peer_address: format!("10.0.0.{node_id}:9331"),
+        };
+        let identity = IdentityResponse {
+            cluster_id: "c-1".into(),
+            version: "0.1.0".into(),
+            durability: "fsync".into(),
+            uptime_ms: 7_260_000,
+            groups: 8,
+            leaders: 3,
+            ..IdentityResponse::default()
+        };
+        let refused = || Error::did_not_happen(Reason::Unspecified, "connection refused");
+        NodeInfo { address, tombstone: false, identity: answers.then_some(identity).ok_or_else(refused) }
+    }
+
+    /// n1 leads, n2 and n3 follow.
+    pub fn healthy() -> Vec<GroupStatus> {
+        let voters = [1, 2, 3];
+        vec![
+            status_of(1, Role::Leader, &voters),
+            status_of(2, Role::Follower, &voters),
+            status_of(3, Role::Follower, &voters),
+        ]
+    }
+
+    #[test]
+    fn cluster_warnings_cover_nodes_and_groups() {
+        let overview = Overview::of(vec![node_of(1, true), node_of(2, false)], GroupsReport::default());
+        assert_eq!(overview.cluster_id, "c-1");
+        assert_eq!(overview.nodes[1].state, "down");
+        let wanted = [
+            "n2 at 10.0.0.2:9332 does not answer: connection refused",
+            "there are no groups yet; see dtkv group create --help",
+        ];
+        assert_eq!(overview.warnings, wanted);
+    }
+
+    #[test]
+    fn problems_of_nodes_are_warnings() {
+        let mut full = node_of(1, true);
+        full.identity.as_mut().unwrap().disk_low = true;
+        full.identity.as_mut().unwrap().memory_limit_bytes = 1 << 30;
+        let unlisted = ("10.0.0.2:9332".to_string(), Error::did_not_happen(Reason::Timeout, "no answer"));
+        let report =
+            GroupsReport { unreachable: vec![unlisted], is_partial: true, ..GroupsReport::default() };
+        let overview = Overview::of(vec![full, node_of(2, true)], report);
+        let json = serde_json::to_value(&overview.nodes[0]).unwrap();
+        assert_eq!((&json["disk_low"], &json["memory_limit_bytes"]), (&true.into(), &(1 << 30).into()));
+        let warnings = overview.warnings;
+        assert!(warnings[0].starts_with("n1 at 10.0.0.1:9332 has a nearly full disk"), "{warnings:?}");
+        let wanted = [
+            "n2 at 10.0.0.2:9332 did not answer every request: no answer",
+            "groups may be missing, because some nodes did not answer",
+        ];
+        assert_eq!(warnings[1..], wanted);
+    }
+}
