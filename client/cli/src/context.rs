@@ -1,9 +1,9 @@
 //! Connection and settings of a command.
 
 use crate::args::{Guarded, Layout};
-use crate::error::Fault;
 use crate::output::{self, Report};
 use crate::settings::{Credentials, Settings};
+use dtkv_cli::error::CommandError;
 use dtkv_client::admin::Admin;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group};
@@ -15,7 +15,7 @@ pub struct Context {
 
 impl Context {
     /// Connects to the cluster. `is_one_write` says whether the connection will send exactly one write.
-    pub async fn connect(settings: Settings, is_one_write: bool) -> Result<Context, Fault> {
+    pub async fn connect(settings: Settings, is_one_write: bool) -> Result<Context, CommandError> {
         // The store remembers a client with numbered writes for an hour, in case one of them is sent again.
         // For a single write under a random id that is too much: a script that calls dtkv often would
         // displace the clients that write all the time.
@@ -30,12 +30,12 @@ impl Context {
     }
 
     /// Another connection with the same settings and a new random client id.
-    pub async fn alone(&self) -> Result<Context, Fault> {
+    pub async fn alone(&self) -> Result<Context, CommandError> {
         Context::connect(Settings { owner: None, ..self.settings.clone() }, false).await
     }
 
     /// Another connection with exactly this client id, whatever identity it belongs to.
-    pub async fn as_owner(&self, id: [u8; 16]) -> Result<Context, Fault> {
+    pub async fn as_owner(&self, id: [u8; 16]) -> Result<Context, CommandError> {
         let settings = Settings { owner: None, ..self.settings.clone() };
         let client = connect(Client::builder().exact_client_id(id), &settings).await?;
         Ok(Context { client, settings: Settings { owner: Some(id), ..settings } })
@@ -58,16 +58,16 @@ impl Context {
     }
 
     /// The owner that the user named, mapped to the identity. Commands that need one are useless with a random id.
-    pub fn named_owner(&self) -> Result<[u8; 16], Fault> {
+    pub fn named_owner(&self) -> Result<[u8; 16], CommandError> {
         let advice = "this command needs an owner; name it with --owner ID or DTKV_OWNER";
-        self.settings.owner.map(|_| self.client.client_id()).ok_or_else(|| Fault::usage(advice))
+        self.settings.owner.map(|_| self.client.client_id()).ok_or_else(|| CommandError::usage(advice))
     }
 
     pub fn admin(&self) -> Admin {
         self.client.admin().with_timeout(self.settings.timeout)
     }
 
-    pub fn print(&self, report: &impl Report) -> Result<(), Fault> {
+    pub fn print(&self, report: &impl Report) -> Result<(), CommandError> {
         Ok(output::print(report, self.settings.layout)?)
     }
 
@@ -78,7 +78,7 @@ impl Context {
 }
 
 /// Connects with the options of the builder and of the settings.
-pub async fn connect(builder: ClientBuilder, settings: &Settings) -> Result<Client, Fault> {
+pub async fn connect(builder: ClientBuilder, settings: &Settings) -> Result<Client, CommandError> {
     configured(builder, settings).connect(&settings.endpoints).await.map_err(|e| advised(e, settings))
 }
 
@@ -98,15 +98,14 @@ pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder 
 }
 
 /// A failure to connect, with advice.
-pub fn advised(e: Error, settings: &Settings) -> Fault {
+pub fn advised(e: Error, settings: &Settings) -> CommandError {
     // Other endpoints would not help with these.
     let is_unusable = e.kind() == ErrorKind::InvalidRequest && e.message().contains("credentials");
     if is_unusable || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
-        let fault = Fault::from(e);
-        return Fault { message: format!("{fault}\n{}", settings.credentials.advice()), ..fault };
+        return CommandError::from(e).then(settings.credentials.advice());
     }
     let question = if e.kind() == ErrorKind::InvalidRequest { "" } else { "Is a node running there? " };
-    let fault = Fault::from(e);
+    let error = CommandError::from(e);
     let advice = "Name nodes with --endpoints HOST:PORT or DTKV_ENDPOINTS.";
-    Fault { message: format!("{}\n{question}{advice}", fault.message), ..fault }
+    CommandError { message: format!("{}\n{question}{advice}", error.message), ..error }
 }

@@ -3,7 +3,6 @@
 mod args;
 mod commands;
 mod context;
-mod error;
 mod input;
 mod output;
 mod run;

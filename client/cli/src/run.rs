@@ -4,10 +4,11 @@ use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::commands::credentials::{cert, token, whoami};
 use crate::commands::{admin, batch, bench, console, keys, lock, overview, owners, shell, txn, watch};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::settings::{File, Settings, home};
 use crate::{args, output};
 use clap::CommandFactory;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use std::future::Future;
 use std::pin::Pin;
 
@@ -16,14 +17,14 @@ pub fn main() -> Exit {
 }
 
 /// Prints a failure on standard error and returns its exit code.
-pub fn report(result: Result<Exit, Fault>) -> Exit {
-    result.unwrap_or_else(|fault| {
-        eprintln!("dtkv: {}", output::show(fault.message.as_bytes()));
-        fault.exit
+pub fn report(result: Result<Exit, CommandError>) -> Exit {
+    result.unwrap_or_else(|error| {
+        eprintln!("dtkv: {}", output::show(error.message.as_bytes()));
+        error.exit
     })
 }
 
-fn run(cli: Cli) -> Result<Exit, Fault> {
+fn run(cli: Cli) -> Result<Exit, CommandError> {
     if let Command::Completions { shell } = cli.command {
         return completions(shell);
     }
@@ -64,14 +65,14 @@ fn is_one_write(command: &Command) -> bool {
     )
 }
 
-fn completions(shell: clap_complete::Shell) -> Result<Exit, Fault> {
+fn completions(shell: clap_complete::Shell) -> Result<Exit, CommandError> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "dtkv", &mut script);
     output::write(script)?;
     Ok(Exit::Done)
 }
 
-type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<Exit, Fault>> + 'a>>;
+type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<Exit, CommandError>> + 'a>>;
 
 /// Runs a command that needs a connection. Boxed, because a single future for all commands would be large.
 pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
@@ -107,7 +108,7 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Cluster(command) => Box::pin(admin::cluster(context, command)),
         Command::Bench(args) => Box::pin(bench::run(context, args)),
         Command::Shell | Command::Completions { .. } => {
-            Box::pin(async { Err(Fault::usage("this command does not work in a shell")) })
+            Box::pin(async { Err(CommandError::usage("this command does not work in a shell")) })
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Settings of a command. Flags override the environment, which overrides the configuration file.
 
 use crate::args::{Freshness, Global, Layout, write_duration};
-use crate::error::Fault;
+use dtkv_cli::error::CommandError;
 use dtkv_client::input::{self, Unreadable};
 use serde::Deserialize;
 use std::io::ErrorKind;
@@ -24,7 +24,7 @@ pub struct File {
 
 impl File {
     /// Reads the file. It may be missing unless the user named it.
-    pub fn load(named: Option<&Path>, home: Option<&Path>) -> Result<File, Fault> {
+    pub fn load(named: Option<&Path>, home: Option<&Path>) -> Result<File, CommandError> {
         let default = home.map(|home| home.join(".config/dtkv/config.toml"));
         let Some(path) = named.map(Path::to_path_buf).or(default) else { return Ok(File::default()) };
         match input::read_file(&path) {
@@ -32,7 +32,7 @@ impl File {
             Err(Unreadable::Io(e)) if e.kind() == ErrorKind::NotFound && named.is_none() => {
                 Ok(File::default())
             }
-            Err(e) => Err(Fault::usage(format!(
+            Err(e) => Err(CommandError::usage(format!(
                 "configuration file {}: {e}\nUse --config or DTKV_CONFIG to name another one.",
                 path.display()
             ))),
@@ -48,10 +48,14 @@ impl File {
         File { credentials: self.credentials.filter(|it| !it.as_os_str().is_empty()).map(anchor), ..self }
     }
 
-    fn parse(text: &str, path: &Path) -> Result<File, Fault> {
+    fn parse(text: &str, path: &Path) -> Result<File, CommandError> {
         toml::from_str(text).map_err(|e| {
             let what = e.to_string();
-            Fault::usage(format!("configuration file {} is not valid:\n{}", path.display(), what.trim_end()))
+            CommandError::usage(format!(
+                "configuration file {} is not valid:\n{}",
+                path.display(),
+                what.trim_end()
+            ))
         })
     }
 }
@@ -187,9 +191,9 @@ mod tests {
 
     #[test]
     fn unknown_word_in_the_file_is_named() {
-        let fault = File::parse("grup = 4", Path::new("/x/config.toml")).unwrap_err();
-        assert!(fault.message.contains("/x/config.toml") && fault.message.contains("grup"), "{fault}");
-        assert_eq!(fault.exit, crate::error::Exit::Usage);
+        let error = File::parse("grup = 4", Path::new("/x/config.toml")).unwrap_err();
+        assert!(error.message.contains("/x/config.toml") && error.message.contains("grup"), "{error}");
+        assert_eq!(error.exit, dtkv_cli::exit::Exit::Usage);
     }
 
     #[test]

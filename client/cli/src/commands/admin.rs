@@ -16,8 +16,9 @@ pub use set_aside::set_aside;
 use crate::args::{GroupCommand, NodeCommand};
 use crate::commands::overview::{members, no_group};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{count, nodes};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::{Admin, GroupsReport, NodeInfo};
 use dtkv_client::placement::GroupPlacement;
@@ -45,7 +46,7 @@ fn step_timeout(context: &Context) -> Duration {
     context.settings.timeout.max(STEP_TIMEOUT)
 }
 
-pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Fault> {
+pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, CommandError> {
     match command {
         GroupCommand::Create { id, members, replicas, leader } => {
             create(context, id, members, replicas, leader).await
@@ -67,7 +68,7 @@ async fn create(
     members: Vec<u64>,
     replicas: Option<u32>,
     leader: Option<u64>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let placement = if members.is_empty() {
         let replicas = match replicas {
@@ -95,13 +96,13 @@ async fn create_on(
     id: u32,
     mut members: Vec<u64>,
     leader: Option<u64>,
-) -> Result<GroupPlacement, Fault> {
+) -> Result<GroupPlacement, CommandError> {
     let preferred_leader = leader.unwrap_or(members[0]);
     members.sort_unstable();
     members.dedup();
     if !members.contains(&preferred_leader) {
         let named = nodes(&members);
-        return Err(Fault::usage(format!(
+        return Err(CommandError::usage(format!(
             "the leader n{preferred_leader} is not one of the members {named}"
         )));
     }
@@ -112,23 +113,23 @@ async fn create_on(
     Ok(placement)
 }
 
-async fn cluster_id(admin: &Admin) -> Result<String, Fault> {
+async fn cluster_id(admin: &Admin) -> Result<String, CommandError> {
     let nodes = admin.nodes().await?;
     let mut ids = nodes.into_iter().filter_map(|node| node.identity.ok()).map(|identity| identity.cluster_id);
     ids.find(|id| !id.is_empty())
-        .ok_or_else(|| Fault::failed("no node belongs to a cluster yet; see dtkv cluster init --help"))
+        .ok_or_else(|| CommandError::failed("no node belongs to a cluster yet; see dtkv cluster init --help"))
 }
 
-async fn address(admin: &Admin, id: u64) -> Result<NodeAddress, Fault> {
+async fn address(admin: &Admin, id: u64) -> Result<NodeAddress, CommandError> {
     let known = admin.nodes().await?;
     let found = known.iter().find(|node| node.address.node_id == id);
     found.map(|node| node.address.clone()).ok_or_else(|| {
         let ids: Vec<u64> = known.iter().map(|node| node.address.node_id).collect();
-        Fault::usage(format!("n{id} is not a node of this cluster; its nodes are {}", nodes(&ids)))
+        CommandError::usage(format!("n{id} is not a node of this cluster; its nodes are {}", nodes(&ids)))
     })
 }
 
-async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Result<Exit, Fault> {
+async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let address = address(&admin, node).await?;
     let config_index = admin.add_learner(id, address, None, wait).await?;
@@ -148,7 +149,7 @@ async fn change(
     voters: Vec<u64>,
     learners: Vec<u64>,
     config_index: Option<u64>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let admin = patient(context);
     // The group may be electing a leader.
     let before = context.admin().with_timeout(step_timeout(context)).group_status(id, true).await?;
@@ -166,14 +167,14 @@ async fn change(
         nodes(&voters),
         nodes(&learners)
     );
-    let messages: Vec<&str> = leftovers.iter().map(|fault| fault.message.as_str()).collect();
+    let messages: Vec<&str> = leftovers.iter().map(|error| error.message.as_str()).collect();
     let json = json!({ "group_id": id, "voters": voters, "learners": learners, "config_index": index,
         "removed": left, "leftovers": messages });
     context.print(&Outcome::new(text, json))?;
     for message in messages {
         eprintln!("dtkv: note: {message}; repeat the command once it answers");
     }
-    Ok(leftovers.iter().map(|fault| fault.exit).max().unwrap_or(Exit::Done))
+    Ok(leftovers.iter().map(|error| error.exit).max().unwrap_or(Exit::Done))
 }
 
 /// If the leader leaves, the voter that should lead instead: of those that stay, the most up to date.
@@ -194,7 +195,7 @@ async fn left_behind(
     before: &GroupStatus,
     voters: &[u64],
     learners: &[u64],
-) -> Result<Vec<u64>, Fault> {
+) -> Result<Vec<u64>, CommandError> {
     let report = admin.groups().await?;
     let here = report.groups.iter().filter(|group| group.group_id == before.group_id);
     let hosts = here.flat_map(|group| &group.replicas).map(|replica| replica.node_id);
@@ -203,15 +204,15 @@ async fn left_behind(
     Ok(all.into_iter().filter(|node| !voters.contains(node) && !learners.contains(node)).collect())
 }
 
-/// Removes the replicas of nodes that are no longer members. Returns a fault for each that remains.
-async fn clean_up(admin: &Admin, id: u32, config_index: u64, left: &[u64]) -> Vec<Fault> {
+/// Removes the replicas of nodes that are no longer members. Returns an error for each that remains.
+async fn clean_up(admin: &Admin, id: u32, config_index: u64, left: &[u64]) -> Vec<CommandError> {
     let removals = left.iter().map(|&node| async move {
-        let fault = match admin.node(node).identity().await {
+        let error = match admin.node(node).identity().await {
             Ok(_) => remove_replica(admin, id, config_index, node).await.err()?.into(),
             // The change has succeeded even if a lost node keeps its replica.
-            Err(silent) => Fault { exit: Exit::Done, message: silent.message().to_string() },
+            Err(silent) => CommandError { exit: Exit::Done, message: silent.message().to_string() },
         };
-        Some(fault.at(format!("could not remove the replica on n{node}")))
+        Some(error.at(format!("could not remove the replica on n{node}")))
     });
     join_all(removals).await.into_iter().flatten().collect()
 }
@@ -230,7 +231,7 @@ async fn remove_replica(admin: &Admin, id: u32, config_index: u64, node: u64) ->
     }
 }
 
-async fn transfer(context: &Context, id: u32, to: Option<u64>) -> Result<Exit, Fault> {
+async fn transfer(context: &Context, id: u32, to: Option<u64>) -> Result<Exit, CommandError> {
     let answer = patient(context).transfer_leader(id, to).await?;
     let text = format!("n{} leads group {id} in term {}", answer.leader_id, answer.term);
     let json = json!({ "group_id": id, "leader": answer.leader_id, "term": answer.term });
@@ -238,11 +239,11 @@ async fn transfer(context: &Context, id: u32, to: Option<u64>) -> Result<Exit, F
     Ok(Exit::Done)
 }
 
-async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, Fault> {
+async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
     if confirm != cluster_id {
-        return Err(Fault::usage(format!(
+        return Err(CommandError::usage(format!(
             "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was destroyed"
         )));
     }
@@ -256,7 +257,7 @@ async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, Faul
     Ok(Exit::Done)
 }
 
-pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Fault> {
+pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
     let admin = context.admin();
     let outcome = match command {
         NodeCommand::Drain { id } => draining(&admin, id, true).await?,
@@ -278,7 +279,7 @@ pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Fault
     Ok(Exit::Done)
 }
 
-async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Outcome, Fault> {
+async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Outcome, CommandError> {
     let replicas = admin.node(id).set_draining(draining).await?;
     let what = if draining { "accepts no new replicas" } else { "accepts new replicas again" };
     let text = format!("n{id} {what}; it has {}", count(replicas as usize, "replica"));
@@ -287,19 +288,19 @@ async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Outcome, Fau
 
 /// Tombstones a node on all others. Fails if one does not answer, because that one would still accept
 /// messages of the lost node.
-async fn tombstone(admin: &Admin, id: u64) -> Result<Outcome, Fault> {
+async fn tombstone(admin: &Admin, id: u64) -> Result<Outcome, CommandError> {
     let is_other = |node: &NodeInfo| !node.tombstone && node.address.node_id != id;
     let others: Vec<NodeInfo> = admin.nodes().await?.into_iter().filter(is_other).collect();
     if others.is_empty() {
-        return Err(Fault::refused(format!("cannot remove n{id}: there is no other node")));
+        return Err(CommandError::refused(format!("cannot remove n{id}: there is no other node")));
     }
     let tombstoned = join_all(others.iter().map(|node| async move {
         let at = format!("n{}", node.address.node_id);
-        tombstone_at(admin, node, id).await.map_err(|e| Fault::from(e).at(at))
+        tombstone_at(admin, node, id).await.map_err(|e| CommandError::from(e).at(at))
     }));
-    let failures: Vec<Fault> = tombstoned.await.into_iter().filter_map(Result::err).collect();
-    match failures.into_iter().max_by_key(|fault| fault.exit) {
-        Some(fault) => Err(fault.at(format!("some nodes still accept n{id}; repeat the command"))),
+    let failures: Vec<CommandError> = tombstoned.await.into_iter().filter_map(Result::err).collect();
+    match failures.into_iter().max_by_key(|error| error.exit) {
+        Some(error) => Err(error.at(format!("some nodes still accept n{id}; repeat the command"))),
         None => Ok(Outcome::new(
             format!("n{id} removed for good; {} will refuse it", count(others.len(), "node")),
             json!({ "node_id": id, "told": others.len() }),
@@ -313,7 +314,7 @@ async fn tombstone_at(admin: &Admin, node: &NodeInfo, id: u64) -> Result<(), Err
     admin.node(node.address.client_address.as_str()).tombstone(id).await
 }
 
-pub async fn limits(context: &Context) -> Result<Exit, Fault> {
+pub async fn limits(context: &Context) -> Result<Exit, CommandError> {
     let admin = &context.admin();
     let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
     let asked = nodes.map(|node| async move {
@@ -331,7 +332,7 @@ pub async fn limits(context: &Context) -> Result<Exit, Fault> {
         }
     }
     if limits.is_empty() {
-        return Err(Fault::failed(silent.join("; ")));
+        return Err(CommandError::failed(silent.join("; ")));
     }
     context.print(&Limits::lowest(&limits))?;
     for silence in silent {

@@ -2,10 +2,11 @@
 
 use crate::args::BatchArgs;
 use crate::context::Context;
-use crate::error::{Exit, Fault, LEVELS};
 use crate::input::source;
 use crate::input::words::Commands;
 use crate::output::{self, Report, count};
+use dtkv_cli::error::{CommandError, LEVELS};
+use dtkv_cli::exit::Exit;
 use dtkv_client::input::{Lines, Unreadable};
 use dtkv_client::limits::{BATCH_BYTES_MAX, check_key, check_value};
 use dtkv_client::v1::Code;
@@ -129,8 +130,8 @@ struct Totals {
     without_parent: usize,
 }
 
-pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, Fault> {
-    let bad = |what| source::fault(&args.file, what);
+pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, CommandError> {
+    let bad = |what| source::invalid(&args.file, what);
     let mut entries = Entries::new(Lines::new(source::open(&args.file)?), args.items as usize);
     let mut totals = Totals::default();
     loop {
@@ -140,7 +141,7 @@ pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, Fault> {
         }
         let answer = send(&context.guarded(&args.guarded), entry, &args)
             .await
-            .map_err(|fault| with_progress(fault, &totals))?;
+            .map_err(|error| with_progress(error, &totals))?;
         totals.items += answer.items.len();
         totals.entries += usize::from(answer.index.is_some());
         totals.refused += answer.items.iter().filter(|item| !item.done).count();
@@ -165,19 +166,19 @@ fn summary(totals: &Totals) -> String {
 }
 
 /// Adds to a failure what was done before it.
-fn with_progress(fault: Fault, totals: &Totals) -> Fault {
-    let message = format!("{}\nDone before this failure: {}", fault.message, summary(totals).trim_end());
-    if totals.items == 0 { fault } else { Fault { message, ..fault } }
+fn with_progress(error: CommandError, totals: &Totals) -> CommandError {
+    let message = format!("{}\nDone before this failure: {}", error.message, summary(totals).trim_end());
+    if totals.items == 0 { error } else { CommandError { message, ..error } }
 }
 
 /// Sends the valid items and answers the others locally.
-async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<EntryReport, Fault> {
+async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<EntryReport, CommandError> {
     let mut codes: Vec<Code> = entry.iter().map(|item| item.check().err().unwrap_or(Code::Success)).collect();
     let valid: Vec<usize> = (0..entry.len()).filter(|&at| codes[at] == Code::Success).collect();
     let mut index = None;
     if !valid.is_empty() {
         let written = write(group, valid.iter().map(|&at| &entry[at]), args).await;
-        let written = written.map_err(|e| Fault::from(e).at(place(&entry)))?;
+        let written = written.map_err(|e| CommandError::from(e).at(place(&entry)))?;
         index = Some(written.index);
         for (&at, code) in valid.iter().zip(written.codes) {
             codes[at] = code;
@@ -245,8 +246,8 @@ mod tests {
     #[test]
     fn bad_lines_are_named() {
         for (text, what) in [("puy a b", "puy"), ("put a", "1 word"), ("rm a b", "2 words")] {
-            let fault = item(7, text).unwrap_err();
-            assert!(fault.contains("line 7") && fault.contains(what), "{fault}");
+            let error = item(7, text).unwrap_err();
+            assert!(error.contains("line 7") && error.contains(what), "{error}");
         }
     }
 

@@ -16,8 +16,9 @@ mod work;
 
 use crate::args::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 use crate::context::{self, Context};
-use crate::error::{Exit, Fault};
 use crate::output::count;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::{Client, Group};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use issue::{Awaited, Connection, Submitted, Unary};
@@ -32,7 +33,7 @@ const PREFILL_BYTES: usize = 1 << 20;
 /// Directory of the keys.
 const DIRECTORY: &str = "bench";
 
-pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, Fault> {
+pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, CommandError> {
     // Only from the shell, which is connected; otherwise it starts without a cluster.
     if let Some(BenchCommand::Suite(suite)) = &args.command {
         return suite::run(&context.settings, suite).await;
@@ -54,7 +55,7 @@ async fn measure(
     args: &BenchArgs,
     groups: &[u32],
     nodes: Option<u32>,
-) -> Result<Vec<Run>, Fault> {
+) -> Result<Vec<Run>, CommandError> {
     let work = Arc::new(Work::new(groups.len(), args));
     let connections = connect(context, args, groups, &work).await?;
     let first: Vec<Group> = groups.iter().map(|&id| context.client.group(id)).collect();
@@ -66,14 +67,14 @@ async fn measure(
     Ok(runs)
 }
 
-async fn chosen_groups(context: &Context, args: &BenchArgs) -> Result<Vec<u32>, Fault> {
+async fn chosen_groups(context: &Context, args: &BenchArgs) -> Result<Vec<u32>, CommandError> {
     match &args.groups {
         None => Ok(vec![context.settings.group]),
         Some(GroupChoice::List(groups)) => Ok(groups.clone()),
         Some(GroupChoice::All) => {
             let report = context.admin().groups().await?;
             if report.groups.is_empty() {
-                return Err(Fault::refused("there are no groups; see dtkv cluster init --help"));
+                return Err(CommandError::refused("there are no groups; see dtkv cluster init --help"));
             }
             Ok(report.groups.iter().map(|group| group.group_id).collect())
         }
@@ -86,7 +87,7 @@ async fn connect(
     args: &BenchArgs,
     groups: &[u32],
     work: &Arc<Work>,
-) -> Result<Vec<Connection>, Fault> {
+) -> Result<Vec<Connection>, CommandError> {
     let targets = match args.api {
         Api::Unary | Api::Forwarded => issue::targets(context, groups, args.api == Api::Forwarded).await?,
         Api::Async | Api::Await => issue::Targets::default(),
@@ -108,7 +109,11 @@ async fn connect(
 
 /// The groups of a new client. It gets twice the capacity that the load needs, because the client frees
 /// capacity only after the callback.
-async fn client_groups(context: &Context, args: &BenchArgs, groups: &[u32]) -> Result<Vec<Group>, Fault> {
+async fn client_groups(
+    context: &Context,
+    args: &BenchArgs,
+    groups: &[u32],
+) -> Result<Vec<Group>, CommandError> {
     let in_flight = args.max_in_flight.div_ceil(args.connections) as usize;
     let op_bytes = args.value_bytes as usize + 64;
     let mut builder = Client::builder()
@@ -122,11 +127,11 @@ async fn client_groups(context: &Context, args: &BenchArgs, groups: &[u32]) -> R
 }
 
 /// Creates the directory, and the keys if they will be read.
-async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), Fault> {
+async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), CommandError> {
     let place = |group: &Group| format!("preparing group {}", group.id());
     stream::iter(groups.iter().map(Ok))
         .try_for_each_concurrent(PREFILL_BATCHES, |group| async move {
-            group.mkdir(DIRECTORY).await.map(drop).map_err(|e| Fault::from(e).at(place(group)))
+            group.mkdir(DIRECTORY).await.map(drop).map_err(|e| CommandError::from(e).at(place(group)))
         })
         .await?;
     if args.read_percent() == 0 || args.no_prefill {
@@ -139,7 +144,7 @@ async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), 
     let batches = groups.iter().flat_map(|group| work.keys.chunks(items).map(move |keys| (group, keys)));
     let writes = batches.map(|(group, keys)| async move {
         let written = group.batch_put(keys.iter().map(|key| (key, &work.value))).await;
-        match written.map_err(|e| Fault::from(e).at(place(group)))? {
+        match written.map_err(|e| CommandError::from(e).at(place(group)))? {
             written if written.is_all_done() => Ok(()),
             written => Err(refused(group, &written.codes)),
         }
@@ -151,9 +156,9 @@ async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), 
     Ok(())
 }
 
-fn refused(group: &Group, codes: &[dtkv_client::v1::Code]) -> Fault {
+fn refused(group: &Group, codes: &[dtkv_client::v1::Code]) -> CommandError {
     let code = codes.iter().find(|code| **code as i32 > 2).map_or("a code", |code| code.as_str_name());
-    Fault::refused(format!(
+    CommandError::refused(format!(
         "group {} refused a key below {DIRECTORY}: {code}; try dtkv rm -r {DIRECTORY}",
         group.id()
     ))

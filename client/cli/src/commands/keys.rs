@@ -2,16 +2,17 @@
 
 use crate::args::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::input::source;
 use crate::output::keys::{Done, Listing, NodeReport, Read};
 use crate::output::{self, Report};
 use bytes::Bytes;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::v1::Code;
 use dtkv_client::{CasOutcome, Expect, ListOptions, MkdirOptions, New, PutOptions, RemoveOptions};
 use std::io::IsTerminal;
 
-pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, Fault> {
+pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError> {
     let value = value(&args.value, args.literal)?;
     let options = PutOptions { create_parents: args.create_parents, expect_index: args.if_index };
     let group = context.guarded(&args.guarded);
@@ -28,7 +29,7 @@ pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, Fault> {
     Ok(Exit::Done)
 }
 
-pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, Fault> {
+pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, CommandError> {
     let reads = read_all(context, &args).await?;
     let missing = reads.iter().any(|read| read.node.is_none());
     let report = NodeReport { reads: &reads, meta: args.meta };
@@ -48,7 +49,7 @@ pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, Fault> {
     Ok(if missing { Exit::Refused } else { Exit::Done })
 }
 
-async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, Fault> {
+async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, CommandError> {
     let group = context.group();
     if let [key] = args.keys.as_slice() {
         let answer = group.read(&key.0).await?;
@@ -59,7 +60,7 @@ async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, Fault>
     Ok(args.keys.iter().zip(answer.nodes).map(read).collect())
 }
 
-pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, Fault> {
+pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
     let group = context.group();
     let mut listing = Listing { long: args.long, keys_only: args.keys_only, ..Listing::default() };
     let mut options = ListOptions {
@@ -88,12 +89,12 @@ pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, Fault> {
     Ok(Exit::Done)
 }
 
-pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, Fault> {
+pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
     let group = context.guarded(&args.guarded);
     let options = RemoveOptions { recursive: args.recursive, expect_index: args.if_index };
     let mut exit = Exit::Done;
     for key in &args.keys {
-        let removed = group.remove_with(key, options).await.map_err(|e| Fault::from(e).at(key))?;
+        let removed = group.remove_with(key, options).await.map_err(|e| CommandError::from(e).at(key))?;
         let (code, what) = match removed.existed {
             true => (Code::Success, "removed"),
             false => (Code::NotFound, "did not exist"),
@@ -106,7 +107,7 @@ pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, Fault> {
     Ok(exit)
 }
 
-pub async fn mkdir(context: &Context, args: MkdirArgs) -> Result<Exit, Fault> {
+pub async fn mkdir(context: &Context, args: MkdirArgs) -> Result<Exit, CommandError> {
     let options = MkdirOptions { create_parents: args.create_parents };
     let group = context.guarded(&args.guarded);
     let made = match args.ttl {
@@ -123,7 +124,7 @@ pub async fn mkdir(context: &Context, args: MkdirArgs) -> Result<Exit, Fault> {
     Ok(Exit::Done)
 }
 
-pub async fn cas(context: &Context, args: CasArgs) -> Result<Exit, Fault> {
+pub async fn cas(context: &Context, args: CasArgs) -> Result<Exit, CommandError> {
     let expected = args.expected.expect.as_deref().map(|text| value(text, args.literal)).transpose()?;
     let expect = match (&expected, args.expected.index) {
         (Some(bytes), _) => Expect::Value(bytes),
@@ -147,12 +148,12 @@ pub async fn cas(context: &Context, args: CasArgs) -> Result<Exit, Fault> {
 }
 
 /// Reads a value argument: text, `-` for standard input, or `@FILE`.
-fn value(text: &str, literal: bool) -> Result<Bytes, Fault> {
+fn value(text: &str, literal: bool) -> Result<Bytes, CommandError> {
     match text.strip_prefix('@') {
         _ if literal => Ok(Bytes::copy_from_slice(text.as_bytes())),
         Some(path) => match std::fs::File::open(path).and_then(source::read_value) {
             Ok(bytes) => Ok(bytes.into()),
-            Err(e) => Err(Fault::usage(format!(
+            Err(e) => Err(CommandError::usage(format!(
                 "cannot read {path}: {e}; use --literal for a value that begins with @"
             ))),
         },

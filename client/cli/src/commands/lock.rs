@@ -7,9 +7,10 @@ mod processes;
 
 use crate::args::LockArgs;
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output;
 use crate::settings::Settings;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::{Lock, LockToken};
 use family::Family;
 use nix::sys::signal::Signal;
@@ -30,7 +31,7 @@ const NOT_GRANTED: Exit = Exit::Program(124);
 const NOT_RUN: Exit = Exit::Program(126);
 const NOT_FOUND: Exit = Exit::Program(127);
 
-pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, Fault> {
+pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
     // The store grants a lock again to the client that holds it. With the same client id, two runs of one
     // owner would both get it.
@@ -45,11 +46,11 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, Fault> {
     };
     let Some(token) = granted else {
         let message = format!("{} was not granted in time: another client holds it", args.key);
-        return Err(Fault { exit: NOT_GRANTED, message });
+        return Err(CommandError { exit: NOT_GRANTED, message });
     };
     let result = match start(context, &token, &args) {
         Ok(family) => Ok(keep(&lock, family, &args, &mut signals).await),
-        Err(fault) => Err(fault),
+        Err(error) => Err(error),
     };
     if let Err(error) = lock.close().await {
         eprintln!("dtkv: could not release {}; it stays locked until it expires: {error}", args.key);
@@ -96,9 +97,9 @@ async fn ending(lock: &Lock, args: &LockArgs) {
     }
 }
 
-fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family, Fault> {
+fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family, CommandError> {
     let [program, arguments @ ..] = args.command.as_slice() else {
-        return Err(Fault::usage("the command is missing"));
+        return Err(CommandError::usage("the command is missing"));
     };
     let number = token.fencing_token();
     let mut command = Command::new(program);
@@ -112,7 +113,7 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
         .env_remove(FRONT);
     Family::start(&mut command).map_err(|e| {
         let exit = if e.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };
-        Fault { exit, message: format!("cannot run {program}: {e}") }
+        CommandError { exit, message: format!("cannot run {program}: {e}") }
     })
 }
 
@@ -138,7 +139,7 @@ fn is_front_gone() -> bool {
 }
 
 /// Runs `dtkv lock` as a separate process, for the shell.
-pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, Fault> {
+pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, CommandError> {
     // An interrupt from the terminal also reaches the command, which decides what to do with it.
     let _interrupts = unix::signal(SignalKind::interrupt())?;
     let owner = settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner)));

@@ -6,7 +6,8 @@ mod report;
 mod warnings;
 
 use crate::context::Context;
-use crate::error::{Exit, Fault};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::admin::{GroupInfo, GroupView, GroupsReport, NodeInfo};
 pub use members::MembersTable;
 use node::NodeReport;
@@ -49,7 +50,7 @@ pub fn note_silence(report: &GroupsReport) -> Exit {
     Exit::Failed
 }
 
-pub async fn groups(context: &Context) -> Result<Exit, Fault> {
+pub async fn groups(context: &Context) -> Result<Exit, CommandError> {
     let report = context.admin().groups().await?;
     let exit = note_silence(&report);
     let groups: Vec<GroupView> = report.groups.into_iter().map(GroupView::from).collect();
@@ -57,32 +58,35 @@ pub async fn groups(context: &Context) -> Result<Exit, Fault> {
     Ok(exit)
 }
 
-pub async fn nodes(context: &Context) -> Result<Exit, Fault> {
+pub async fn nodes(context: &Context) -> Result<Exit, CommandError> {
     let nodes: Vec<NodeReport> = context.admin().nodes().await?.into_iter().map(NodeReport::from).collect();
     context.print(&NodesPage(&nodes))?;
     Ok(Exit::Done)
 }
 
-pub async fn members(context: &Context, id: u32) -> Result<Exit, Fault> {
+pub async fn members(context: &Context, id: u32) -> Result<Exit, CommandError> {
     context.print(&MembersTable::from(find_group(context, id).await?))?;
     Ok(Exit::Done)
 }
 
-pub async fn find_group(context: &Context, id: u32) -> Result<GroupInfo, Fault> {
+pub async fn find_group(context: &Context, id: u32) -> Result<GroupInfo, CommandError> {
     let report = context.admin().groups().await?;
     report.groups.iter().find(|group| group.group_id == id).cloned().ok_or_else(|| no_group(id, &report))
 }
 
 /// The failure of a command for a group that is not in the report.
-pub fn no_group(id: u32, report: &GroupsReport) -> Fault {
+pub fn no_group(id: u32, report: &GroupsReport) -> CommandError {
     if !report.is_partial {
-        return Fault::refused(format!("group {id} does not exist; dtkv groups lists all groups"));
+        return CommandError::refused(format!("group {id} does not exist; dtkv groups lists all groups"));
     }
     let silent: Vec<&str> = report.unreachable.iter().map(|(_, error)| error.message()).collect();
-    Fault::failed(format!("group {id} was not found, but some nodes did not answer: {}", silent.join("; ")))
+    CommandError::failed(format!(
+        "group {id} was not found, but some nodes did not answer: {}",
+        silent.join("; ")
+    ))
 }
 
-pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, Fault> {
+pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, CommandError> {
     let admin = context.admin();
     let (nodes, report) = tokio::join!(admin.nodes(), admin.groups());
     let (nodes, report) = (nodes?, report?);

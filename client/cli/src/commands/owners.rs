@@ -2,9 +2,10 @@
 
 use crate::args::{KeepAliveArgs, OwnedArgs, OwnerId, TtlArgs};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::keys::{Done, Listing};
 use crate::output::{self, Report, count};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::v1::Code;
 use dtkv_client::{ListOptions, Owned};
 use serde::Serialize;
@@ -32,14 +33,14 @@ impl Report for Changed {
     }
 }
 
-pub async fn ttl(context: &Context, args: TtlArgs) -> Result<Exit, Fault> {
+pub async fn ttl(context: &Context, args: TtlArgs) -> Result<Exit, CommandError> {
     context.named_owner()?;
     let renewed = context.guarded(&args.guarded).update_ttl(&args.key, args.ttl).await?;
     context.print(&Done::new(&args.key, "renewed", Code::Success, renewed.index))?;
     Ok(Exit::Done)
 }
 
-pub async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<Exit, Fault> {
+pub async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<Exit, CommandError> {
     let owner = context.named_owner()?;
     let Some(every) = args.every else {
         let owned = context.group().keep_alive().await?;
@@ -47,20 +48,20 @@ pub async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<Exit, 
         return Ok(if owned.count == 0 { Exit::Refused } else { Exit::Done });
     };
     tokio::select! {
-        fault = renew_every(context, owner, every) => Err(fault),
+        error = renew_every(context, owner, every) => Err(error),
         _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
     }
 }
 
 /// Renews at the interval until an answer cannot be printed.
-async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> Fault {
+async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> CommandError {
     let group = context.group();
     loop {
         let begun = tokio::time::Instant::now();
         match group.keep_alive().await {
             Ok(owned) => {
-                if let Err(fault) = context.print(&Changed::new(owner, owned, "renewed")) {
-                    return fault;
+                if let Err(error) = context.print(&Changed::new(owner, owned, "renewed")) {
+                    return error;
                 }
             }
             // The next renewal may succeed.
@@ -70,7 +71,7 @@ async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> Fau
     }
 }
 
-pub async fn drop_owner(context: &Context, id: Option<OwnerId>) -> Result<Exit, Fault> {
+pub async fn drop_owner(context: &Context, id: Option<OwnerId>) -> Result<Exit, CommandError> {
     let context = match id {
         Some(id) => &context.as_owner(id.0).await?,
         None => context,
@@ -81,7 +82,7 @@ pub async fn drop_owner(context: &Context, id: Option<OwnerId>) -> Result<Exit, 
     Ok(Exit::Done)
 }
 
-pub async fn owned(context: &Context, args: OwnedArgs) -> Result<Exit, Fault> {
+pub async fn owned(context: &Context, args: OwnedArgs) -> Result<Exit, CommandError> {
     let owner = args.id.map_or_else(|| context.named_owner(), |id| Ok(id.0))?;
     let group = context.group();
     let mut listing = Listing { long: args.long, keys_only: args.keys_only, ..Listing::default() };

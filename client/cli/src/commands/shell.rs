@@ -5,12 +5,13 @@ mod input;
 use super::lock;
 use crate::args::{Cli, Command};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::input::words;
 use crate::run;
 use crate::settings::Settings;
 use clap::builder::Resettable;
 use clap::{CommandFactory, FromArgMatches};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use input::Input;
 use tokio::runtime::Runtime;
 
@@ -29,7 +30,7 @@ enum Line {
     Print(String),
 }
 
-pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, Fault> {
+pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> {
     let mut context = runtime.block_on(Context::connect(settings, false))?;
     // All lines have the same owner, so that one can renew what an earlier one created.
     context.settings.owner = Some(context.client.client_id());
@@ -56,7 +57,7 @@ fn prompt(settings: &Settings) -> String {
     format!("dtkv g{}> ", settings.group)
 }
 
-fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Fault> {
+fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, CommandError> {
     let global = &cli.global;
     if !global.endpoints.is_empty()
         || global.config.is_some()
@@ -64,7 +65,7 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Fault
         || global.owner.is_some()
     {
         let advice = "-e, --config, --credentials and --owner cannot be changed in a shell; exit and start another one with them";
-        return Err(Fault::usage(advice));
+        return Err(CommandError::usage(advice));
     }
     let line = context.with(context.settings.with(&cli.global));
     if let Command::Lock(args) = &cli.command {
@@ -77,7 +78,7 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Fault
     runtime.block_on(async {
         tokio::select! {
             result = run::dispatch(&line, cli.command) => result,
-            _ = tokio::signal::ctrl_c() => Err(Fault {
+            _ = tokio::signal::ctrl_c() => Err(CommandError {
                 exit: Exit::Unknown,
                 message: "interrupted; a write that was already sent may still happen".into(),
             }),

@@ -2,11 +2,12 @@
 
 use crate::args::TxnArgs;
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::input::source;
 use crate::input::txn::{Input, Item};
 use crate::output::keys::NodeView;
 use crate::output::{Report, table};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::{OpAnswer, TxnDone, input};
 use serde::Serialize;
 
@@ -60,9 +61,9 @@ impl Report for TxnReport {
     }
 }
 
-pub async fn run(context: &Context, args: TxnArgs) -> Result<Exit, Fault> {
-    let text = input::read(source::open(&args.file)?).map_err(|error| source::fault(&args.file, error))?;
-    let input = Input::parse(&text).map_err(|what| source::fault(&args.file, what))?;
+pub async fn run(context: &Context, args: TxnArgs) -> Result<Exit, CommandError> {
+    let text = input::read(source::open(&args.file)?).map_err(|error| source::invalid(&args.file, error))?;
+    let input = Input::parse(&text).map_err(|what| source::invalid(&args.file, what))?;
     let mut txn = context.guarded(&args.guarded).txn();
     for compare in input.compares {
         txn = txn.when(compare);

@@ -2,8 +2,9 @@
 
 use crate::args::{Layout, WatchArgs, WatchKind};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{self, JsonBytes, count, show};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::{
     Change, Event, EventKind, EventWatch, Presence, Resync, State, StateWatch, StateWatchOptions,
 };
@@ -20,7 +21,7 @@ impl From<WatchKind> for EventKind {
     }
 }
 
-pub async fn run(context: &Context, args: WatchArgs) -> Result<Exit, Fault> {
+pub async fn run(context: &Context, args: WatchArgs) -> Result<Exit, CommandError> {
     let group = context.group();
     let wanted = args.count.unwrap_or(u64::MAX);
     if args.events {
@@ -38,7 +39,7 @@ pub async fn run(context: &Context, args: WatchArgs) -> Result<Exit, Fault> {
     }
 }
 
-async fn states(context: &Context, mut watch: StateWatch, wanted: u64) -> Result<Exit, Fault> {
+async fn states(context: &Context, mut watch: StateWatch, wanted: u64) -> Result<Exit, CommandError> {
     for _ in 0..wanted {
         let state = watch.next().await?;
         match context.settings.layout {
@@ -49,7 +50,7 @@ async fn states(context: &Context, mut watch: StateWatch, wanted: u64) -> Result
     Ok(Exit::Done)
 }
 
-async fn events(context: &Context, mut watch: EventWatch, wanted: u64) -> Result<Exit, Fault> {
+async fn events(context: &Context, mut watch: EventWatch, wanted: u64) -> Result<Exit, CommandError> {
     for _ in 0..wanted {
         let change = watch.next().await?;
         match (context.settings.layout, &change) {

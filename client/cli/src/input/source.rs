@@ -1,24 +1,24 @@
 //! Input of commands: a file, or standard input for `-`.
 
-use crate::error::Fault;
+use dtkv_cli::error::CommandError;
 use dtkv_client::limits::VALUE_BYTES_MAX;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 
 /// Opens a text for [`dtkv_client::input`].
-pub fn open(file: &str) -> Result<Box<dyn BufRead>, Fault> {
+pub fn open(file: &str) -> Result<Box<dyn BufRead>, CommandError> {
     if file == "-" {
         return Ok(Box::new(io::stdin().lock()));
     }
-    let opened = File::open(file).map_err(|error| fault(file, format!("cannot read the file: {error}")))?;
+    let opened = File::open(file).map_err(|error| invalid(file, format!("cannot read the file: {error}")))?;
     Ok(Box::new(BufReader::new(opened)))
 }
 
 /// Reports an error in the content of a file.
-pub fn fault(file: &str, what: impl Display) -> Fault {
+pub fn invalid(file: &str, what: impl Display) -> CommandError {
     let name = if file == "-" { "standard input" } else { file };
-    Fault::usage(format!("{name}: {what}"))
+    CommandError::usage(format!("{name}: {what}"))
 }
 
 /// Reads a value. Stops one byte after the longest valid one, so that longer input is still refused as too

@@ -1,5 +1,6 @@
-//! What the command lines `dtkv` and `kubectl dtkv` share. It is no interface for other programs.
+//! What the command lines `dtkv` and `kubectl dtkv` share. Other programs should not depend on it.
 
 pub mod console;
+pub mod error;
 pub mod exit;
 pub mod report;

@@ -4,15 +4,16 @@ use super::report::{InitTable, Outcome};
 use super::{cluster_id, external, loss, patient};
 use crate::args::ClusterCommand;
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::nodes;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::{Admin, ClusterInit, InitProgress, NodeInfo};
 use dtkv_client::v1::NodeAddress;
 use futures::future::join_all;
 use serde_json::json;
 
-pub async fn cluster(context: &Context, command: ClusterCommand) -> Result<Exit, Fault> {
+pub async fn cluster(context: &Context, command: ClusterCommand) -> Result<Exit, CommandError> {
     match command {
         ClusterCommand::Init { groups, replicas, cluster_id } => {
             init(context, groups, replicas, cluster_id).await
@@ -33,7 +34,7 @@ async fn init(
     groups: u32,
     replicas: Option<u32>,
     cluster_id: Option<String>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let replicas = replicas.map_or(context.settings.endpoints.len().min(3), |replicas| replicas as usize);
     let plan = ClusterInit {
         endpoints: context.settings.endpoints.clone(),
@@ -70,7 +71,7 @@ fn progress_line(step: &InitProgress) -> String {
 }
 
 /// Adds nodes. The new ones get all addresses first, so that they know every node that may call them.
-async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, Fault> {
+async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
     let old: Vec<_> = admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
@@ -78,7 +79,7 @@ async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, Fa
     let mut new = Vec::new();
     for address in &addresses {
         let identity =
-            admin.node(address.as_str()).identity().await.map_err(|e| Fault::from(e).at(address))?;
+            admin.node(address.as_str()).identity().await.map_err(|e| CommandError::from(e).at(address))?;
         let mut node = identity.address.unwrap_or_default();
         node.node_id = identity.node_id;
         if node.client_address.is_empty() {
@@ -88,7 +89,7 @@ async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, Fa
             .iter()
             .find(|other| other.node_id == node.node_id && other.client_address != node.client_address)
         {
-            return Err(Fault::refused(format!(
+            return Err(CommandError::refused(format!(
                 "{address} has the node id {}, which the node at {} uses already; start it with another id",
                 node.node_id, same.client_address
             )));
@@ -99,14 +100,14 @@ async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, Fa
     }
     for (address, node) in addresses.iter().zip(&new) {
         let joined = admin.node(address.as_str()).join_cluster(&cluster_id, all.clone()).await;
-        joined.map_err(|e| Fault::from(e).at(format!("n{}", node.node_id)))?;
+        joined.map_err(|e| CommandError::from(e).at(format!("n{}", node.node_id)))?;
     }
     let informed = join_all(old.iter().map(|node| async {
         let place = format!("n{} does not know the new nodes yet; repeat the command", node.address.node_id);
-        introduce(&admin, node, &new).await.map_err(|e| Fault::from(e).at(place))
+        introduce(&admin, node, &new).await.map_err(|e| CommandError::from(e).at(place))
     }));
-    if let Some(fault) = informed.await.into_iter().filter_map(Result::err).max_by_key(|fault| fault.exit) {
-        return Err(fault);
+    if let Some(error) = informed.await.into_iter().filter_map(Result::err).max_by_key(|error| error.exit) {
+        return Err(error);
     }
     let ids: Vec<u64> = new.iter().map(|node| node.node_id).collect();
     let text = format!("{} joined cluster {cluster_id}", nodes(&ids));

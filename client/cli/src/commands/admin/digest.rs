@@ -3,8 +3,9 @@
 use crate::args::DigestArgs;
 use crate::commands::overview::{no_group, note_silence};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{Report, table};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::admin::{Admin, GroupView};
 use dtkv_client::v1::TreeDigestResponse;
 use futures::future::join_all;
@@ -25,7 +26,7 @@ Without a majority, choose the state to keep with dtkv group repair.
 Please report this, with the logs of all nodes.
 ";
 
-pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Fault> {
+pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, CommandError> {
     let report = context.admin().groups().await?;
     if let Some(&id) = args.groups.iter().find(|id| !report.groups.iter().any(|g| g.group_id == **id)) {
         return Err(no_group(id, &report));
@@ -220,8 +221,8 @@ impl Report for Digests {
             text +=
                 "\nonly replicas at the same index can be compared; try again when there are fewer writes\n";
         }
-        let at_fault = self.groups.iter().filter(|(_, verdict)| **verdict == "different");
-        let ids: Vec<String> = at_fault.map(|(id, _)| format!("g{id}")).collect();
+        let differing = self.groups.iter().filter(|(_, verdict)| **verdict == "different");
+        let ids: Vec<String> = differing.map(|(id, _)| format!("g{id}")).collect();
         if !ids.is_empty() {
             let ids = ids.join(", ");
             text += &format!("\nreplicas differ in {ids}\n{ADVICE}");

@@ -3,37 +3,38 @@
 use super::patient;
 use super::report::Outcome;
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::count;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::admin::{Admin, NodeInfo};
 use dtkv_client::v1::ExternalAddress;
 use futures::future::join_all;
 use serde_json::{Map, Value, json};
 
 /// Shows the addresses. One node is enough, because all have the same.
-pub async fn show(context: &Context) -> Result<Exit, Fault> {
+pub async fn show(context: &Context) -> Result<Exit, CommandError> {
     let admin = context.admin();
-    let mut fault = Fault::failed("no node belongs to this cluster");
+    let mut last = CommandError::failed("no node belongs to this cluster");
     for node in nodes(&admin).await? {
         match admin.node(node.address.client_address).list_external_addresses().await {
             Ok(known) => {
                 context.print(&listed(&known.addresses))?;
                 return Ok(Exit::Done);
             }
-            Err(error) => fault = Fault::from(error).at(format!("n{}", node.address.node_id)),
+            Err(error) => last = CommandError::from(error).at(format!("n{}", node.address.node_id)),
         }
     }
-    Err(fault)
+    Err(last)
 }
 
 /// Sets the addresses on every node, because each node returns the addresses of all.
-pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exit, Fault> {
+pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let nodes = nodes(&admin).await?;
     let known: Vec<u64> = nodes.iter().map(|node| node.address.node_id).collect();
     if let Some((stranger, _)) = addresses.iter().find(|(id, _)| !known.contains(id)) {
         let known = crate::output::nodes(&known);
-        return Err(Fault::usage(format!(
+        return Err(CommandError::usage(format!(
             "n{stranger} is not a node of this cluster; its nodes are {known}"
         )));
     }
@@ -46,10 +47,10 @@ pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exi
             node.identity.as_ref().map_err(dtkv_client::Error::clone)?;
             admin.node(&*node.address.client_address).set_external_addresses(wanted.clone()).await
         };
-        call.await.map_err(|error| Fault::from(error).at(at))
+        call.await.map_err(|error| CommandError::from(error).at(at))
     }));
-    if let Some(fault) = sent.await.into_iter().filter_map(Result::err).max_by_key(|fault| fault.exit) {
-        return Err(fault);
+    if let Some(error) = sent.await.into_iter().filter_map(Result::err).max_by_key(|error| error.exit) {
+        return Err(error);
     }
     let text = match wanted.len() {
         0 => format!("external addresses removed from {}", count(nodes.len(), "node")),
@@ -61,7 +62,7 @@ pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exi
     Ok(Exit::Done)
 }
 
-async fn nodes(admin: &Admin) -> Result<Vec<NodeInfo>, Fault> {
+async fn nodes(admin: &Admin) -> Result<Vec<NodeInfo>, CommandError> {
     Ok(admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect())
 }
 

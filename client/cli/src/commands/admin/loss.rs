@@ -3,8 +3,9 @@
 use super::report::Outcome;
 use super::{cluster_id, patient};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{count, nodes};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::admin::{GroupInfo, GroupView};
 use dtkv_client::v1::GroupStatus;
 use serde_json::json;
@@ -16,11 +17,11 @@ pub async fn accept(
     confirm: Option<String>,
     without: &[u64],
     only: &[u32],
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
     if let Some(confirm) = confirm.as_ref().filter(|confirm| **confirm != cluster_id) {
-        return Err(Fault::usage(format!(
+        return Err(CommandError::usage(format!(
             "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was changed"
         )));
     }
@@ -31,8 +32,9 @@ pub async fn accept(
     let mut plan = BTreeMap::new();
     for group in admin.groups().await?.groups {
         if only.is_empty() || only.contains(&group.group_id) {
-            let chosen = choose(&group, without, &silent)
-                .map_err(|why| Fault::refused(format!("g{}: {why}; nothing was changed", group.group_id)))?;
+            let chosen = choose(&group, without, &silent).map_err(|why| {
+                CommandError::refused(format!("g{}: {why}; nothing was changed", group.group_id))
+            })?;
             // Voters that an earlier decision has let vote may still wait for a log that is given up now.
             let counts = |replica: &&GroupStatus| !replica.gone_back && replica.failure.is_empty();
             let informed = group.replicas.iter().filter(counts).map(|replica| replica.node_id);
@@ -50,8 +52,9 @@ pub async fn accept(
         for (group, (newest, nodes)) in &calls {
             for node in nodes {
                 let accepted = admin.node(*node).accept_loss(*group, &cluster_id, *newest).await;
-                accepted
-                    .map_err(|e| Fault::from(e).at(format!("g{group} on n{node}; repeat the command")))?;
+                accepted.map_err(|e| {
+                    CommandError::from(e).at(format!("g{group} on n{node}; repeat the command"))
+                })?;
             }
         }
     }

@@ -6,8 +6,9 @@ use super::report::Outcome;
 use crate::args::RepairArgs;
 use crate::commands::overview::{MembersTable, find_group};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{Report, nodes};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::admin::{Admin, GroupView};
 use dtkv_client::text::integrity;
 use dtkv_client::v1::Integrity;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Fault> {
+pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, CommandError> {
     let RepairArgs { id, from, wait, yes } = args;
     let members = MembersTable::from(find_group(context, id).await?);
     let (others, absent) = targets(&members.group, from)?;
@@ -37,13 +38,13 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Fault> 
         .node(from)
         .repair_replica(id, from)
         .await
-        .map_err(|error| Fault::from(error).at(format!("n{from}")))?;
+        .map_err(|error| CommandError::from(error).at(format!("n{from}")))?;
     let sent = join_all(others.iter().map(async |&node| {
         let at =
             format!("the repair has begun, but n{node} has not confirmed it; see dtkv group members {id}");
-        admin.node(node).repair_replica(id, from).await.map_err(|error| Fault::from(error).at(at))
+        admin.node(node).repair_replica(id, from).await.map_err(|error| CommandError::from(error).at(at))
     }));
-    sent.await.into_iter().collect::<Result<(), Fault>>()?;
+    sent.await.into_iter().collect::<Result<(), CommandError>>()?;
     let repaired: Vec<u64> = others.iter().copied().chain([from]).collect();
     await_sound(&admin, id, &repaired, wait).await?;
 
@@ -65,7 +66,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Fault> 
 }
 
 /// The members beside the source: those with a running replica, and those without.
-fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Fault> {
+fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), CommandError> {
     let (mut running, mut absent) = (Vec::new(), Vec::new());
     for replica in group.replicas.iter().filter(|replica| replica.member != "none") {
         let runs =
@@ -74,7 +75,7 @@ fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Fault> 
     }
     if !running.contains(&from) {
         let (id, candidates) = (group.group_id, nodes(&running));
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "n{from} has no running replica of group {id}; these members have one: {candidates}; nothing was changed"
         )));
     }
@@ -82,7 +83,7 @@ fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Fault> 
     Ok((running, absent))
 }
 
-async fn await_sound(admin: &Admin, id: u32, repaired: &[u64], wait: Duration) -> Result<(), Fault> {
+async fn await_sound(admin: &Admin, id: u32, repaired: &[u64], wait: Duration) -> Result<(), CommandError> {
     let began = Instant::now();
     loop {
         let asked =
@@ -104,7 +105,7 @@ async fn await_sound(admin: &Admin, id: u32, repaired: &[u64], wait: Duration) -
             let unfinished = unfinished.join(", ");
             let message =
                 format!("{unfinished}; the repair continues, and dtkv group members {id} shows its state");
-            return Err(Fault { exit: Exit::Unknown, message });
+            return Err(CommandError { exit: Exit::Unknown, message });
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -4,8 +4,9 @@ use super::confirm::confirm;
 use super::report::Outcome;
 use crate::args::SetAsideCommand;
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{Report, for_reader, size, table, time};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::{Admin, NodeInfo};
 use dtkv_client::v1::SetAside;
@@ -14,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::io::{ErrorKind, Write};
 
-pub async fn set_aside(context: &Context, command: SetAsideCommand) -> Result<Exit, Fault> {
+pub async fn set_aside(context: &Context, command: SetAsideCommand) -> Result<Exit, CommandError> {
     match command {
         SetAsideCommand::Ls => list(context).await,
         SetAsideCommand::Show { node, name } => show(context, node, &name).await,
@@ -22,7 +23,7 @@ pub async fn set_aside(context: &Context, command: SetAsideCommand) -> Result<Ex
     }
 }
 
-async fn list(context: &Context) -> Result<Exit, Fault> {
+async fn list(context: &Context) -> Result<Exit, CommandError> {
     let admin = context.admin();
     let nodes: Vec<NodeInfo> = admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
     let answers = join_all(nodes.iter().map(|node| states_of(&admin, node))).await;
@@ -49,13 +50,15 @@ async fn states_of(admin: &Admin, node: &NodeInfo) -> Result<Vec<SetAside>, Erro
 }
 
 /// Looks the name up, so that a mistyped one is a refusal and not a failure to retry.
-async fn find(context: &Context, node: u64, name: &str) -> Result<SetAside, Fault> {
+async fn find(context: &Context, node: u64, name: &str) -> Result<SetAside, CommandError> {
     let states = context.admin().node(node).list_set_aside().await?;
     let found = states.into_iter().find(|state| state.name == name);
-    found.ok_or_else(|| Fault::refused(format!("n{node} has no state {name}; dtkv set-aside ls lists all")))
+    found.ok_or_else(|| {
+        CommandError::refused(format!("n{node} has no state {name}; dtkv set-aside ls lists all"))
+    })
 }
 
-async fn show(context: &Context, node: u64, name: &str) -> Result<Exit, Fault> {
+async fn show(context: &Context, node: u64, name: &str) -> Result<Exit, CommandError> {
     find(context, node, name).await?;
     let (node, mut offset, mut pending) = (context.admin().node(node), 0, Vec::new());
     loop {
@@ -77,7 +80,7 @@ async fn show(context: &Context, node: u64, name: &str) -> Result<Exit, Fault> {
     }
 }
 
-async fn remove(context: &Context, node: u64, name: &str, yes: bool) -> Result<Exit, Fault> {
+async fn remove(context: &Context, node: u64, name: &str, yes: bool) -> Result<Exit, CommandError> {
     let SetAside { group_id, index, reason, .. } = find(context, node, name).await?;
     let step = format!(
         "This deletes the state that group {group_id} had on n{node} at index {index}, which may have keys that no \

@@ -2,8 +2,8 @@
 
 use super::work::{Drawn, Work};
 use crate::context::Context;
-use crate::error::Fault;
 use bytes::Bytes;
+use dtkv_cli::error::CommandError;
 use dtkv_client::packed::{Kind, Op};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
@@ -92,7 +92,7 @@ pub struct Unary {
 }
 
 impl Unary {
-    pub fn connect(targets: &Targets, context: &Context, work: &Work) -> Result<Unary, Fault> {
+    pub fn connect(targets: &Targets, context: &Context, work: &Work) -> Result<Unary, CommandError> {
         let mut channels: HashMap<&str, KvClient<Channel>> = HashMap::new();
         let mut groups = Vec::new();
         for (id, address) in &targets.addresses {
@@ -169,20 +169,21 @@ pub struct Targets {
     addresses: Vec<(u32, String)>,
 }
 
-pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> Result<Targets, Fault> {
+pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> Result<Targets, CommandError> {
     let admin = context.admin();
     let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
     let identity = nodes.iter().find_map(|node| node.identity.as_ref().ok());
     let cluster_id = identity.map(|identity| identity.cluster_id.clone()).unwrap_or_default();
     let address = |&id: &u32| {
-        let no_leader = || Fault::failed(format!("group {id} has no leader; dtkv groups shows its state"));
+        let no_leader =
+            || CommandError::failed(format!("group {id} has no leader; dtkv groups shows its state"));
         let group = report.groups.iter().find(|group| group.group_id == id);
         let leader = group.and_then(|group| group.leader).ok_or_else(no_leader)?;
         let node = match is_forwarded {
             false => nodes.iter().find(|node| node.address.node_id == leader).ok_or_else(no_leader)?,
             true => {
                 let other = nodes.iter().find(|node| node.address.node_id != leader && node.identity.is_ok());
-                other.ok_or_else(|| Fault::failed("--api forwarded needs two running nodes"))?
+                other.ok_or_else(|| CommandError::failed("--api forwarded needs two running nodes"))?
             }
         };
         Ok((id, node.address.client_address.clone()))
@@ -190,7 +191,7 @@ pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> R
     Ok(Targets {
         cluster_id,
         is_forwarded,
-        addresses: groups.iter().map(address).collect::<Result<_, Fault>>()?,
+        addresses: groups.iter().map(address).collect::<Result<_, CommandError>>()?,
     })
 }
 

@@ -6,7 +6,7 @@ use super::record::{CpuTimes, Recorder};
 use super::report::Run;
 use super::work::{Dice, Drawn, Work};
 use crate::args::BenchArgs;
-use crate::error::Fault;
+use dtkv_cli::error::CommandError;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -131,7 +131,7 @@ struct Workers {
 }
 
 impl Workers {
-    fn thread(&mut self, body: impl FnOnce() + Send + 'static) -> Result<(), Fault> {
+    fn thread(&mut self, body: impl FnOnce() + Send + 'static) -> Result<(), CommandError> {
         self.threads.push(thread::Builder::new().name("producer".into()).spawn(body)?);
         Ok(())
     }
@@ -142,7 +142,7 @@ impl Workers {
         work: &Arc<Work>,
         pace: Option<Pace>,
         connection: &impl Issue,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), CommandError> {
         let Some(pace) = pace else {
             for _ in 0..lane.gate.capacity() {
                 self.tasks.spawn(repeat(lane.clone(), work.clone(), connection.clone()));
@@ -160,7 +160,7 @@ impl Workers {
         work: &Arc<Work>,
         pace: Option<Pace>,
         connection: &Connection,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), CommandError> {
         match connection {
             Connection::Awaited(connection) => self.awaited(lane, work, pace, connection),
             Connection::Unary(connection) => self.awaited(lane, work, pace, connection),
@@ -172,14 +172,18 @@ impl Workers {
     }
 
     /// Stops the producers and waits for the missing answers.
-    async fn stop(mut self, lanes: &[Arc<Lane>]) -> Result<(), Fault> {
+    async fn stop(mut self, lanes: &[Arc<Lane>]) -> Result<(), CommandError> {
         lanes.iter().for_each(|lane| lane.gate.close());
-        let late = || Fault::failed("some operations were not answered after the run; is a node hanging?");
+        let late =
+            || CommandError::failed("some operations were not answered after the run; is a node hanging?");
         let tasks = async { while self.tasks.join_next().await.is_some() {} };
         tokio::time::timeout(DRAIN_TIMEOUT, tasks).await.map_err(|_| late())?;
         for producer in self.threads {
             let joined = tokio::task::spawn_blocking(move || producer.join());
-            joined.await.map_err(|_| late())?.map_err(|_| Fault::failed("a producer thread panicked"))?;
+            joined
+                .await
+                .map_err(|_| late())?
+                .map_err(|_| CommandError::failed("a producer thread panicked"))?;
         }
         for lane in lanes {
             if !lane.gate.drained(DRAIN_TIMEOUT).await {
@@ -197,7 +201,7 @@ pub async fn measure(
     args: &BenchArgs,
     number: u32,
     nodes: Option<u32>,
-) -> Result<Run, Fault> {
+) -> Result<Run, CommandError> {
     let recorder = Arc::new(Recorder::new(connections.len()));
     let lanes = lanes(connections.len(), args.max_in_flight as usize, &recorder);
     let mut workers = Workers::default();

@@ -10,10 +10,11 @@ use super::report::{Run, micros};
 use super::work::Work;
 use crate::args::{BenchArgs, Load, SuiteArgs};
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{self, age, count};
 use crate::settings::{Credentials, Settings};
 use cluster::Cluster;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use loads::{Stage, Turn};
 use program::Program;
 use report::{Measured, SuiteReport, name};
@@ -28,7 +29,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(20);
 /// The group of all loads that use one.
 const GROUP: u32 = 1;
 
-pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, Fault> {
+pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, CommandError> {
     let mut programs = vec![Program::find(args.node.as_deref()).await?];
     if let Some(against) = &args.against {
         programs.push(Program::find(Some(against)).await?);
@@ -37,7 +38,7 @@ pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, Fault> {
     let mut measured = Vec::new();
     let done = tokio::select! {
         biased;
-        fault = interrupted() => Err(fault),
+        error = interrupted() => Err(error),
         done = measure_all(settings, args, &programs, &stages, &mut measured) => done,
     };
     if measured.is_empty() {
@@ -52,7 +53,7 @@ pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, Fault> {
 
 /// Completes when the user or the system wants this program to end. Without this, the nodes and their data
 /// would stay.
-async fn interrupted() -> Fault {
+async fn interrupted() -> CommandError {
     let caught = async |kind: SignalKind| match signal(kind) {
         Ok(mut signals) => signals.recv().await.map_or(0, |()| kind.as_raw_value()),
         Err(_) => std::future::pending().await,
@@ -71,7 +72,7 @@ async fn interrupted() -> Fault {
         number = hang_up => number,
     };
     let exit = Exit::Program(u8::try_from(128 + number).unwrap_or(u8::MAX));
-    Fault { exit, message: "interrupted; the nodes and their data were removed".into() }
+    CommandError { exit, message: "interrupted; the nodes and their data were removed".into() }
 }
 
 async fn measure_all(
@@ -80,7 +81,7 @@ async fn measure_all(
     programs: &[Program],
     stages: &[Stage],
     measured: &mut Vec<Measured>,
-) -> Result<(), Fault> {
+) -> Result<(), CommandError> {
     let turns = loads::turns(args.rounds, stages.len(), programs.len());
     let progress = Progress { args, stages, turns: &turns };
     progress.begin(programs.len());
@@ -91,7 +92,7 @@ async fn measure_all(
             measured.push(Measured { load, program: turn.program, run });
         };
         let done = measure_stage(settings, args, &programs[turn.program], &stages[turn.stage], add).await;
-        done.map_err(|fault| fault.at(PROGRAMS[turn.program]))?;
+        done.map_err(|error| error.at(PROGRAMS[turn.program]))?;
     }
     Ok(())
 }
@@ -103,7 +104,7 @@ async fn measure_stage(
     program: &Program,
     stage: &Stage,
     mut add: impl FnMut(Load, Run),
-) -> Result<(), Fault> {
+) -> Result<(), CommandError> {
     let mut cluster = Cluster::start(program, stage.groups, args.port).await?;
     let nodes = cluster.process_id();
     let settings = Settings {
@@ -120,30 +121,30 @@ async fn measure_stage(
         for (position, &load) in stage.loads.iter().enumerate() {
             let bench = loads::arguments(load, args)?;
             if stage.is_filled && position == 0 {
-                fill(&context, &bench).await.map_err(|fault| fault.at(name(load)))?;
+                fill(&context, &bench).await.map_err(|error| error.at(name(load)))?;
             }
-            add(load, measure_load(&context, &bench, nodes).await.map_err(|fault| fault.at(name(load)))?);
+            add(load, measure_load(&context, &bench, nodes).await.map_err(|error| error.at(name(load)))?);
         }
         Ok(())
     };
     tokio::select! {
         biased;
-        fault = cluster.ended() => Err(fault),
+        error = cluster.ended() => Err(error),
         done = measure => done,
     }
 }
 
 /// Writes all keys of a load.
-async fn fill(context: &Context, args: &BenchArgs) -> Result<(), Fault> {
+async fn fill(context: &Context, args: &BenchArgs) -> Result<(), CommandError> {
     // Keys are written for loads that read them.
     let args = BenchArgs { mix: Some(100), ..args.clone() };
     super::prepare(&[context.client.group(GROUP)], &Work::new(1, &args), &args).await
 }
 
-async fn measure_load(context: &Context, args: &BenchArgs, nodes: u32) -> Result<Run, Fault> {
+async fn measure_load(context: &Context, args: &BenchArgs, nodes: u32) -> Result<Run, CommandError> {
     let groups = super::chosen_groups(context, args).await?;
     let runs = super::measure(context, args, &groups, Some(nodes)).await?;
-    runs.into_iter().next().ok_or_else(|| Fault::failed("nothing was measured"))
+    runs.into_iter().next().ok_or_else(|| CommandError::failed("nothing was measured"))
 }
 
 /// Reports progress on standard error, unless the user wants silence.

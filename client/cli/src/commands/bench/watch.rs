@@ -9,9 +9,10 @@ use super::record::{cpu_time, histogram};
 use super::report::Latency;
 use crate::args::BenchArgs;
 use crate::context::{self, Context};
-use crate::error::{Exit, Fault};
 use crate::output::{Report, pairs, size};
 use bytes::Bytes;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::packed::{Kind, Op};
 use dtkv_client::{Change, Client, Error, EventWatch, Group, StateWatch};
 use futures::future::try_join_all;
@@ -63,7 +64,7 @@ impl Shared {
     }
 }
 
-pub async fn run(context: &Context, args: &BenchArgs) -> Result<Exit, Fault> {
+pub async fn run(context: &Context, args: &BenchArgs) -> Result<Exit, CommandError> {
     let group = context.group();
     group.mkdir(DIRECTORY).await?;
     let rate = args.rate.unwrap_or(RATE);
@@ -86,7 +87,7 @@ pub async fn run(context: &Context, args: &BenchArgs) -> Result<Exit, Fault> {
     let _ = writer.await;
     let mut received = Received::new();
     while let Some(one) = listeners.join_next().await {
-        received.add(&one.map_err(|_| Fault::failed("the task of a connection panicked"))?);
+        received.add(&one.map_err(|_| CommandError::failed("the task of a connection panicked"))?);
     }
     context.print(&report(args, &shared, &received, &measured))?;
     Ok(if received.deliveries > 0 { Exit::Done } else { Exit::Failed })
@@ -136,7 +137,7 @@ fn key(number: u32) -> String {
 }
 
 /// The watches of one connection, once all of them are registered.
-async fn begin(group: &Group, args: &BenchArgs, connection: u32) -> Result<Vec<Values>, Fault> {
+async fn begin(group: &Group, args: &BenchArgs, connection: u32) -> Result<Vec<Values>, CommandError> {
     let mine = |at: &u32| u64::from(*at) * u64::from(args.connections) / u64::from(args.watchers);
     let numbers: Vec<u32> = (0..args.watchers).filter(|at| mine(at) == u64::from(connection)).collect();
     let mut all = Vec::new();

@@ -2,8 +2,9 @@
 
 use super::{existing, in_directory, of_holder, write};
 use crate::args::{CertCommand, Leaf};
-use crate::error::{Exit, Fault};
 use crate::output::{self, Layout, Report};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{self, Name, Role};
@@ -54,7 +55,7 @@ impl Report for Issued {
     }
 }
 
-pub fn run(command: CertCommand, layout: Layout) -> Result<Exit, Fault> {
+pub fn run(command: CertCommand, layout: Layout) -> Result<Exit, CommandError> {
     let issued = match command {
         CertCommand::Ca { dir, cluster_id, days } => create(&dir, cluster_id, days),
         CertCommand::Node { leaf, id, hosts } => issue(&leaf, Role::Node(id), hosts),
@@ -68,10 +69,13 @@ pub fn run(command: CertCommand, layout: Layout) -> Result<Exit, Fault> {
     Ok(Exit::Done)
 }
 
-fn create(directory: &Path, cluster_id: Option<String>, days: u32) -> Result<Issued, Fault> {
+fn create(directory: &Path, cluster_id: Option<String>, days: u32) -> Result<Issued, CommandError> {
     if let Some((file, _)) = existing(directory)?.present().next() {
         let path = directory.join(file);
-        return Err(Fault::usage(format!("{} exists; name another directory for a new CA", path.display())));
+        return Err(CommandError::usage(format!(
+            "{} exists; name another directory for a new CA",
+            path.display()
+        )));
     }
     let cluster_id = cluster_id.unwrap_or_else(|| output::hex(&rand::random::<[u8; 16]>()));
     let authority = Authority::create(&cluster_id, SystemTime::now(), DAY * days)?;
@@ -84,12 +88,12 @@ fn create(directory: &Path, cluster_id: Option<String>, days: u32) -> Result<Iss
     Ok(Issued::new(directory, cluster_id, authority.certificate()))
 }
 
-fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Fault> {
+fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, CommandError> {
     let in_ca = in_directory(&leaf.ca);
     let authority = Authority::read(&leaf.ca).map_err(&in_ca)?;
     let trusted = Files::read(&leaf.ca).map_err(&in_ca)?.ca.unwrap_or_else(|| authority.certificate().pem());
     let cluster_id = leaf.cluster_id.clone().or_else(|| authority.cluster()).ok_or_else(|| {
-        Fault::usage(format!("the CA in {} names no cluster; give --cluster-id", leaf.ca.display()))
+        CommandError::usage(format!("the CA in {} names no cluster; give --cluster-id", leaf.ca.display()))
     })?;
     let name = Name::new(role, &cluster_id);
     let old = to_renew(&leaf.dir, &name)?;
@@ -114,13 +118,13 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Faul
 }
 
 /// The certificate that a new one replaces. A mistyped directory must not cost somebody else their key.
-fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, Fault> {
+fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, CommandError> {
     match of_holder(directory)? {
         (Files { certificate: None, key: None, .. }, _) => Ok(None),
         (_, Some(old)) if old.names.contains(&name.to_string()) => Ok(Some(old)),
         (_, old) => {
             let holder = old.and_then(|old| names::identity(&old.names));
-            Err(Fault::usage(format!(
+            Err(CommandError::usage(format!(
                 "{} belongs to {}, not to cert:{name}; name another directory, or remove its {CERTIFICATE} and {KEY}",
                 directory.display(),
                 holder.as_deref().unwrap_or("an unknown holder")

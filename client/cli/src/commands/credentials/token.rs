@@ -2,8 +2,9 @@
 
 use super::{in_directory, of_holder, write};
 use crate::args::TokenArgs;
-use crate::error::{Exit, Fault};
 use crate::output::{self, Layout, Report};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::{CA, Files, Problem, token};
 use serde::Serialize;
@@ -24,12 +25,12 @@ impl Report for Made {
     }
 }
 
-pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exit, Fault> {
+pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exit, CommandError> {
     let (secret, directory) = (token::generate(&name)?, dir.display().to_string());
     let (old, _) = of_holder(&dir)?;
     // Its clients would send the new token before any node knows it.
     if let Some(old) = old.token {
-        return Err(Fault::usage(format!(
+        return Err(CommandError::usage(format!(
             "{directory} has a token already, with the hash {}; dtkv token --help says how to replace it",
             token::hash(old.trim())
         )));

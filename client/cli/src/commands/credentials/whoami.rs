@@ -1,8 +1,9 @@
 //! `dtkv whoami`: the caller's identity and rights, as a node sees them.
 
 use crate::context::Context;
-use crate::error::{Exit, Fault};
 use crate::output::{self, Report};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use futures::future::select_ok;
 use serde::Serialize;
 
@@ -33,7 +34,7 @@ impl Report for Caller {
     }
 }
 
-pub async fn run(context: &Context) -> Result<Exit, Fault> {
+pub async fn run(context: &Context) -> Result<Exit, CommandError> {
     let nodes = context.settings.endpoints.iter().map(|endpoint| context.admin().node(endpoint.as_str()));
     let (first, _) = select_ok(nodes.map(|node| Box::pin(async move { node.who_am_i().await }))).await?;
     context.print(&Caller {

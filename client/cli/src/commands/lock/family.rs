@@ -1,7 +1,7 @@
 //! A command and all its descendants.
 
 use super::{exit_of, processes};
-use crate::error::Exit;
+use dtkv_cli::exit::Exit;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpgrp, setpgid};

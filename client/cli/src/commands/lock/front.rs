@@ -5,7 +5,8 @@
 //! stops the command before it releases the lock. If the keeper is killed, this process kills the command.
 
 use super::{FRONT, LOST, ended, processes};
-use crate::error::{Exit, Fault};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -16,7 +17,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 
 /// Whether this process is the keeper, which then gets SIGTERM when the front ends.
-pub fn is_keeper() -> Result<bool, Fault> {
+pub fn is_keeper() -> Result<bool, CommandError> {
     let Ok(front) = std::env::var(FRONT) else { return Ok(false) };
     prctl::set_pdeathsig(Signal::SIGTERM).map_err(io::Error::from)?;
     // With its own name it survives `killall dtkv`, which would otherwise kill both processes at once.
@@ -24,14 +25,14 @@ pub fn is_keeper() -> Result<bool, Fault> {
     if front == getppid().to_string() {
         Ok(true)
     } else {
-        Err(Fault::failed(format!(
+        Err(CommandError::failed(format!(
             "the process that started this one has ended; unset {FRONT} and try again"
         )))
     }
 }
 
 /// Runs the same command line again as the keeper.
-pub fn run() -> Result<Exit, Fault> {
+pub fn run() -> Result<Exit, CommandError> {
     processes::adopt_orphans().map_err(io::Error::from)?;
     let mut again = Command::new(std::env::current_exe()?);
     let again = again.args(std::env::args_os().skip(1)).env(FRONT, std::process::id().to_string());

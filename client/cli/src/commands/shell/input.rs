@@ -1,10 +1,10 @@
 //! Input of the shell: a line editor at a terminal, otherwise the text on standard input.
 
 use super::{WORDS, grammar};
-use crate::error::Fault;
 use crate::input::source;
 use crate::input::words::{self, Splitter};
 use crate::settings::home;
+use dtkv_cli::error::CommandError;
 use dtkv_client::input::{Decoder, TEXT_BYTES_MAX, Unreadable};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -26,15 +26,15 @@ pub struct Input {
 }
 
 impl Input {
-    pub fn open() -> Result<Input, Fault> {
+    pub fn open() -> Result<Input, CommandError> {
         let piped = (!stdin().is_terminal()).then(Decoder::default);
         Ok(Input { editor: editor()?, piped })
     }
 
     /// The text of the next command, which may span lines. None at the end.
-    pub fn read(&mut self, prompt: &str) -> Result<Option<String>, Fault> {
+    pub fn read(&mut self, prompt: &str) -> Result<Option<String>, CommandError> {
         let command = match &mut self.piped {
-            Some(decoder) => next_command(decoder).map_err(|error| source::fault("-", error))?,
+            Some(decoder) => next_command(decoder).map_err(|error| source::invalid("-", error))?,
             None => self.edit(prompt)?,
         };
         if let Some(command) = &command {
@@ -44,13 +44,13 @@ impl Input {
         Ok(command)
     }
 
-    fn edit(&mut self, prompt: &str) -> Result<Option<String>, Fault> {
+    fn edit(&mut self, prompt: &str) -> Result<Option<String>, CommandError> {
         loop {
             match self.editor.readline(prompt) {
                 Ok(command) => return Ok(Some(command)),
                 Err(ReadlineError::Interrupted) => {}
                 Err(ReadlineError::Eof) => return Ok(None),
-                Err(e) => return Err(Fault::failed(format!("cannot read the terminal: {e}"))),
+                Err(e) => return Err(CommandError::failed(format!("cannot read the terminal: {e}"))),
             }
         }
     }
@@ -81,7 +81,7 @@ fn next_command(decoder: &mut Decoder) -> Result<Option<String>, Unreadable> {
     Ok(Some(command).filter(|command| !command.is_empty()))
 }
 
-fn editor() -> Result<Editor<Words, FileHistory>, Fault> {
+fn editor() -> Result<Editor<Words, FileHistory>, CommandError> {
     let config =
         rustyline::Config::builder().max_history_size(HISTORY_MAX).map(|b| b.auto_add_history(false));
     let config = config.map_err(terminal)?.build();
@@ -94,8 +94,8 @@ fn editor() -> Result<Editor<Words, FileHistory>, Fault> {
     Ok(editor)
 }
 
-fn terminal(e: ReadlineError) -> Fault {
-    Fault::failed(format!("cannot use the terminal: {e}"))
+fn terminal(e: ReadlineError) -> CommandError {
+    CommandError::failed(format!("cannot use the terminal: {e}"))
 }
 
 fn history_path() -> Option<PathBuf> {

@@ -1,7 +1,7 @@
 //! A cluster for a measurement: three nodes in one process, with temporary data.
 
 use super::program::Program;
-use crate::error::Fault;
+use dtkv_cli::error::CommandError;
 use rand::RngExt as _;
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
@@ -37,7 +37,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts the nodes, and waits until all groups have a leader.
-    pub async fn start(program: &Program, groups: u32, port: Option<u16>) -> Result<Cluster, Fault> {
+    pub async fn start(program: &Program, groups: u32, port: Option<u16>) -> Result<Cluster, CommandError> {
         let first_port = first_port(port)?;
         let directory = tempfile::Builder::new().prefix("dtkv-bench-").tempdir().map_err(no_data)?;
         let file = |name| File::create(directory.path().join(name)).map_err(no_data);
@@ -51,22 +51,22 @@ impl Cluster {
         Ok(cluster)
     }
 
-    async fn ready(&mut self) -> Result<(), Fault> {
+    async fn ready(&mut self) -> Result<(), CommandError> {
         let begun = Instant::now();
         let mut started = begun;
         // The program announces the addresses when it has created all groups and distributed their leaders.
         let last = self.endpoints().pop().unwrap_or_default();
         while !self.text(OUTPUT).contains(&format!("clients {last}")) {
-            if let Some(fault) = self.failure() {
+            if let Some(error) = self.failure() {
                 if started.elapsed() < GIVES_UP_AFTER {
-                    return Err(fault);
+                    return Err(error);
                 }
                 self.process = spawn(&mut self.command)?;
                 started = Instant::now();
             }
             if begun.elapsed() > READY_TIMEOUT {
                 let limit = READY_TIMEOUT.as_secs();
-                return Err(self.fault(&format!("has not created its groups within {limit} s")));
+                return Err(self.error(&format!("has not created its groups within {limit} s")));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -74,28 +74,28 @@ impl Cluster {
     }
 
     /// Completes when the process ends by itself.
-    pub async fn ended(&mut self) -> Fault {
+    pub async fn ended(&mut self) -> CommandError {
         loop {
-            if let Some(fault) = self.failure() {
-                return fault;
+            if let Some(error) = self.failure() {
+                return error;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn failure(&mut self) -> Option<Fault> {
+    fn failure(&mut self) -> Option<CommandError> {
         match self.process.try_wait() {
             Ok(None) => None,
-            Ok(Some(status)) => Some(self.fault(&format!("has ended by itself ({status})"))),
-            Err(error) => Some(Fault::from(error)),
+            Ok(Some(status)) => Some(self.error(&format!("has ended by itself ({status})"))),
+            Err(error) => Some(CommandError::from(error)),
         }
     }
 
-    fn fault(&self, what: &str) -> Fault {
+    fn error(&self, what: &str) -> CommandError {
         let program = self.command.get_program().display();
         let errors = self.text(ERRORS);
         let text = if errors.trim().is_empty() { self.text(OUTPUT) } else { errors };
-        Fault::failed(format!("{program} {what}\n{}", end_of(&text)))
+        CommandError::failed(format!("{program} {what}\n{}", end_of(&text)))
     }
 
     /// What the program has written to one of its outputs.
@@ -125,14 +125,17 @@ impl Drop for Cluster {
     }
 }
 
-fn spawn(command: &mut Command) -> Result<Child, Fault> {
+fn spawn(command: &mut Command) -> Result<Child, CommandError> {
     let started = command.spawn();
-    started.map_err(|e| Fault::failed(format!("cannot run {}: {e}", command.get_program().display())))
+    started.map_err(|e| CommandError::failed(format!("cannot run {}: {e}", command.get_program().display())))
 }
 
-fn no_data(error: std::io::Error) -> Fault {
+fn no_data(error: std::io::Error) -> CommandError {
     let place = std::env::temp_dir();
-    Fault::failed(format!("cannot write to {}: {error}; name another directory with TMPDIR", place.display()))
+    CommandError::failed(format!(
+        "cannot write to {}: {error}; name another directory with TMPDIR",
+        place.display()
+    ))
 }
 
 fn end_of(output: &str) -> String {
@@ -146,11 +149,11 @@ fn end_of(output: &str) -> String {
 }
 
 /// The given port, or one that is free, as are the others that the nodes use.
-fn first_port(given: Option<u16>) -> Result<u16, Fault> {
+fn first_port(given: Option<u16>) -> Result<u16, CommandError> {
     const ATTEMPTS: usize = 100;
     if let Some(first) = given {
         return match port_in_use(first) {
-            Some(port) => Err(Fault::failed(format!(
+            Some(port) => Err(CommandError::failed(format!(
                 "port {port} is in use; choose another --port, or omit it to have free ones found"
             ))),
             None => Ok(first),
@@ -158,7 +161,7 @@ fn first_port(given: Option<u16>) -> Result<u16, Fault> {
     }
     let mut random = std::iter::repeat_with(|| rand::rng().random_range(PORTS)).take(ATTEMPTS);
     random.find(|&first| port_in_use(first).is_none()).ok_or_else(|| {
-        Fault::failed(format!(
+        CommandError::failed(format!(
             "found no free ports from {} to {}; name some with --port",
             PORTS.start, PORTS.end
         ))
@@ -187,7 +190,7 @@ mod tests {
     fn ports_in_use_are_named() {
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port();
-        let fault = first_port(Some(port)).unwrap_err();
-        assert!(fault.message.starts_with(&format!("port {port} is in use")), "{fault}");
+        let error = first_port(Some(port)).unwrap_err();
+        assert!(error.message.starts_with(&format!("port {port} is in use")), "{error}");
     }
 }

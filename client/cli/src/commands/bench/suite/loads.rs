@@ -1,7 +1,7 @@
 //! The loads of the suite, and the order in which they run.
 
 use crate::args::{BenchArgs, Load, SuiteArgs};
-use crate::error::Fault;
+use dtkv_cli::error::CommandError;
 use std::time::Duration;
 
 /// Loads that run one after the other on the same cluster.
@@ -27,8 +27,8 @@ pub fn options(load: Load) -> &'static str {
 }
 
 /// The arguments of `dtkv bench` for a load of this suite.
-pub fn arguments(load: Load, suite: &SuiteArgs) -> Result<BenchArgs, Fault> {
-    let args = BenchArgs::read(options(load)).map_err(|e| Fault::failed(e.to_string()))?;
+pub fn arguments(load: Load, suite: &SuiteArgs) -> Result<BenchArgs, CommandError> {
+    let args = BenchArgs::read(options(load)).map_err(|e| CommandError::failed(e.to_string()))?;
     // The suite reports its progress itself.
     Ok(BenchArgs { duration: suite.duration, warm_up: suite.warm_up, quiet: true, ..args })
 }

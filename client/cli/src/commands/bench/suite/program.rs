@@ -1,6 +1,6 @@
 //! The programs that are measured.
 
-use crate::error::Fault;
+use dtkv_cli::error::CommandError;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub struct Program {
 
 impl Program {
     /// The program at this path; without one, the program beside this one, or else on the PATH.
-    pub async fn find(named: Option<&Path>) -> Result<Program, Fault> {
+    pub async fn find(named: Option<&Path>) -> Result<Program, CommandError> {
         let path = match named {
             Some(path) => path.canonicalize().map_err(|e| unusable(path, e))?,
             None => default_path()?,
@@ -29,23 +29,23 @@ impl Program {
     }
 }
 
-fn unusable(path: &Path, error: std::io::Error) -> Fault {
-    Fault::usage(format!("cannot run {}: {error}", path.display()))
+fn unusable(path: &Path, error: std::io::Error) -> CommandError {
+    CommandError::usage(format!("cannot run {}: {error}", path.display()))
 }
 
-fn default_path() -> Result<PathBuf, Fault> {
+fn default_path() -> Result<PathBuf, CommandError> {
     let own = std::env::current_exe()?;
     let beside = own.parent().map(Path::to_path_buf);
     let on_path = std::env::var_os("PATH").unwrap_or_default();
     let mut candidates = beside.into_iter().chain(std::env::split_paths(&on_path)).map(|dir| dir.join(NAME));
     candidates.find(|path| path.is_file()).ok_or_else(|| {
         let place = own.parent().unwrap_or(Path::new("/")).display();
-        Fault::usage(format!("there is no {NAME} in {place} or on the PATH; name it with --node PATH"))
+        CommandError::usage(format!("there is no {NAME} in {place} or on the PATH; name it with --node PATH"))
     })
 }
 
 /// Asks the program for its version. Any other program is refused here, before it is started as a node.
-async fn version(path: &Path) -> Result<String, Fault> {
+async fn version(path: &Path) -> Result<String, CommandError> {
     let mut command = Command::new(path);
     command.arg("--version").stdin(std::process::Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(VERSION_TIMEOUT, command.output()).await;
@@ -53,7 +53,7 @@ async fn version(path: &Path) -> Result<String, Fault> {
         output.map_or_else(|_| Ok(None), |output| output.map(Some)).map_err(|e| unusable(path, e))?;
     let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     read_version(&text.unwrap_or_default()).ok_or_else(|| {
-        Fault::usage(format!("{} is not {NAME}: it does not print its version", path.display()))
+        CommandError::usage(format!("{} is not {NAME}: it does not print its version", path.display()))
     })
 }
 
@@ -66,7 +66,7 @@ fn read_version(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Exit;
+    use dtkv_cli::exit::Exit;
 
     #[test]
     fn versions_are_those_of_nodes() {
@@ -83,8 +83,8 @@ mod tests {
             ("/", "cannot run /: Permission denied"),
             ("/bin/false", "is not dtkv-node"),
         ] {
-            let fault = Program::find(Some(Path::new(path))).await.unwrap_err();
-            assert!(fault.exit == Exit::Usage && fault.message.contains(message), "{fault}");
+            let error = Program::find(Some(Path::new(path))).await.unwrap_err();
+            assert!(error.exit == Exit::Usage && error.message.contains(message), "{error}");
         }
     }
 }

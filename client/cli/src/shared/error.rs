@@ -1,6 +1,6 @@
 //! Failures of commands and their exit codes.
 
-pub use dtkv_cli::exit::Exit;
+use crate::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::v1::Code;
 use std::fmt;
@@ -11,57 +11,65 @@ pub const LEVELS: &str = "A dot separates levels: a.b is b in the directory a. C
 
 /// A command that did not succeed.
 #[derive(Debug)]
-pub struct Fault {
+pub struct CommandError {
+    /// The exit code.
     pub exit: Exit,
+    /// The text for standard error.
     pub message: String,
 }
 
-impl Fault {
-    /// The store refused the operation.
-    pub fn refused(message: impl Into<String>) -> Fault {
-        Fault { exit: Exit::Refused, message: message.into() }
+impl CommandError {
+    /// The store or Kubernetes refused the operation.
+    pub fn refused(message: impl Into<String>) -> CommandError {
+        CommandError { exit: Exit::Refused, message: message.into() }
     }
 
     /// The command line or the request is not valid.
-    pub fn usage(message: impl Into<String>) -> Fault {
-        Fault { exit: Exit::Usage, message: message.into() }
+    pub fn usage(message: impl Into<String>) -> CommandError {
+        CommandError { exit: Exit::Usage, message: message.into() }
     }
 
     /// It definitely did not happen.
-    pub fn failed(message: impl Into<String>) -> Fault {
-        Fault { exit: Exit::Failed, message: message.into() }
+    pub fn failed(message: impl Into<String>) -> CommandError {
+        CommandError { exit: Exit::Failed, message: message.into() }
     }
 
-    /// Puts the place of the failure in front of the message.
+    /// Prefixes the message with where it failed.
     #[must_use]
-    pub fn at(self, place: impl fmt::Display) -> Fault {
-        Fault { exit: self.exit, message: format!("{place}: {}", self.message) }
+    pub fn at(self, place: impl fmt::Display) -> CommandError {
+        CommandError { exit: self.exit, message: format!("{place}: {}", self.message) }
+    }
+
+    /// Appends advice on a new line.
+    #[must_use]
+    pub fn then(self, advice: impl fmt::Display) -> CommandError {
+        CommandError { message: format!("{}\n{advice}", self.message), ..self }
     }
 }
 
-impl From<Error> for Fault {
-    fn from(error: Error) -> Fault {
+impl From<Error> for CommandError {
+    fn from(error: Error) -> CommandError {
         let message = match error.code() {
             Some(Code::ParentDirNotExists) => format!("{error}\n{LEVELS}"),
             _ => error.to_string(),
         };
-        Fault { exit: Exit::from(&error), message }
+        CommandError { exit: Exit::from(&error), message }
     }
 }
 
-impl From<dtkv_credentials::Problem> for Fault {
-    fn from(problem: dtkv_credentials::Problem) -> Fault {
-        Fault::usage(problem.0)
+impl From<dtkv_credentials::Problem> for CommandError {
+    fn from(problem: dtkv_credentials::Problem) -> CommandError {
+        CommandError::usage(problem.0)
     }
 }
 
-impl From<std::io::Error> for Fault {
-    fn from(error: std::io::Error) -> Fault {
-        Fault::failed(format!("input or output failed: {error}"))
+impl From<std::io::Error> for CommandError {
+    fn from(error: std::io::Error) -> CommandError {
+        CommandError::failed(format!("input or output failed: {error}"))
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
@@ -74,7 +82,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_error_has_its_exit_code() {
-        let exit = |error: Error| Fault::from(error).exit;
+        let exit = |error: Error| CommandError::from(error).exit;
         assert_eq!(exit(Error::refused(Code::NotFound)), Exit::Refused);
         assert_eq!(exit(Error::invalid("too long")), Exit::Usage);
         assert_eq!(exit(Error::did_not_happen(Reason::NotLeader, "no leader")), Exit::Failed);
