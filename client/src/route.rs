@@ -20,7 +20,7 @@ use tokio::time::Instant;
 const ASK_TIMEOUT: Duration = Duration::from_millis(1000);
 /// How long to wait for further nodes once one has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
-/// A node that answers with one of these has said nothing about its groups.
+/// These errors carry no information about the node's groups.
 const REFUSALS: [Reason; 4] =
     [Reason::ClusterMismatch, Reason::Unauthenticated, Reason::Forbidden, Reason::Overloaded];
 

@@ -75,7 +75,7 @@ impl Credentials {
         Some(("DTKV_CREDENTIALS", std::path::absolute(directory).unwrap_or_else(|_| directory.clone())))
     }
 
-    /// What to do when they are refused.
+    /// Advice for when a node refuses these credentials.
     pub fn advice(&self) -> String {
         let how = "with --credentials DIR or DTKV_CREDENTIALS.";
         match self {

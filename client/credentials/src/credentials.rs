@@ -110,7 +110,7 @@ impl Credentials {
         self.authorization.as_ref()
     }
 
-    /// Who nodes will take the holder for. A token wins over a certificate.
+    /// The identity that nodes will see. A token takes precedence over a certificate.
     pub fn identity(&self) -> Option<String> {
         match &self.files.token {
             Some(text) => token::claimed_identity(text.trim()),

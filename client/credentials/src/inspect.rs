@@ -1,4 +1,4 @@
-//! What a certificate says about itself.
+//! Reads the fields of certificates.
 
 use crate::credentials::certificates;
 use crate::{Problem, fingerprint};

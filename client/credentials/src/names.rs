@@ -1,4 +1,4 @@
-//! The DNS names in certificates that say who their holder is. Nobody looks them up.
+//! The DNS names in certificates that identify their holder. They are never resolved.
 
 use crate::fingerprint;
 use rustls::pki_types::CertificateDer;
@@ -6,7 +6,7 @@ use std::fmt;
 
 const DOMAIN: &str = ".dtkv.internal";
 
-/// What the holder of a certificate is to a cluster.
+/// The role of a certificate's holder in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The store node with this id.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// While answers are missing: how often to ask the other nodes which nodes they can reach.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long to wait at least for a node that the others cannot reach. They may be the ones that are disconnected.
+/// The minimum wait for a node that the others cannot reach. They may be the ones that are disconnected.
 const LOST_WAIT_MIN: Duration = Duration::from_millis(500);
 /// Nodes ping each other several times a second. A node without contact for this time is lost.
 const LOST_MS: u64 = 2_000;

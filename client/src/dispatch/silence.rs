@@ -1,7 +1,7 @@
 //! Requests leave a node that does not answer as soon as another one leads their group.
 //!
-//! The other nodes say who leads; the client asks them with growing pauses. As long as they name the silent node, or
-//! nobody, the requests stay there, so a slow leader gets none of them twice.
+//! The client asks the other nodes for the leader, with backoff. As long as they name the silent node, or no
+//! leader, the requests stay there, so a slow leader gets none of them twice.
 
 use super::Shared;
 use super::lane::Lane;

@@ -87,8 +87,8 @@ impl Links {
         }
     }
 
-    /// Whether a node has failed lately, so that a stalled node does not get the next watches.
-    pub fn failed_lately(&self, address: &Address, now: Instant) -> bool {
+    /// Whether a node has failed recently, so that a stalled node does not get the next watches.
+    pub fn failed_recently(&self, address: &Address, now: Instant) -> bool {
         self.failures.get(address).is_some_and(|at| *at + FAILURE_AGE_MAX > now)
     }
 

@@ -1,10 +1,10 @@
-//! What is left of a test's nodes when the test has ended.
+//! Tolerates nodes that outlive their test.
 
 use std::path::Path;
 use std::time::Duration;
 
-/// Handles the failure of a disk: stops the process, unless the directory disappears because its test has ended. What is
-/// left of the nodes may write for a moment longer.
+/// Handles the failure of a disk: stops the process, unless the directory disappears because its test has ended. Threads of
+/// its nodes may write for a moment longer.
 pub fn fail_unless_gone(directory: &Path) -> impl Fn(&str) + Send + Sync + 'static {
     let directory = directory.to_owned();
     move |cause| {

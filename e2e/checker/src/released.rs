@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// When it is set, the files get the lines that are new.
+/// If this variable is set, new lines are added to the files.
 const ADD: &str = "DTKV_ADD_RELEASED";
 
 /// Checks that an interface still has every line that was released. `is_kept` decides about those that `now` lacks.

@@ -39,7 +39,7 @@ pub fn options() -> ClusterOptions {
         .with("watch.progress_interval_ms", 200)
 }
 
-/// The same, but a node that is slow or paused is not taken for lost, so the leader stays.
+/// The same, but a node that is slow or paused is not considered lost, so the leader stays.
 pub fn steady_options() -> ClusterOptions {
     options()
         .with_long_elections()

@@ -73,7 +73,7 @@ Examples:
     Operator(Leaf),
 }
 
-/// What every certificate needs that a CA signs.
+/// Options of all certificates that a CA signs.
 #[derive(Args, Debug)]
 pub struct Leaf {
     /// Directory for tls.crt, tls.key and ca.crt

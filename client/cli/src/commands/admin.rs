@@ -33,11 +33,11 @@ use std::time::Duration;
 /// Minimum timeout of changes: they may have to wait for an election or for a learner to catch up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Retries when a replica is removed, and the pause between them.
+/// How often to retry the removal of a replica, and the pause between attempts.
 const CLEAN_UP_ATTEMPTS: u32 = 10;
 const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
-/// The administration, with more time for changes. Queries keep the timeout of the user.
+/// An admin client with a longer timeout, for changes. Queries keep the user's timeout.
 fn patient(context: &Context) -> Admin {
     context.admin().with_change_timeout(step_timeout(context))
 }

@@ -90,7 +90,7 @@ pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, Command
     let admin = context.admin();
     let (nodes, report) = tokio::join!(admin.nodes(), admin.groups());
     let (nodes, report) = (nodes?, report?);
-    // An endpoint that is no node of the cluster says nothing about the cluster's health.
+    // An endpoint that is not a node of the cluster says nothing about the cluster's health.
     let is_node = |address: &str| nodes.iter().any(|node| node.address.client_address == address);
     for (address, error) in report.unreachable.iter().filter(|(address, _)| !is_node(address)) {
         eprintln!(

@@ -42,7 +42,7 @@ impl Console {
     /// Finds a node that serves the console. Each node has `timeout` to respond.
     ///
     /// # Errors
-    /// If there is none, or it refuses the client's credentials. Having no credentials is no error, because the
+    /// If there is none, or it refuses the client's credentials. Having no credentials is not an error, because the
     /// console asks for a token.
     pub async fn connect(client: Client, timeout: Duration) -> Result<Console, Error> {
         client.discover().await?;

@@ -70,7 +70,7 @@ impl Task {
         }
     }
 
-    /// Chooses the first replica in the order of the group, and one that failed lately only if there is no other.
+    /// Chooses the first replica in the order of the group, and one that failed recently only if there is no other.
     pub(super) fn choose(&mut self, group: u32) -> Option<Address> {
         let now = Instant::now();
         self.avoided.retain(|_, until| *until > now);
@@ -80,7 +80,7 @@ impl Task {
         }
         let order = self.homes.get_mut(&group)?.order.get_or_insert_with(|| Order::new(&replicas));
         replicas.retain(|(address, _)| !self.avoided.contains_key(&(group, address.clone())));
-        let rank = |address: &Address| (self.links.failed_lately(address, now), order.rank(address));
+        let rank = |address: &Address| (self.links.failed_recently(address, now), order.rank(address));
         replicas.into_iter().map(|(address, _)| address).min_by_key(rank)
     }
 

@@ -14,13 +14,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longest time between two looks; the shortest is half of it.
-const LOOK_INTERVAL: Duration = Duration::from_secs(20);
-/// With each tick, one of this number of watches moves.
+/// Longest time between two checks for a better node; the shortest is half of it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
+/// Each tick moves this fraction (1/200) of the remaining watches.
 const MOVING_TICKS: usize = 200;
 
 pub(super) struct Returns {
-    next_look: Instant,
+    next_check: Instant,
     /// Nodes that have not answered yet.
     asking: Vec<Address>,
     /// Registrations to move, and where.
@@ -29,13 +29,13 @@ pub(super) struct Returns {
 
 impl Returns {
     pub fn new() -> Returns {
-        Returns { next_look: Instant::now() + pause(), asking: Vec::new(), moving: VecDeque::new() }
+        Returns { next_check: Instant::now() + pause(), asking: Vec::new(), moving: VecDeque::new() }
     }
 }
 
 /// Random, so that clients do not return at the same moment.
 fn pause() -> Duration {
-    LOOK_INTERVAL.mul_f64(rand::random_range(0.5..1.0))
+    CHECK_INTERVAL.mul_f64(rand::random_range(0.5..1.0))
 }
 
 impl Task {
@@ -45,10 +45,10 @@ impl Task {
                 self.bring_back_one(id, &address);
             }
         }
-        if self.returns.next_look > now || !self.returns.moving.is_empty() {
+        if self.returns.next_check > now || !self.returns.moving.is_empty() {
             return;
         }
-        self.returns.next_look = now + pause();
+        self.returns.next_check = now + pause();
         for (address, groups) in self.better_nodes(now) {
             if self.returns.asking.contains(&address) {
                 continue;
@@ -59,7 +59,7 @@ impl Task {
                 let answer = shared.router.visit(&shared.channels, &address).await;
                 let is_there = |group: &u32| answer.iter().flatten().any(|status| status.group_id == *group);
                 if !groups.iter().all(is_there) {
-                    // The node may have lost its replicas for good.
+                    // The node may have lost its replicas permanently.
                     shared.router.discover(&shared.channels, &groups).await;
                 }
                 Job::Visited(address, answer.ok())
@@ -67,13 +67,13 @@ impl Task {
         }
     }
 
-    /// Nodes with a replica that a group prefers to its present one.
+    /// Nodes with a replica that a group prefers to its current one.
     fn better_nodes(&self, now: Instant) -> FxHashMap<Address, Vec<u32>> {
         let mut better: FxHashMap<Address, Vec<u32>> = FxHashMap::default();
         for (group, home) in &self.homes {
             let replicas = self.shared.router.replicas(*group).into_iter().map(|(address, _)| address);
             for address in replicas.filter(|address| home.may_return_to(address, now)) {
-                if !self.links.failed_lately(&address, now) {
+                if !self.links.failed_recently(&address, now) {
                     better.entry(address).or_default().push(*group);
                 }
             }
@@ -81,7 +81,7 @@ impl Task {
         better
     }
 
-    /// A node has answered which replicas it has, or has failed to.
+    /// Handles a node's list of replicas, or its failure to return one.
     pub(super) fn visited(&mut self, address: &Address, replicas: Option<Vec<GroupStatus>>) {
         self.returns.asking.retain(|asked| asked != address);
         let now = Instant::now();
@@ -106,7 +106,7 @@ impl Task {
             matches!(&registration.location, Location::At { address: at, .. } if at != address);
         let home = self.homes.get(&registration.spec.group);
         if is_elsewhere && home.is_some_and(|home| home.address.as_ref() == Some(address)) {
-            // Its present node has the history, even if the next one does not.
+            // Its current node has the history, even if the next one does not.
             registration.search = None;
             self.leave(id);
             self.register(id, address);
@@ -115,7 +115,7 @@ impl Task {
 }
 
 impl Home {
-    /// Whether the group prefers this node to its present one, which it has not changed lately.
+    /// Whether the group prefers this node to its current one, and has not moved recently.
     fn may_return_to(&self, address: &Address, now: Instant) -> bool {
         let (Some(order), Some(here)) = (&self.order, &self.address) else { return false };
         let is_steady = self.left_at.is_none_or(|at| at + FAILURE_AGE_MAX <= now);

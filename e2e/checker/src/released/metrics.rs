@@ -1,4 +1,4 @@
-//! The metrics in an answer for Prometheus.
+//! Lists the metrics in a Prometheus response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ pub fn metrics(text: &str) -> BTreeSet<String> {
     let mut all: BTreeSet<String> = kinds.iter().map(|(name, kind)| format!("{name} {kind}")).collect();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let Some((sample, rest)) = line.split_once('{') else { continue };
-        // A histogram consists of several.
+        // A histogram consists of several series.
         let name = ["_bucket", "_sum", "_count"].iter().find_map(|part| sample.strip_suffix(part));
         let name = name.filter(|name| kinds.contains_key(name)).unwrap_or(sample);
         let labels = rest.split("\",").filter_map(|label| label.split_once("=\"")).map(|(label, _)| label);

@@ -101,7 +101,7 @@ fn options() -> ClusterOptions {
     ClusterOptions::new(3, 1).with("raft.compare_interval_ms", 1_000)
 }
 
-/// Waits until every replica is ready with this integrity, and the nodes keep so many states set aside.
+/// Waits until every replica is ready with this integrity, and the nodes keep this many states set aside.
 async fn wait_for(cluster: &Cluster, integrity: Integrity, set_aside: [u32; 3]) -> Result<()> {
     wait_until(&format!("{integrity:?} replicas, and {set_aside:?} states set aside"), PATIENCE, async || {
         for (node, wanted) in NODES.into_iter().zip(set_aside) {
@@ -194,7 +194,7 @@ async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Resu
     ensure!(cluster.metric(1, "dtkv_node_groups_disputed").await? == 1.0);
     ensure!(cluster.client().group(1).get("d").await?.is_some(), "a disputed group serves");
 
-    // A follower, so that the leader's own state has to go.
+    // A follower, so that the leader's own state must be replaced.
     let source = cluster.follower(1).await?;
     dtkv(&cluster, &format!("group repair 1 --from {source} --yes --wait 1m")).await?;
     let lost = KEYS[source as usize - 1];

@@ -1,4 +1,4 @@
-//! Nodes that are slow for a while are not taken for lost: their groups keep their leaders.
+//! Nodes that are slow for a while are not considered lost: their groups keep their leaders.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};

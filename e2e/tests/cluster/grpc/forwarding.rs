@@ -1,4 +1,4 @@
-//! Any node answers any call, or says where to go.
+//! Any node answers any call, or names the node that can.
 
 use crate::cluster::plain_client::{self, events_through, failure, http, kv, origin, outsider, put, with};
 use anyhow::{Context, Result, ensure};

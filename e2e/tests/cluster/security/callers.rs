@@ -1,4 +1,4 @@
-//! Shared by the tests of security: rules, callers, and what they are told.
+//! Shared by the tests of security: rules, callers, and the refusals that they get.
 
 use crate::cluster::plain_client::Http;
 use anyhow::{Context, Result, ensure};

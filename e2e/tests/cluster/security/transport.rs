@@ -1,4 +1,4 @@
-//! Who gets a connection, and the way from plaintext to TLS and back.
+//! Which clients may connect, and the migration from plaintext to TLS and back.
 
 use super::callers::{client, refused, stranger};
 use crate::cluster::plain_client::{origin, put};

@@ -48,7 +48,7 @@ pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Command
 async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Samples {
     let group_id = group.group_id;
     let mut samples = Samples { group_id, ..Samples::default() };
-    // Replicas of former members receive no entries any more.
+    // Replicas of former members no longer receive entries.
     let members = group.replicas.iter().filter(|replica| replica.member != "none");
     let (silent, hosts): (Vec<_>, Vec<_>) = members.partition(|replica| replica.role == "unreachable");
     samples.silent.extend(silent.iter().map(|replica| (replica.node_id, "does not answer".to_string())));
@@ -62,8 +62,8 @@ async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Samples {
                 Err(error) => drop(samples.silent.insert(node, error.message().to_string())),
             }
         }
-        // A digest reads all records, and replicas before 0.10.0 apply nothing meanwhile, so they get as much time
-        // in between.
+        // A digest reads all records, and replicas before 0.10.0 apply nothing while it runs. So pause for as long as
+        // it took.
         let pause = began.elapsed().max(PAUSE_MIN);
         if samples.have_met() || Instant::now() + pause >= until {
             return samples;

@@ -1,4 +1,4 @@
-//! `cluster accept-loss`: lets groups continue whose majority has gone back in time.
+//! `cluster accept-loss`: resumes groups in which a majority of the replicas has lost acknowledged writes.
 
 use super::report::Outcome;
 use super::{cluster_id, patient};
@@ -35,7 +35,7 @@ pub async fn accept(
             let chosen = choose(&group, without, &silent).map_err(|why| {
                 CommandError::refused(format!("g{}: {why}; nothing was changed", group.group_id))
             })?;
-            // Voters that an earlier decision has let vote may still wait for a log that is given up now.
+            // Voters that an earlier accept-loss allowed to vote may still be waiting for a log that this one abandons.
             let counts = |replica: &&GroupStatus| !replica.gone_back && replica.failure.is_empty();
             let informed = group.replicas.iter().filter(counts).map(|replica| replica.node_id);
             if !chosen.is_empty() || group.leader.is_none() && has_given_up_all_others(&group, without) {
@@ -46,7 +46,7 @@ pub async fn accept(
         }
     }
     if confirm.is_some() {
-        // Only a person decides this, also where an operator manages the cluster.
+        // This is always a human decision, even if an operator manages the cluster.
         let epochs = known.into_iter().filter_map(|node| node.identity.ok());
         let admin = admin.with_epoch(epochs.map(|identity| identity.operator_epoch).max().unwrap_or(0));
         for (group, (newest, nodes)) in &calls {
@@ -74,7 +74,7 @@ pub async fn accept(
 }
 
 /// The replicas that must vote again so that the group has a majority. They are as few as possible, so the next leader
-/// needs the vote of every replica that is whole, and has the newest log that is left. `silent` are the nodes of the
+/// needs the vote of every intact replica, and has the newest remaining log. `silent` are the nodes of the
 /// cluster that do not answer.
 fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>, String> {
     let running = || group.replicas.iter().filter(|replica| replica.failure.is_empty());
@@ -125,7 +125,7 @@ fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>
     }
 }
 
-/// Whether some voters are given up, and all others answer.
+/// Whether some voters are abandoned, and all others respond.
 fn has_given_up_all_others(group: &GroupInfo, without: &[u64]) -> bool {
     let answers = |id: &u64| group.replicas.iter().any(|replica| replica.node_id == *id);
     !without.is_empty() && group.voters.iter().all(|id| answers(id) || without.contains(id))

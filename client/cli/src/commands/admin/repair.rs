@@ -65,7 +65,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
     Ok(Exit::Done)
 }
 
-/// The members beside the source: those with a running replica, and those without.
+/// The members other than the source: those with a running replica, and those without.
 fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), CommandError> {
     let (mut running, mut absent) = (Vec::new(), Vec::new());
     for replica in group.replicas.iter().filter(|replica| replica.member != "none") {

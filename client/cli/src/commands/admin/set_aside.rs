@@ -41,7 +41,7 @@ async fn list(context: &Context) -> Result<Exit, CommandError> {
     Ok(exit)
 }
 
-/// Asks only a node that has some, because nodes of earlier releases lack the call.
+/// Asks only nodes that report such states, because nodes of earlier releases lack the call.
 async fn states_of(admin: &Admin, node: &NodeInfo) -> Result<Vec<SetAside>, Error> {
     match node.identity.as_ref().map_err(Error::clone)?.states_set_aside {
         0 => Ok(Vec::new()),
@@ -70,7 +70,7 @@ async fn show(context: &Context, node: u64, name: &str) -> Result<Exit, CommandE
         let lines: Vec<u8> =
             pending.drain(..if part.is_empty() { pending.len() } else { last_line }).collect();
         match std::io::stdout().write_all(for_reader(&String::from_utf8_lossy(&lines)).as_bytes()) {
-            // The reader has had enough, and the file may have gigabytes.
+            // The reader has closed the pipe, and the file may be gigabytes long.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Exit::Done),
             written => written?,
         }

@@ -22,11 +22,12 @@ use std::io::IsTerminal;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What the options call the programs.
+/// The names of the programs in options and messages.
 const PROGRAMS: [&str; 2] = ["node", "against"];
-/// An overloaded node should show as long latencies, not as failures. Less than a run waits for its last answers.
+/// An overloaded node should show as long latencies, not as failures. Shorter than the time that a run
+/// waits for its last answers.
 const TIMEOUT_MAX: Duration = Duration::from_secs(20);
-/// The group of all loads that use one.
+/// The group that single-group loads use.
 const GROUP: u32 = 1;
 
 pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, CommandError> {
@@ -147,7 +148,7 @@ async fn measure_load(context: &Context, args: &BenchArgs, nodes: u32) -> Result
     runs.into_iter().next().ok_or_else(|| CommandError::failed("nothing was measured"))
 }
 
-/// Reports progress on standard error, unless the user wants silence.
+/// Reports progress on standard error, unless `--quiet` is set.
 struct Progress<'a> {
     args: &'a SuiteArgs,
     stages: &'a [Stage],
@@ -161,7 +162,7 @@ impl Progress<'_> {
         }
     }
 
-    /// About how long the turns take from this one on.
+    /// An estimate of how long this turn and the remaining ones take.
     fn left(&self, turn: usize) -> String {
         let times =
             self.turns[turn..].iter().map(|turn| loads::estimate(&self.stages[turn.stage], self.args));

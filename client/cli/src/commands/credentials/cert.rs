@@ -117,7 +117,7 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
     Ok(Issued::new(&leaf.dir, cluster_id, &certificate))
 }
 
-/// The certificate that a new one replaces. A mistyped directory must not cost somebody else their key.
+/// The certificate that a new one replaces. A mistyped directory must not overwrite another holder's key.
 fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, CommandError> {
     match of_holder(directory)? {
         (Files { certificate: None, key: None, .. }, _) => Ok(None),

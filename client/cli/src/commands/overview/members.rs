@@ -7,7 +7,7 @@ use dtkv_client::text::integrity;
 use dtkv_client::v1::GroupStatus;
 use serde::Serialize;
 
-/// What the library says about a group, and what its released structures have no fields for.
+/// The library's view of a group, plus the fields that its released structs lack.
 #[derive(Serialize)]
 pub struct MembersTable {
     #[serde(flatten)]

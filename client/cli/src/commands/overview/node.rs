@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 /// A certificate with less time left is a warning.
 const CERTIFICATE_SECONDS_MIN: u64 = 3 * 86_400;
 
-/// What the library says about a node, and what its released structure has no field for.
+/// The library's view of a node, plus the fields that its released struct lacks.
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeReport {
     #[serde(flatten)]

@@ -5,7 +5,7 @@ use crate::output::count_of;
 use dtkv_client::admin::{GroupView, GroupsReport};
 use std::collections::BTreeSet;
 
-/// A warning of more groups than this names only the first ones.
+/// A warning that affects more groups than this names only the first ones.
 const NAMED_GROUPS_MAX: usize = 8;
 
 /// A problem of a node, or of the cluster as a whole.

@@ -14,17 +14,17 @@ const NODES: u16 = 3;
 const PORTS_OF_NODE: u16 = 3;
 /// ... and the first ports of two nodes have this distance.
 const PORT_DISTANCE: u16 = 10;
-/// Where free ports are looked for: below those that systems give to outgoing connections.
+/// The range to search for free ports: below the ephemeral ports.
 const PORTS: std::ops::Range<u16> = 10_000..20_000;
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// `dtkv-node dev` ends if some groups have no leader after this time, which many groups on a busy machine may
-/// need. Started again, it goes on with them.
+/// need. After a restart, it resumes where it stopped.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Files with the standard output and standard error of the program.
 const OUTPUT: &str = "output";
 const ERRORS: &str = "errors";
-/// Lines of them in a message.
+/// Number of their lines that an error message shows.
 const LINES_MAX: usize = 10;
 
 /// Dropping it ends the process, and then removes its data.
@@ -98,7 +98,7 @@ impl Cluster {
         CommandError::failed(format!("{program} {what}\n{}", end_of(&text)))
     }
 
-    /// What the program has written to one of its outputs.
+    /// The program's standard output or standard error so far.
     fn text(&self, file: &str) -> String {
         let bytes = std::fs::read(self.directory.path().join(file)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -118,7 +118,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Nobody needs the data, so the nodes need not stop in order. Both calls fail only if the process has
+        // The data is discarded, so the nodes need no clean shutdown. Both calls fail only if the process has
         // ended.
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -148,7 +148,7 @@ fn end_of(output: &str) -> String {
     }
 }
 
-/// The given port, or one that is free, as are the others that the nodes use.
+/// The given port, or a random one. Checks that all ports of the nodes are free.
 fn first_port(given: Option<u16>) -> Result<u16, CommandError> {
     const ATTEMPTS: usize = 100;
     if let Some(first) = given {
