@@ -10,46 +10,34 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
-mod advice;
-mod commit;
 pub mod crash;
-mod cursor;
+mod directory;
 mod error;
-mod flush;
-mod foreign;
-mod format;
-mod inspect;
-mod manifest;
+mod health;
 mod metrics;
 mod options;
-mod reclaim;
 mod rocks;
-mod scan;
-mod settle;
-mod space;
-mod stall;
-mod tuning;
-mod watermark;
+mod write;
 
-pub use advice::advice;
-pub use cursor::Cursor;
+pub use directory::advice::advice;
+pub use directory::foreign::foreign_files;
 pub use dtkv_node_base::config::Durability;
 pub use error::EngineError;
-pub use foreign::foreign_files;
+pub use health::space::{DiskProbe, DiskSize, DiskSpace, disk_size};
 pub use metrics::EngineMetrics;
 pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
-pub use scan::SnapshotScan;
-pub use settle::Mark;
-pub use space::{DiskProbe, DiskSize, DiskSpace, disk_size};
+pub use rocks::cursor::Cursor;
+pub use rocks::scan::SnapshotScan;
+pub use write::settle::Mark;
 
-use commit::Commit;
-use flush::Flusher;
-use reclaim::Reclaimer;
+use directory::watermark::WatermarkKeeper;
+use health::space::SpaceWatch;
+use health::stall::StallWatch;
 use rocks::Rocks;
-use settle::Settler;
-use space::SpaceWatch;
-use stall::StallWatch;
-use watermark::WatermarkKeeper;
+use write::commit::Commit;
+use write::flush::Flusher;
+use write::reclaim::Reclaimer;
+use write::settle::Settler;
 
 /// Called when a write is done, on a thread of the engine, in the order of the writes. Must be
 /// cheap.

@@ -3,6 +3,10 @@
 //! One has the log and everything else that must be durable at once, behind a write-ahead log. The other has the state
 //! of the groups and no such log: until it is in table files, the log of the group can produce it again.
 
+pub(crate) mod cursor;
+pub(crate) mod scan;
+pub(crate) mod tuning;
+
 use super::inspect::incomplete;
 use super::manifest::DATABASES;
 use super::scan::Record;

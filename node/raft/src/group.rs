@@ -1,83 +1,44 @@
 //! One replica of one group, on openraft.
-//!
-//! `propose` turns frames into log entries, `log_store` stores them, and `state_machine` applies them to the
-//! machine in `replica`, whose state on disk is the `base`. `read` answers reads from it, and `snapshot` and `receive` copy it to other nodes.
-//! `membership` changes the members and transfers leadership. `parking` lets an idle group sleep, and `core` stops
-//! openraft meanwhile.
-//! `nodes` watches the other nodes for all groups together, `election` finds a leader when there is none, and
-//! `promise` makes voters wait for the lease of the last one. `heartbeat` sends the few that are needed.
-//! `contact` knows how long the leader has been silent and how old the data may be, and `refresh` keeps stale
-//! reads recent. `watch` connects the replica to watches. `lifecycle` starts and stops all of this, and
-//! `catch_up` keeps the log that a follower with a snapshot needs. `breakdown` notices when a replica stops by itself.
-//! `group_clock` measures TTLs, and `expiry` removes what has expired. `network` and `inbound` connect the
-//! replica to the transport. `integrity` compares its state with those of the other replicas, and repairs it.
-//! `standing` keeps it out of quorums after its disk has gone back in time.
 
-pub mod base;
-pub mod breakdown;
-pub mod catch_up;
-pub mod contact;
-pub mod core;
-mod cost;
-pub mod election;
-mod expiry;
-mod expiry_pace;
-pub mod group_clock;
-pub mod heard;
-mod heartbeat;
-pub mod inbound;
+pub mod consensus;
 pub mod integrity;
+pub mod leader;
 pub mod lifecycle;
-mod lineage;
-pub mod log_store;
-pub mod membership;
 pub mod metrics;
-pub mod neighbours;
-pub mod network;
-pub mod nodes;
 pub mod parking;
-pub mod promise;
-pub mod propose;
-pub mod quorum_clock;
-pub mod raft;
-pub mod read;
-pub mod receive;
-mod refresh;
-pub mod replica;
-pub mod reply;
-pub mod runtime;
-pub mod snapshot;
-pub mod standing;
-pub mod state_machine;
+pub mod requests;
 pub mod status;
-pub mod upkeep;
-pub mod watch;
+pub mod storage;
+pub mod ttl;
 
-use crate::group::breakdown::Breakdown;
-use crate::group::catch_up::CatchUp;
-use crate::group::contact::Contact;
-use crate::group::core::Core;
-use crate::group::election::Search;
-use crate::group::expiry::Scheduler;
-use crate::group::heard::Heard;
-use crate::group::heartbeat::Heartbeat;
-use crate::group::inbound::GroupInbound;
+pub use requests::{propose, read, reply};
+pub use storage::log_store;
+
+use crate::group::consensus::fatal::Breakdown;
+use crate::group::consensus::inbound::GroupInbound;
+use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::state_machine::StateMachine;
+use crate::group::consensus::types::TypeConfig;
 use crate::group::integrity::Integrity;
-use crate::group::log_store::{LogBudget, LogStore};
+use crate::group::integrity::rollback_guard::Standing;
+use crate::group::leader::contact::Contact;
+use crate::group::leader::election::Search;
+use crate::group::leader::heartbeat::Heartbeat;
+use crate::group::leader::leader_view::Heard;
+use crate::group::leader::peer_liveness::Nodes;
+use crate::group::leader::vote_hold::Promise;
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::neighbours::Neighbours;
-use crate::group::nodes::Nodes;
 use crate::group::parking::Parking;
-use crate::group::promise::Promise;
-use crate::group::propose::{Proposals, WriteFrame};
-use crate::group::raft::TypeConfig;
-use crate::group::read::{ReadFrame, Reads};
-use crate::group::refresh::Refresh;
-use crate::group::replica::{Replica, State};
-use crate::group::reply::Answer;
-use crate::group::standing::Standing;
-use crate::group::state_machine::StateMachine;
-use crate::group::upkeep::Upkeep;
+use crate::group::requests::fair_share::Neighbours;
+use crate::group::requests::propose::{Proposals, WriteFrame};
+use crate::group::requests::read::{ReadFrame, Reads};
+use crate::group::requests::refresh::Refresh;
+use crate::group::requests::reply::Answer;
+use crate::group::storage::catch_up::CatchUp;
+use crate::group::storage::log_store::{LogBudget, LogStore};
+use crate::group::storage::replica::{Replica, State};
+use crate::group::storage::upkeep::Upkeep;
+use crate::group::ttl::expiry::Scheduler;
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;

@@ -14,9 +14,9 @@ mod sweep;
 pub mod ticker;
 
 use crate::group::integrity::set_aside::SetAside;
+use crate::group::leader::peer_liveness::Nodes;
 use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::nodes::Nodes;
 use crate::group::{Group, GroupOptions};
 use crate::store::identity::NodeIdentity;
 use crate::store::roll_call::RollCallOptions;

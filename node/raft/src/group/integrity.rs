@@ -8,12 +8,14 @@
 //! derived from the state and from the last verdict on disk.
 
 mod compare;
+mod lineage;
 mod repair;
+pub mod rollback_guard;
 pub mod set_aside;
 mod verdict;
 
 use crate::group::Group;
-use crate::group::replica::{Remedy, Replica};
+use crate::group::storage::replica::{Remedy, Replica};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};

@@ -6,7 +6,7 @@
 //! openraft rests as well. Writes are held back from the beginning of the rest until it works again.
 
 use crate::group::Group;
-use crate::group::core::Rest;
+use crate::group::consensus::raft_handle::Rest;
 use dtkv_contract::v1::Consistency;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;

@@ -1,7 +1,7 @@
 //! The status of a replica.
 
 use crate::group::Group;
-use crate::group::raft::TypeConfig;
+use crate::group::consensus::types::TypeConfig;
 use dtkv_contract::v1::{self, Consistency, Role};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;

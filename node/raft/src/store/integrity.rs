@@ -2,7 +2,7 @@
 
 use crate::group::Group;
 use crate::group::integrity::set_aside::{self, SetAside};
-use crate::group::replica::read_back;
+use crate::group::storage::replica::read_back;
 use crate::store::{Inner, Store};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;

@@ -3,8 +3,8 @@
 use super::verdict::{self, Outcome, Reports};
 use super::{ASK_TIMEOUT, RELEASE, Work};
 use crate::group::Group;
-use crate::group::raft::Commands;
-use crate::group::replica::{Compared, Remedy};
+use crate::group::consensus::types::Commands;
+use crate::group::storage::replica::{Compared, Remedy};
 use dtkv_contract::v1::Consistency;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;

@@ -2,10 +2,10 @@
 
 use super::{ASK_TIMEOUT, blocking, internal};
 use crate::group::Group;
-use crate::group::network::snapshot_header;
-use crate::group::raft::SnapshotMeta;
-use crate::group::replica::{Remedy, Replica};
-use crate::group::snapshot::{Received, SnapshotHandle};
+use crate::group::consensus::network::snapshot_header;
+use crate::group::consensus::types::SnapshotMeta;
+use crate::group::storage::replica::{Remedy, Replica};
+use crate::group::storage::snapshot::{Received, SnapshotHandle};
 use dtkv_contract::v1::Integrity;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;

@@ -3,7 +3,7 @@
 //!
 //! Everything here blocks the thread.
 
-use crate::group::replica::read_back::Viewed;
+use crate::group::storage::replica::read_back::Viewed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Decides what the tallies of the replicas at one index mean.
 
-use crate::group::quorum_clock::reached_by_quorum;
-use crate::group::raft::Membership;
+use crate::group::consensus::types::Membership;
+use crate::group::leader::quorum_clock::reached_by_quorum;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::TallyReport;
 use dtkv_node_base::tally::Tally;

@@ -1,7 +1,7 @@
 //! Clients that read and write all the time and record the answers for the checker of the end-to-end tests.
 
 use super::cluster::Cluster;
-use crate::group::reply::Answer as Reply;
+use crate::group::requests::reply::Answer as Reply;
 use dtkv_checker as checker;
 use dtkv_checker::history::{Action, Answer, History, Key, Operation, Outcome};
 use dtkv_contract::packed::scope::Scope;

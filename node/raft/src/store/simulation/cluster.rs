@@ -2,9 +2,9 @@
 
 use super::network::{Door, Network};
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::propose::WriteFrame;
-use crate::group::read::ReadFrame;
-use crate::group::reply::Answer;
+use crate::group::requests::propose::WriteFrame;
+use crate::group::requests::read::ReadFrame;
+use crate::group::requests::reply::Answer;
 use crate::group::{Group, GroupOptions};
 use crate::store::inbound::StoreInbound;
 use crate::store::roll_call::RollCallOptions;
@@ -401,7 +401,7 @@ impl Cluster {
     async fn ask(
         &self,
         id: u64,
-        send: impl FnOnce(&Group, crate::group::reply::Reply),
+        send: impl FnOnce(&Group, crate::group::requests::reply::Reply),
     ) -> Result<Answer, Failure> {
         let Some((group, alive)) = self
             .nodes

@@ -4,7 +4,7 @@ use super::cluster::{Cluster, GROUP, PATIENCE, Setup, eventually, runtime};
 use super::nemesis::change_members;
 use super::network::{Fate, Flow};
 use super::stream::Stream;
-use crate::group::propose::WriteFrame;
+use crate::group::requests::propose::WriteFrame;
 use crate::store::records;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;

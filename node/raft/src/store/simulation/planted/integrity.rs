@@ -2,7 +2,7 @@
 
 use super::{PATIENCE, Play, finds, play};
 use crate::group::Group;
-use crate::group::base::Place;
+use crate::group::storage::stored_state::Place;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::nemesis::change_members;
 use crate::store::simulation::network::Flow;

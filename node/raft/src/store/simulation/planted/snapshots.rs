@@ -1,7 +1,7 @@
 //! Mistakes with the epochs of snapshots, and with the order in which the two databases reach the disk.
 
 use super::{PATIENCE, Play, finds, finds_with, reached};
-use crate::group::base::Place;
+use crate::group::storage::stored_state::Place;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::network::Flow;
 use dtkv_contract::packed::{Kind, Op};

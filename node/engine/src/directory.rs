@@ -1,0 +1,8 @@
+//! Checks that a data directory is ours, in a known format, and complete.
+
+pub(crate) mod advice;
+pub(crate) mod foreign;
+pub(crate) mod format;
+pub(crate) mod inspect;
+pub(crate) mod manifest;
+pub(crate) mod watermark;

@@ -1,0 +1,124 @@
+//! How RocksDB is configured.
+
+use crate::{EngineError, EngineOptions};
+use dtkv_node_base::disk_format::Family;
+use rocksdb::{
+    BlockBasedOptions, Cache, DBCompactionStyle, DBCompressionType, DBRecoveryMode, Env, Options,
+    UniversalCompactOptions,
+};
+
+const META_BUFFER_BYTES: usize = 4 << 20;
+const BLOCK_BYTES: usize = 16 << 10;
+
+/// State is written to table files when it has this part of the log's memtable.
+pub(crate) const STATE_PART: usize = 4;
+
+/// What each database may write to table files in a second. RocksDB takes a twentieth of it, so that a flush or a
+/// compaction does not keep the syncs of the log waiting, and more only while that is not enough.
+const TABLE_BYTES_PER_SECOND_MAX: i64 = 1 << 30;
+/// After a hundred of these periods, it takes up to five percent more or less.
+const RATE_PERIOD_US: i64 = 2_000;
+const RATE_FAIRNESS: i32 = 10;
+
+/// Write-ahead files that are kept to be overwritten.
+pub(crate) const RECYCLED_FILES: usize = 4;
+
+/// Flushes at the same time. One that waits for another one can stop all writes.
+const FLUSHES_AT_ONCE: i32 = 4;
+
+/// The threads that write table files, for all databases of this process.
+pub(crate) fn threads(options: &EngineOptions) -> Result<Env, EngineError> {
+    let mut env =
+        Env::new().map_err(|e| EngineError::Rocks { path: options.path.clone(), cause: e.into() })?;
+    env.set_high_priority_background_threads(FLUSHES_AT_ONCE);
+    // Clients need the processor more than compactions do.
+    env.lower_thread_pool_cpu_priority();
+    Ok(env)
+}
+
+/// Options of the database with the log.
+pub(crate) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
+    let mut db = Options::default();
+    // The commit threads flush and sync by themselves, so that a batch can be built during a sync.
+    db.set_manual_wal_flush(true);
+    // Syncing an overwritten file needs no journal commit, which doubles the number of syncs per second. The
+    // stricter recovery modes disable recycling. The watermark detects what point-in-time recovery silently
+    // drops.
+    db.set_recycle_log_file_num(RECYCLED_FILES);
+    db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+    // Records in the small families must not keep old log files from being recycled.
+    db.set_max_total_wal_size(2 * options.write_buffer_bytes as u64);
+    db.set_bytes_per_sync(1 << 20);
+    db.set_wal_bytes_per_sync(512 << 10);
+    common(&mut db, options, threads);
+    db
+}
+
+/// Options of the database with the state.
+pub(crate) fn state_database(options: &EngineOptions, threads: &Env) -> Options {
+    let mut db = Options::default();
+    // Small, so that a table file does not reach the disk in one burst that every sync of the log waits for.
+    db.set_bytes_per_sync(256 << 10);
+    common(&mut db, options, threads);
+    db
+}
+
+fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
+    db.set_env(threads);
+    db.set_auto_tuned_ratelimiter(TABLE_BYTES_PER_SECOND_MAX, RATE_PERIOD_US, RATE_FAIRNESS);
+    db.create_if_missing(true);
+    db.create_missing_column_families(true);
+    // The log has one writer at a time, and state is rarely written.
+    db.set_allow_concurrent_memtable_write(false);
+    db.set_enable_write_thread_adaptive_yield(false);
+    db.set_max_background_jobs(2);
+    // The databases share the open files.
+    db.set_max_open_files(options.open_tables_max.div_ceil(2).cast_signed());
+    db.set_max_file_opening_threads(2);
+    db.set_keep_log_file_num(4);
+    db.set_max_log_file_size(4 << 20);
+    db.set_stats_dump_period_sec(0);
+    db.set_stats_persist_period_sec(0);
+}
+
+/// Options of a family. The sizes follow from the size of the log's memtable.
+pub(crate) fn family(family: Family, log_buffer_bytes: usize, cache: &Cache) -> Options {
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(cache);
+    table.set_block_size(BLOCK_BYTES);
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&table);
+    options.set_compression_type(DBCompressionType::None);
+    match family {
+        Family::Log => log_options(&mut options, log_buffer_bytes),
+        Family::State1 => {
+            options.set_write_buffer_size(log_buffer_bytes / STATE_PART);
+            options.set_max_write_buffer_number(3);
+        }
+        Family::State => state_options(&mut options, log_buffer_bytes / STATE_PART),
+        Family::Meta => options.set_write_buffer_size(META_BUFFER_BYTES),
+    }
+    options
+}
+
+/// Entries are short-lived: most are purged before their memtable is flushed, and nearly all before a
+/// compaction would pay off.
+fn log_options(options: &mut Options, buffer_bytes: usize) {
+    options.set_write_buffer_size(buffer_bytes);
+    options.set_max_write_buffer_number(4);
+    options.set_compaction_style(DBCompactionStyle::Universal);
+    options.set_universal_compaction_options(&UniversalCompactOptions::default());
+    options.set_level_zero_file_num_compaction_trigger(8);
+    options.set_level_zero_slowdown_writes_trigger(40);
+    options.set_level_zero_stop_writes_trigger(64);
+}
+
+/// The engine flushes the memtable itself, which has `bytes` then. RocksDB does it only if the engine is late.
+fn state_options(options: &mut Options, bytes: usize) {
+    options.set_write_buffer_size(2 * bytes);
+    options.set_max_write_buffer_number(2);
+    // Small tables are written all the time. Merging each of them into all others would write the whole state again.
+    options.set_compaction_style(DBCompactionStyle::Universal);
+    options.set_universal_compaction_options(&UniversalCompactOptions::default());
+    options.set_level_zero_file_num_compaction_trigger(6);
+}

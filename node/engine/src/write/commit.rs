@@ -1,0 +1,399 @@
+//! The path of every write: queue, batch, sync, completion. Two threads share two roles. The thread with the
+//! *write* role puts everything that waits into one batch, and the thread with the *sync* role makes durable
+//! what has been written so far. So the next batch is built while the disk syncs. With a single write in
+//! flight, the same thread writes it, syncs it and notifies the caller.
+
+use crate::rocks::Rocks;
+use crate::write::flush::Flusher;
+use crate::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Write, WriteOp};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::planted::{self, Mistake, Plot};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::collections::VecDeque;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+const THREADS: usize = 2;
+/// Number of full batches that may be written while a sync runs.
+const BATCHES_AHEAD: usize = 4;
+
+pub(crate) struct Commit {
+    rocks: Arc<Rocks>,
+    flusher: Arc<Flusher>,
+    metrics: EngineMetrics,
+    durability: Durability,
+    batch_bytes_max: usize,
+    queue_bytes_max: usize,
+    fail_stop: FailStop,
+    state: Mutex<State>,
+    wake: Condvar,
+    /// Held while completions run, and taken before the sync role is released: this keeps their order.
+    completing: Mutex<()>,
+    queue_bytes: AtomicUsize,
+    durable: AtomicU64,
+    /// Sequence number of the last write with a completion. It is raised before the completion runs.
+    pub(crate) acknowledged: Arc<AtomicU64>,
+    room: tokio::sync::Notify,
+    pub(crate) faults: faults::Faults,
+}
+
+#[derive(Default)]
+struct State {
+    queue: VecDeque<Queued>,
+    /// Written, but not synced.
+    written: Written,
+    /// Since when a thread has had each role.
+    writing: Option<Instant>,
+    syncing: Option<Instant>,
+    /// Waiting threads that have not been woken.
+    idle: usize,
+    stopping: bool,
+    failed: bool,
+}
+
+struct Queued {
+    write: Write,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Written {
+    done: Vec<Completion>,
+    writes: usize,
+    bytes: usize,
+    sequence: u64,
+}
+
+enum Role {
+    Write(Vec<Write>, usize),
+    Sync(Written),
+}
+
+/// The error for writes that come too late.
+pub(crate) fn stopped() -> io::Error {
+    io::Error::new(io::ErrorKind::BrokenPipe, "the engine has stopped: the write was not done")
+}
+
+fn failed(cause: &str) -> io::Error {
+    io::Error::other(format!("the disk failed, and the outcome of the write is unknown: {cause}"))
+}
+
+impl Commit {
+    pub(crate) fn new(
+        options: &EngineOptions,
+        rocks: Arc<Rocks>,
+        flusher: Arc<Flusher>,
+        metrics: EngineMetrics,
+        durable: u64,
+    ) -> Commit {
+        Commit {
+            rocks,
+            flusher,
+            metrics,
+            durability: options.durability,
+            batch_bytes_max: options.batch_bytes_max,
+            queue_bytes_max: options.queue_bytes_max,
+            fail_stop: options.fail_stop.clone(),
+            state: Mutex::default(),
+            wake: Condvar::new(),
+            completing: Mutex::new(()),
+            queue_bytes: AtomicUsize::new(0),
+            durable: AtomicU64::new(durable),
+            acknowledged: Arc::default(),
+            room: tokio::sync::Notify::new(),
+            faults: faults::Faults::default(),
+        }
+    }
+
+    pub(crate) fn submit(&self, write: Write) {
+        let bytes = write.ops.iter().map(WriteOp::bytes).sum();
+        let mut state = self.state.lock();
+        if state.stopping || state.failed {
+            drop(state);
+            complete(write.done, || Err(stopped()));
+            return;
+        }
+        self.queue_bytes.fetch_add(bytes, Ordering::Relaxed);
+        state.queue.push_back(Queued { write, bytes });
+        self.wake_one(&mut state);
+    }
+
+    pub(crate) fn queue_bytes(&self) -> usize {
+        self.queue_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) async fn room(&self) {
+        loop {
+            let freed = self.room.notified();
+            if self.queue_bytes() < self.queue_bytes_max {
+                return;
+            }
+            freed.await;
+        }
+    }
+
+    /// Sequence number of the last operation that is known to be durable.
+    pub(crate) fn durable(&self) -> u64 {
+        self.durable.load(Ordering::Acquire)
+    }
+
+    /// How long the disk has been busy with the current write or sync.
+    pub(crate) fn busy_for(&self) -> Duration {
+        let state = self.state.lock();
+        let since = [state.writing, state.syncing].into_iter().flatten().min();
+        since.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
+    }
+
+    /// Refuses new writes; the threads end when the queue is empty.
+    pub(crate) fn stop(&self) {
+        self.state.lock().stopping = true;
+        self.wake.notify_all();
+    }
+
+    fn can_sync(&self, state: &State) -> bool {
+        state.syncing.is_none() && state.written.writes > 0
+    }
+
+    fn can_write(&self, state: &State) -> bool {
+        let ahead = state.written.bytes < BATCHES_AHEAD * self.batch_bytes_max;
+        state.writing.is_none() && !state.queue.is_empty() && ahead
+    }
+
+    /// Wakes a waiting thread when there is a role for it.
+    fn wake_one(&self, state: &mut MutexGuard<'_, State>) {
+        if state.idle > 0 && (self.can_sync(state) || self.can_write(state)) {
+            state.idle -= 1;
+            self.wake.notify_one();
+        }
+    }
+
+    /// Waits for a role. None: the engine stops.
+    fn next_role(&self) -> Option<Role> {
+        let mut state = self.state.lock();
+        loop {
+            if state.failed {
+                return None;
+            }
+            if let Some(role) = self.take_role(&mut state) {
+                self.wake_one(&mut state);
+                return Some(role);
+            }
+            if state.stopping {
+                return None;
+            }
+            state.idle += 1;
+            self.wake.wait(&mut state);
+        }
+    }
+
+    fn take_role(&self, state: &mut State) -> Option<Role> {
+        if self.can_sync(state) {
+            state.syncing = Some(clock::now());
+            return Some(Role::Sync(std::mem::take(&mut state.written)));
+        }
+        if self.can_write(state) {
+            state.writing = Some(clock::now());
+            let (batch, bytes) = self.take_batch(&mut state.queue);
+            return Some(Role::Write(batch, bytes));
+        }
+        None
+    }
+
+    fn take_batch(&self, queue: &mut VecDeque<Queued>) -> (Vec<Write>, usize) {
+        let mut bytes = 0;
+        let fits = |queued: &&Queued| {
+            let first = bytes == 0;
+            bytes += queued.bytes;
+            first || bytes <= self.batch_bytes_max
+        };
+        let count = queue.iter().take_while(fits).count();
+        let mut taken = 0;
+        let batch = queue.drain(..count).map(|queued| {
+            taken += queued.bytes;
+            queued.write
+        });
+        (batch.collect(), taken)
+    }
+
+    fn run(&self) {
+        while let Some(role) = self.next_role() {
+            match role {
+                Role::Write(batch, bytes) => self.write(batch, bytes),
+                Role::Sync(written) => self.sync(written),
+            }
+        }
+    }
+
+    fn write(&self, batch: Vec<Write>, bytes: usize) {
+        let timer = self.metrics.write_seconds.start_timer();
+        let result = self.write_batch(&batch, bytes);
+        timer.observe_duration();
+        let writes = batch.len();
+        let mut done: Vec<_> = batch.into_iter().filter_map(|write| write.done).collect();
+        let sequence = match result {
+            Ok(sequence) => sequence,
+            Err(cause) => return self.fail(&format!("write of {bytes} bytes: {cause}"), done),
+        };
+        self.metrics.writes.inc_by(writes as u64);
+        if self.durability == Durability::Os && !done.is_empty() {
+            self.acknowledged.fetch_max(sequence, Ordering::Release);
+        }
+        if self.durability == Durability::Os || planted::has(Mistake::SyncSkipped) {
+            done.drain(..).for_each(|done| done(Ok(())));
+        }
+        let mut state = self.state.lock();
+        state.writing = None;
+        if state.failed {
+            // No thread will sync any more.
+            drop(state);
+            return self.fail("an earlier write or sync failed", done);
+        }
+        let written = &mut state.written;
+        written.done.append(&mut done);
+        written.writes += writes;
+        written.bytes += bytes;
+        written.sequence = sequence;
+    }
+
+    /// Returns the sequence number of the last operation.
+    fn write_batch(&self, batch: &[Write], bytes: usize) -> io::Result<u64> {
+        self.faults.write()?;
+        let size = self.rocks.write(batch, bytes)?;
+        self.metrics.wal_bytes.inc_by(size as u64);
+        if batch.iter().flat_map(|write| &write.ops).any(is_purge) {
+            self.flusher.purged();
+        }
+        let sequence = self.rocks.latest_sequence(Family::Log);
+        match self.durability {
+            Durability::Fsync => Ok(sequence),
+            Durability::Os => self.rocks.flush_log(false).map(|()| sequence),
+        }
+    }
+
+    fn sync(&self, written: Written) {
+        let timer = self.metrics.sync_seconds.start_timer();
+        let result = self.sync_log();
+        timer.observe_duration();
+        if let Err(cause) = result {
+            return self.fail(&format!("sync of the write-ahead log: {cause}"), written.done);
+        }
+        self.metrics.sync_bytes.observe(written.bytes as f64);
+        self.metrics.sync_writes.observe(written.writes as f64);
+        if !planted::has(Mistake::SyncSkipped) {
+            self.durable.store(written.sequence, Ordering::Release);
+        }
+        if !written.done.is_empty() {
+            self.acknowledged.fetch_max(written.sequence, Ordering::Release);
+        }
+        let in_order = self.completing.lock();
+        self.end_sync();
+        written.done.into_iter().for_each(|done| done(Ok(())));
+        drop(in_order);
+        self.release(written.bytes);
+    }
+
+    fn sync_log(&self) -> io::Result<()> {
+        self.faults.sync()?;
+        if planted::has(Mistake::SyncSkipped) {
+            return Ok(());
+        }
+        self.rocks.flush_log(true)
+    }
+
+    /// The other thread may sync while this one is still notifying callers.
+    fn end_sync(&self) {
+        let mut state = self.state.lock();
+        state.syncing = None;
+        self.wake_one(&mut state);
+    }
+
+    fn release(&self, bytes: usize) {
+        let before = self.queue_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.metrics.queue_bytes.set(before.saturating_sub(bytes) as i64);
+        self.room.notify_waiters();
+    }
+
+    /// The disk can no longer be trusted. The sync must not be repeated: what it failed to write may be gone
+    /// from the page cache.
+    pub(crate) fn fail(&self, cause: &str, done: Vec<Completion>) {
+        let mut state = self.state.lock();
+        let first = !std::mem::replace(&mut state.failed, true);
+        let queue = std::mem::take(&mut state.queue);
+        let written = std::mem::take(&mut state.written);
+        drop(state);
+        if first {
+            (self.fail_stop)(cause);
+        }
+        // Reached only if the hook lets the process continue.
+        self.wake.notify_all();
+        let queued = queue.into_iter().filter_map(|queued| queued.write.done);
+        for done in done.into_iter().chain(written.done).chain(queued) {
+            done(Err(failed(cause)));
+        }
+        self.queue_bytes.store(0, Ordering::Relaxed);
+        self.room.notify_waiters();
+    }
+}
+
+fn is_purge(op: &WriteOp) -> bool {
+    matches!(op, WriteOp::DeleteRange { family: Family::Log, .. })
+}
+
+fn complete(done: Option<Completion>, result: impl FnOnce() -> io::Result<()>) {
+    if let Some(done) = done {
+        done(result());
+    }
+}
+
+/// Starts the threads.
+pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<JoinHandle<()>> {
+    let one = |number| {
+        let (commit, plot) = (commit.clone(), Plot::here());
+        let run = move || {
+            plot.enter();
+            if catch_unwind(AssertUnwindSafe(|| commit.run())).is_err() {
+                commit.fail("a thread of the engine panicked", Vec::new());
+            }
+        };
+        let thread = std::thread::Builder::new().name(format!("engine-{number}"));
+        thread.spawn(run).expect("the operating system starts a thread at the start of the node")
+    };
+    (0..THREADS).map(one).collect()
+}
+
+pub(crate) mod faults {
+    //! Disks that fail when a test says so.
+
+    use dtkv_node_base::planted::ENABLED;
+    use std::io;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    #[derive(Default)]
+    pub(crate) struct Faults {
+        pub(crate) fail_write: AtomicBool,
+        pub(crate) fail_sync: AtomicBool,
+        pub(crate) hold_sync: AtomicBool,
+    }
+
+    impl Faults {
+        pub(crate) fn write(&self) -> io::Result<()> {
+            check(&self.fail_write)
+        }
+
+        pub(crate) fn sync(&self) -> io::Result<()> {
+            while ENABLED && self.hold_sync.load(Ordering::SeqCst) {
+                std::thread::sleep(std::time::Duration::from_millis(1));
+            }
+            check(&self.fail_sync)
+        }
+    }
+
+    fn check(fault: &AtomicBool) -> io::Result<()> {
+        if ENABLED && fault.load(Ordering::SeqCst) { Err(io::Error::other("injected")) } else { Ok(()) }
+    }
+}

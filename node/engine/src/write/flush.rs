@@ -1,0 +1,68 @@
+//! Flushes the memtable of the log right after a purge, when the least of its content is still needed.
+//!
+//! RocksDB blocks the caller until there is room for another table, which takes seconds on a slow disk. So a
+//! separate thread flushes, and no write waits for it.
+
+use crate::rocks::Rocks;
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+pub(crate) struct Flusher {
+    rocks: Arc<Rocks>,
+    state: Mutex<State>,
+    wake: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    has_purged: bool,
+    stopping: bool,
+}
+
+impl Flusher {
+    pub(crate) fn new(rocks: Arc<Rocks>) -> Flusher {
+        Flusher { rocks, state: Mutex::default(), wake: Condvar::new() }
+    }
+
+    /// Notes that entries were purged from the log.
+    pub(crate) fn purged(&self) {
+        self.state.lock().has_purged = true;
+        self.wake.notify_one();
+    }
+
+    /// Ends the thread.
+    pub(crate) fn stop(&self) {
+        self.state.lock().stopping = true;
+        self.wake.notify_one();
+    }
+
+    fn run(&self) {
+        while self.wait() {
+            // RocksDB often refuses to flush now, and the next purge tries again. If the disk is broken,
+            // writes notice it.
+            if let Err(refusal) = self.rocks.flush_purged_log() {
+                tracing::info!(%refusal, "cannot flush the memtable of the log now");
+            }
+        }
+    }
+
+    /// Waits for the next purge. False: the engine stops.
+    fn wait(&self) -> bool {
+        let mut state = self.state.lock();
+        while !state.has_purged && !state.stopping {
+            self.wake.wait(&mut state);
+        }
+        state.has_purged = false;
+        !state.stopping
+    }
+}
+
+/// Starts the thread.
+pub(crate) fn spawn(flusher: &Arc<Flusher>) -> JoinHandle<()> {
+    let flusher = flusher.clone();
+    let thread = std::thread::Builder::new().name("engine-flush".into());
+    thread
+        .spawn(move || flusher.run())
+        .expect("the operating system starts a thread at the start of the node")
+}

@@ -1,0 +1,151 @@
+//! Brings the state of the groups to the disk. It has no write-ahead log, so it is durable only when it is in table
+//! files, and until then the log of its group must stay. Nobody waits for that, except at the end of a snapshot.
+
+use crate::EngineOptions;
+use crate::rocks::Rocks;
+use crate::rocks::tuning::STATE_PART;
+use crate::write::commit::{self, Commit};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::Family;
+use parking_lot::{Condvar, Mutex};
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// How often the thread looks whether there is enough to write.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// A point in the order of all writes of state. It is durable if [`super::Engine::settled`] has reached it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Mark(pub(crate) u64);
+
+pub(crate) struct Settler {
+    rocks: Arc<Rocks>,
+    /// The memtable is flushed when it has this many bytes, or when the log has grown by as many: most of a log that is
+    /// purged soon is never written to a table file.
+    bytes: u64,
+    /// ... or after this time.
+    interval: Duration,
+    state: Mutex<State>,
+    wake: Condvar,
+    progress: watch::Sender<Progress>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Since when there is something to flush.
+    written: Option<Instant>,
+    /// Whether somebody waits.
+    is_wanted: bool,
+    stopping: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    settled: Mark,
+    has_ended: bool,
+}
+
+impl Settler {
+    pub(crate) fn new(options: &EngineOptions, rocks: Arc<Rocks>) -> Settler {
+        let settled = Mark(rocks.latest_sequence(Family::State));
+        Settler {
+            rocks,
+            bytes: (options.write_buffer_bytes / STATE_PART) as u64,
+            interval: options.settle_interval,
+            state: Mutex::default(),
+            wake: Condvar::new(),
+            progress: watch::Sender::new(Progress { settled, has_ended: false }),
+        }
+    }
+
+    /// Notes that state was written.
+    pub(crate) fn written(&self) {
+        let mut state = self.state.lock();
+        if state.written.is_none() {
+            state.written = Some(clock::now());
+            self.wake.notify_one();
+        }
+    }
+
+    /// Everything up to this mark is durable.
+    pub(crate) fn settled(&self) -> Mark {
+        self.progress.borrow().settled
+    }
+
+    /// Makes everything up to this mark durable at once.
+    pub(crate) async fn settle(&self, mark: Mark) -> io::Result<()> {
+        let mut progress = self.progress.subscribe();
+        if progress.borrow().settled < mark {
+            self.state.lock().is_wanted = true;
+            self.wake.notify_one();
+        }
+        let progress = progress.wait_for(|progress| progress.settled >= mark || progress.has_ended).await;
+        if progress.is_ok_and(|progress| progress.settled >= mark) { Ok(()) } else { Err(commit::stopped()) }
+    }
+
+    /// Ends the thread after a last flush, so that the next start has little to do.
+    pub(crate) fn stop(&self) {
+        self.state.lock().stopping = true;
+        self.wake.notify_one();
+    }
+
+    fn run(&self) -> io::Result<()> {
+        let mut logged = 0;
+        loop {
+            let (has_news, stopping) = self.wait(logged)?;
+            if has_news {
+                logged = self.rocks.logged_bytes();
+                let settled = Mark(self.rocks.latest_sequence(Family::State));
+                self.rocks.flush_state()?;
+                self.progress.send_modify(|progress| progress.settled = settled);
+            }
+            if stopping {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits until there is enough to flush, or the engine stops. Returns whether there is anything, and whether it
+    /// stops.
+    fn wait(&self, logged: u64) -> io::Result<(bool, bool)> {
+        let mut state = self.state.lock();
+        loop {
+            let has_news = state.written.is_some();
+            let is_due = match state.written {
+                Some(since) => {
+                    state.is_wanted
+                        || since.elapsed() >= self.interval
+                        || self.rocks.logged_bytes() - logged >= self.bytes
+                        || self.rocks.unflushed_state_bytes()? >= self.bytes
+                }
+                None => false,
+            };
+            if is_due || state.stopping {
+                // Whatever is written from now on may miss this flush.
+                (state.written, state.is_wanted) = (None, false);
+                return Ok((has_news, state.stopping));
+            }
+            if has_news {
+                self.wake.wait_for(&mut state, LOOK_EVERY.min(self.interval));
+            } else {
+                self.wake.wait(&mut state);
+            }
+        }
+    }
+}
+
+/// Starts the thread.
+pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>) -> JoinHandle<()> {
+    let (settler, commit) = (settler.clone(), commit.clone());
+    let run = move || {
+        if let Err(cause) = settler.run() {
+            commit.fail(&format!("flush of the state: {cause}"), Vec::new());
+        }
+        settler.progress.send_modify(|progress| progress.has_ended = true);
+    };
+    let thread = std::thread::Builder::new().name("engine-settle".into());
+    thread.spawn(run).expect("the operating system starts a thread at the start of the node")
+}

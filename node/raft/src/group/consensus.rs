@@ -1,0 +1,10 @@
+//! Runs openraft: its types and runtime, its connections to the network and the state machine, and membership changes.
+
+pub mod fatal;
+pub mod inbound;
+pub mod membership;
+pub mod network;
+pub mod raft_handle;
+pub mod runtime;
+pub mod state_machine;
+pub mod types;

@@ -1,0 +1,427 @@
+//! The answering half of a group's network: passes the requests of peers to openraft.
+
+use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::types::{
+    Entry, LogId, TypeConfig, Vote, entry_from_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
+};
+use crate::group::integrity::rollback_guard::Standing;
+use crate::group::leader::leader_view::Heard;
+use crate::group::leader::quorum_clock::QuorumClock;
+use crate::group::leader::vote_hold::Promise;
+use crate::group::storage::snapshot::SnapshotHandle;
+use bytes::Bytes;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::ReplySender;
+use futures::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver;
+use openraft::entry::RaftEntry;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+};
+use openraft::storage::RaftStateMachine;
+use parking_lot::Mutex;
+use prost::Message;
+use std::collections::VecDeque;
+use std::fmt;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// Maximum append requests waiting for this replica. A peer sends no more than the limits of its append
+/// session.
+const QUEUE_REQUESTS_MAX: usize = 256;
+const QUEUE_BYTES_MAX: usize = 32 << 20;
+/// Maximum append requests inside openraft.
+const PIPELINE: usize = 64;
+/// After this many answers, the worker yields to other tasks.
+const ANSWERS_PER_TURN: usize = 128;
+/// Operations up to this size are copied out of the batch in which they arrived. Otherwise the log's cache
+/// would keep the whole batch, with the entries of all groups, in memory.
+const COPY_BYTES_MAX: usize = 16 << 10;
+
+/// Receives the messages of one group. Cheap to clone.
+pub struct GroupInbound<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    inner: Arc<Inner<SM>>,
+}
+
+struct Inner<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    group: GroupId,
+    generation: u64,
+    raft: Arc<Core<SM>>,
+    promise: Arc<Promise>,
+    heard: Arc<Heard>,
+    quorum: Arc<QuorumClock>,
+    standing: Arc<Standing>,
+    queue: Mutex<Queue>,
+}
+
+/// Append requests in the order of arrival.
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Request>,
+    bytes: usize,
+    /// A worker runs exactly while there are requests.
+    running: bool,
+    worker: Option<Waker>,
+}
+
+struct Request {
+    append: pb::AppendRequest,
+    bytes: usize,
+    call: u64,
+    reply: ReplySender,
+}
+
+impl<SM> Clone for GroupInbound<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    fn clone(&self) -> Self {
+        GroupInbound { inner: self.inner.clone() }
+    }
+}
+
+impl<SM> fmt::Debug for GroupInbound<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "GroupInbound({})", self.inner.group)
+    }
+}
+
+impl<SM> GroupInbound<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    /// Receives messages for `raft`, the replica of this generation of the group, and notes in `heard` what
+    /// its leader reports. Candidates get no vote that `promise` forbids, and none while the group has a leader.
+    pub fn new(
+        raft: Arc<Core<SM>>,
+        group: GroupId,
+        generation: u64,
+        promise: Arc<Promise>,
+        heard: Arc<Heard>,
+        quorum: Arc<QuorumClock>,
+        standing: Arc<Standing>,
+    ) -> Self {
+        let queue = Mutex::default();
+        let inner = Inner { group, generation, raft, promise, heard, quorum, standing, queue };
+        GroupInbound { inner: Arc::new(inner) }
+    }
+
+    /// Handles a message without blocking. Must be called on a tokio runtime. The caller handles parking;
+    /// such messages are refused here.
+    pub fn message(&self, _from: NodeId, message: pb::Message, reply: ReplySender) {
+        let call = message.call;
+        match message.body {
+            Some(Body::Append(append)) if reply.lane() == pb::Lane::Append => {
+                self.append(append, call, reply)
+            }
+            Some(Body::Append(append)) => self.answer(call, reply, |inner| inner.heartbeat(append)),
+            Some(Body::Vote(vote)) => self.answer(call, reply, |inner| inner.vote(vote)),
+            Some(Body::PreVote(vote)) => self.answer(call, reply, |inner| inner.pre_vote(vote)),
+            Some(Body::Transfer(request)) => self.answer(call, reply, |inner| inner.transfer(request)),
+            _ => {
+                let refusal = Body::Refused("a replica does not answer this kind of message".into());
+                reply.send(self.inner.message(call, refusal));
+            }
+        }
+    }
+
+    /// Answers a rare request on a task of its own.
+    fn answer<F>(&self, call: u64, reply: ReplySender, ask: impl FnOnce(Arc<Inner<SM>>) -> F)
+    where
+        F: Future<Output = Result<Body, Refusal>> + Send + 'static,
+    {
+        let inner = self.inner.clone();
+        let answer = ask(inner.clone());
+        tokio::spawn(async move {
+            let body = answer.await.unwrap_or_else(|refusal| Body::Refused(refusal.0));
+            reply.send(inner.message(call, body));
+        });
+    }
+
+    fn append(&self, append: pb::AppendRequest, call: u64, reply: ReplySender) {
+        let bytes = append.encoded_len();
+        let start = {
+            let mut queue = self.inner.queue.lock();
+            if queue.waiting.len() >= QUEUE_REQUESTS_MAX || queue.bytes >= QUEUE_BYTES_MAX {
+                drop(queue);
+                let refusal = Body::Refused("too many append requests wait for this replica".into());
+                return reply.send(self.inner.message(call, refusal));
+            }
+            queue.waiting.push_back(Request { append, bytes, call, reply });
+            queue.bytes += bytes;
+            if let Some(worker) = queue.worker.take() {
+                worker.wake();
+            }
+            !std::mem::replace(&mut queue.running, true)
+        };
+        if start {
+            let inner = self.inner.clone();
+            // openraft receives requests in the order of their first polls. So the runtime's budget must not
+            // stop the worker half way; the worker yields by itself.
+            tokio::spawn(tokio::task::unconstrained(async move {
+                let mut worker = Worker { inner, pipeline: VecDeque::new() };
+                poll_fn(|cx| worker.poll(cx)).await;
+            }));
+        }
+    }
+}
+
+/// Why a request was refused.
+struct Refusal(String);
+
+impl<E: std::error::Error> From<E> for Refusal {
+    fn from(error: E) -> Self {
+        Refusal(error.to_string())
+    }
+}
+
+fn missing(what: &str) -> Refusal {
+    Refusal(format!("the message has no {what}"))
+}
+
+/// Feeds append requests to openraft, in order and several at a time. It keeps no state between requests,
+/// because each one carries everything that openraft needs to check it. So new sessions, broken connections
+/// and changes of leader need no bookkeeping here.
+struct Worker<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    inner: Arc<Inner<SM>>,
+    pipeline: VecDeque<Step>,
+}
+
+/// A request inside openraft. Its answer is sent after the answers of all requests before it.
+enum Step {
+    Asked(BoxFuture<'static, Answer>),
+    Answered(Answer),
+}
+
+struct Answer {
+    message: pb::Message,
+    reply: ReplySender,
+}
+
+impl<SM> Worker<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    /// Completes when there is nothing left to do.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        for _ in 0..ANSWERS_PER_TURN {
+            if self.feed(cx) {
+                return Poll::Ready(());
+            }
+            let answer = match self.pipeline.pop_front() {
+                None => return Poll::Pending,
+                Some(Step::Answered(answer)) => answer,
+                Some(Step::Asked(mut asked)) => match asked.as_mut().poll(cx) {
+                    Poll::Ready(answer) => answer,
+                    Poll::Pending => {
+                        self.pipeline.push_front(Step::Asked(asked));
+                        return Poll::Pending;
+                    }
+                },
+            };
+            answer.reply.send(answer.message);
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    /// Fills the pipeline; the first poll of a request passes it to openraft. Returns true when everything is
+    /// done.
+    fn feed(&mut self, cx: &mut Context<'_>) -> bool {
+        while self.pipeline.len() < PIPELINE {
+            let Some(request) = self.next(cx) else { break };
+            let mut asked: BoxFuture<'static, Answer> = Box::pin(self.inner.clone().serve(request));
+            self.pipeline.push_back(match asked.as_mut().poll(cx) {
+                Poll::Ready(answer) => Step::Answered(answer),
+                Poll::Pending => Step::Asked(asked),
+            });
+        }
+        self.pipeline.is_empty() && !self.inner.queue.lock().running
+    }
+
+    fn next(&self, cx: &Context<'_>) -> Option<Request> {
+        let mut queue = self.inner.queue.lock();
+        let request = queue.waiting.pop_front();
+        match &request {
+            Some(request) => queue.bytes -= request.bytes,
+            None if self.pipeline.is_empty() => queue.running = false,
+            None => queue.worker = Some(cx.waker().clone()),
+        }
+        request
+    }
+}
+
+impl<SM> Inner<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    fn message(&self, call: u64, body: Body) -> pb::Message {
+        pb::Message { group_id: self.group.0, generation: self.generation, call, body: Some(body) }
+    }
+
+    async fn serve(self: Arc<Self>, request: Request) -> Answer {
+        let Request { append, call, reply, .. } = request;
+        let answer = self.append(append).await;
+        let body = answer.map_or_else(|refusal| Body::Refused(refusal.0), Body::AppendReply);
+        Answer { message: self.message(call, body), reply }
+    }
+
+    async fn append(&self, append: pb::AppendRequest) -> Result<pb::AppendReply, Refusal> {
+        let lease = (append.lease_ms > 0).then(|| Duration::from_millis(append.lease_ms.into()));
+        let rpc = append_from_pb(append)?;
+        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
+        let leader = rpc.vote.leader_id.voted_for;
+        let answer = self.promise.keep(lease, self.raft.get().append_entries(rpc)).await?;
+        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            self.heard.note_leader(leader);
+        }
+        Ok(pb::AppendReply { gone_back: self.standing.has_gone_back(), ..append_reply(&answer, last) })
+    }
+
+    async fn heartbeat(self: Arc<Self>, append: pb::AppendRequest) -> Result<Body, Refusal> {
+        let progress = append.progress;
+        let reply = self.append(append).await?;
+        if let Some(progress) = progress {
+            self.heard.note_progress(progress);
+        }
+        Ok(Body::AppendReply(pb::AppendReply { clock_ms: Some(self.heard.clock_ms()), ..reply }))
+    }
+
+    /// The leader of the group, if it is not the one who asks for votes.
+    fn other_leader(&self, candidate: NodeId) -> Option<NodeId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let leader = metrics.current_leader.filter(|leader| *leader != candidate)?;
+        let leads = match leader == metrics.id {
+            true => self.quorum.allows_lease(metrics.vote.leader_id.term),
+            false => self.heard.leader() == Some(leader),
+        };
+        leads.then_some(leader)
+    }
+
+    /// Refuses a candidate while the group has a leader. If it is this replica, the candidate hears it now: it may have
+    /// been restarted, and leaders send no heartbeats of their own accord.
+    async fn refuse_beside_leader(&self, candidate: NodeId) -> Result<Option<Body>, Refusal> {
+        let Some(leader) = self.other_leader(candidate) else { return Ok(None) };
+        if leader == self.raft.node_id() {
+            self.raft.get().trigger().heartbeat().await?;
+            self.raft.get().trigger().reset_backoff([candidate]).await?;
+        }
+        Ok(Some(self.own_vote(false)))
+    }
+
+    fn own_vote(&self, granted: bool) -> Body {
+        let vote = self.raft.server_metrics().borrow_watched().vote;
+        vote_reply(&vote, self.last_log_id().as_ref(), granted)
+    }
+
+    fn last_log_id(&self) -> Option<LogId> {
+        self.raft.data_metrics().borrow_watched().last_log
+    }
+
+    async fn vote(self: Arc<Self>, request: pb::VoteRequest) -> Result<Body, Refusal> {
+        let mut rpc = vote_request(&request)?;
+        let answer = if rpc.leadership_transfer {
+            self.raft.get().vote(rpc).await?
+        } else {
+            if let Some(refused) = self.refuse_beside_leader(rpc.vote.leader_id.voted_for).await? {
+                return Ok(refused);
+            }
+            // The promise replaces openraft's own rule, which this flag switches off.
+            rpc.leadership_transfer = true;
+            self.promise.vote(self.raft.get().vote(rpc)).await?
+        };
+        Ok(vote_reply(&answer.vote, answer.last_log_id.as_ref(), answer.vote_granted))
+    }
+
+    /// Whether this replica would vote for the candidate. Changes nothing.
+    async fn pre_vote(self: Arc<Self>, request: pb::VoteRequest) -> Result<Body, Refusal> {
+        let rpc = vote_request(&request)?;
+        let (candidate, term) = (rpc.vote.leader_id.voted_for, rpc.vote.leader_id.term);
+        if let Some(refused) = self.refuse_beside_leader(candidate).await? {
+            return Ok(refused);
+        }
+        let own = self.raft.server_metrics().borrow_watched().vote.leader_id;
+        let is_free = term > own.term || (term == own.term && own.voted_for == candidate);
+        Ok(self.own_vote(is_free && rpc.last_log_id >= self.last_log_id()))
+    }
+
+    async fn transfer(self: Arc<Self>, request: pb::TransferRequest) -> Result<Body, Refusal> {
+        let from_leader = vote_from_pb(request.from_leader.as_ref().ok_or_else(|| missing("vote"))?);
+        let last_log_id = request.last_log_id.as_ref().map(log_id_from_pb);
+        let request = TransferLeaderRequest::new(from_leader, NodeId(request.to_node_id), last_log_id);
+        let (accepted, vote) = match self.raft.get().handle_transfer_leader(request).await? {
+            Ok(()) => (true, None),
+            Err(TransferLeaderError::VoteChanged { actual, .. }) => (false, Some(vote_to_pb(&actual))),
+            Err(TransferLeaderError::LogNotFlushed { .. }) => (false, None),
+        };
+        Ok(Body::TransferReply(pb::TransferReply { accepted, vote }))
+    }
+}
+
+fn append_from_pb(append: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Refusal> {
+    let entries = append.entries.into_iter().map(entry).collect::<Result<Vec<Entry>, _>>()?;
+    Ok(AppendEntriesRequest {
+        vote: vote_from_pb(append.vote.as_ref().ok_or_else(|| missing("vote"))?),
+        prev_log_id: append.prev_log_id.as_ref().map(log_id_from_pb),
+        leader_commit: append.leader_commit.as_ref().map(log_id_from_pb),
+        entries,
+    })
+}
+
+fn entry(mut entry: pb::Entry) -> std::io::Result<Entry> {
+    if let Some(pb::entry::Payload::Commands(commands)) = &mut entry.payload
+        && commands.ops.len() <= COPY_BYTES_MAX
+    {
+        commands.ops = Bytes::copy_from_slice(&commands.ops);
+    }
+    entry_from_pb(entry)
+}
+
+fn append_reply(answer: &AppendEntriesResponse<TypeConfig>, last: Option<LogId>) -> pb::AppendReply {
+    use pb::append_reply::Kind;
+    let (kind, log_id, vote) = match answer {
+        AppendEntriesResponse::Success => (Kind::Accepted, last, None),
+        AppendEntriesResponse::PartialSuccess(matching) => (Kind::Accepted, *matching, None),
+        AppendEntriesResponse::Conflict => (Kind::Conflict, None, None),
+        AppendEntriesResponse::HigherVote(vote) => (Kind::HigherVote, None, Some(vote_to_pb(vote))),
+    };
+    pb::AppendReply {
+        kind: kind.into(),
+        log_id: log_id.as_ref().map(log_id_to_pb),
+        vote,
+        ..pb::AppendReply::default()
+    }
+}
+
+fn vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Refusal> {
+    Ok(VoteRequest {
+        vote: vote_from_pb(request.vote.as_ref().ok_or_else(|| missing("vote"))?),
+        last_log_id: request.last_log_id.as_ref().map(log_id_from_pb),
+        leadership_transfer: request.leader_transfer,
+    })
+}
+
+fn vote_reply(vote: &Vote, last_log_id: Option<&LogId>, granted: bool) -> Body {
+    Body::VoteReply(pb::VoteReply {
+        vote: Some(vote_to_pb(vote)),
+        last_log_id: last_log_id.map(log_id_to_pb),
+        granted,
+    })
+}

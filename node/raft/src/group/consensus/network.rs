@@ -1,0 +1,305 @@
+//! The asking half of a group's network: sends openraft's requests as messages of the transport.
+
+mod appends;
+
+use crate::group::consensus::types::{
+    self, SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
+};
+use crate::group::leader::leader_view::Heard;
+use crate::group::leader::quorum_clock::QuorumClock;
+use crate::group::storage::catch_up::CatchUp;
+use crate::group::storage::snapshot::SnapshotHandle;
+use appends::{AppendStream, Sent, append_result, append_to_pb};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::Transport;
+use futures::{Stream, StreamExt};
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
+use openraft::network::{Backoff, RPCOption, RPCTypes};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::SnapshotOf;
+use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+type RpcError = RPCError<TypeConfig>;
+
+/// Creates the network clients of one group.
+#[derive(Clone, Debug)]
+pub struct GroupNetwork {
+    transport: Transport,
+    group: GroupId,
+    generation: u64,
+    me: NodeId,
+    quorum: Arc<QuorumClock>,
+    heard: Arc<Heard>,
+    catch_up: Arc<CatchUp>,
+    lease_ms: u32,
+}
+
+impl GroupNetwork {
+    /// The network of this generation of `group` on this node. It notes in `quorum` which replicas accepted
+    /// requests, and sends followers the progress in `heard` and how long its leases are.
+    pub fn new(
+        transport: Transport,
+        group: GroupId,
+        generation: u64,
+        quorum: Arc<QuorumClock>,
+        heard: Arc<Heard>,
+        catch_up: Arc<CatchUp>,
+        lease: Duration,
+    ) -> GroupNetwork {
+        let (me, lease_ms) = (transport.identity().node, lease.as_millis() as u32);
+        GroupNetwork { transport, group, generation, me, quorum, heard, catch_up, lease_ms }
+    }
+
+    fn client(&self, target: NodeId, appends: Appends) -> NetworkClient {
+        NetworkClient { network: self.clone(), target, appends, shown: Mutex::default() }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
+    type Network = NetworkClient;
+
+    async fn new_client(&mut self, target: NodeId, _node: &EmptyNode) -> NetworkClient {
+        self.client(target, Appends::Pipelined)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: NodeId, _node: &EmptyNode) -> NetworkClient {
+        self.client(target, Appends::Heartbeats)
+    }
+}
+
+/// How append requests are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Appends {
+    /// In sessions on the append lane.
+    Pipelined,
+    /// One by one on the control lane, where they do not wait behind entries of other groups.
+    Heartbeats,
+}
+
+/// Sends requests to one replica of the group.
+#[derive(Debug)]
+pub struct NetworkClient {
+    network: GroupNetwork,
+    target: NodeId,
+    appends: Appends,
+    /// The reading of the replica's clock in its last answer, and when this answer arrived.
+    shown: Mutex<Option<(u64, Instant)>>,
+}
+
+impl NetworkClient {
+    async fn ask(&self, action: RPCTypes, body: Body, patience: Duration) -> Result<Body, RpcError> {
+        let GroupNetwork { transport, group, generation, .. } = &self.network;
+        let message = pb::Message { group_id: group.0, generation: *generation, call: 0, body: Some(body) };
+        let answer = transport.call_within(patience, self.target, pb::Lane::Control, message).await;
+        let answer = answer.map_err(|failure| self.error(action, patience, &failure))?;
+        answer.body.ok_or_else(|| protocol_error("a request"))
+    }
+
+    fn error(&self, action: RPCTypes, patience: Duration, failure: &Failure) -> RpcError {
+        if failure.reason == Reason::Timeout {
+            return self.timeout(action, patience);
+        }
+        RPCError::Unreachable(Unreachable::from_string(failure))
+    }
+
+    fn timeout(&self, action: RPCTypes, timeout: Duration) -> RpcError {
+        RPCError::Timeout(Timeout { action, id: self.network.me, target: self.target, timeout })
+    }
+
+    async fn ask_vote(
+        &self,
+        body: impl FnOnce(pb::VoteRequest) -> Body,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let request = pb::VoteRequest {
+            vote: Some(vote_to_pb(&rpc.vote)),
+            last_log_id: rpc.last_log_id.as_ref().map(log_id_to_pb),
+            leader_transfer: rpc.leadership_transfer,
+        };
+        match self.ask(RPCTypes::Vote, body(request), option.soft_ttl()).await? {
+            Body::VoteReply(reply) => Ok(VoteResponse {
+                vote: vote_of(reply.vote.as_ref())?,
+                vote_granted: reply.granted,
+                last_log_id: reply.last_log_id.as_ref().map(log_id_from_pb),
+            }),
+            _ => Err(protocol_error("a vote request")),
+        }
+    }
+
+    async fn append_once(
+        &self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+        let sent = Sent::of(&rpc, false);
+        let shown = *self.shown.lock();
+        let progress = shown.and_then(|(clock_ms, at)| self.network.heard.progress_for(clock_ms, at));
+        let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, self.network.lease_ms) });
+        match self.ask(RPCTypes::AppendEntries, body, option.soft_ttl()).await? {
+            Body::AppendReply(reply) => {
+                *self.shown.lock() = reply.clock_ms.map(|clock_ms| (clock_ms, clock::now()));
+                self.append_result(&sent, &reply)
+            }
+            _ => Err(protocol_error("an append request")),
+        }
+    }
+
+    fn append_result(
+        &self,
+        sent: &Sent,
+        reply: &pb::AppendReply,
+    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+        let result = append_result(sent, reply)?;
+        if result.is_ok() && !reply.gone_back {
+            self.network.quorum.note(self.target, sent.term, sent.at, sent.told);
+        }
+        Ok(result)
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for NetworkClient {
+    type SnapshotData = SnapshotHandle;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        self.append_once(rpc, &option).await.map(AppendEntriesResponse::from)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let client = &*self;
+        Box::pin(async move {
+            let answers: BoxStream<'s, _> = match client.appends {
+                Appends::Pipelined => Box::pin(AppendStream::open(client, input, &option).await?),
+                Appends::Heartbeats => Box::pin(input.then(move |rpc| {
+                    let option = option.clone();
+                    async move { client.append_once(rpc, &option).await }
+                })),
+            };
+            Ok(answers)
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.ask_vote(Body::Vote, rpc, option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.ask_vote(Body::PreVote, rpc, option).await
+    }
+
+    /// Ignores the timeout in `option`, because a snapshot may take long. The transport watches its progress.
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, SnapshotHandle>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let SnapshotHandle::Outgoing(records) = snapshot.snapshot else {
+            let text = format!("{:?} contains no records to send", snapshot.snapshot);
+            return Err(StreamingError::Unreachable(Unreachable::from_string(text)));
+        };
+        let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
+        let _sending = self.network.catch_up.sending(self.target, index);
+        let header = snapshot_header(self.network.group, self.network.generation, &snapshot.meta);
+        let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), ..header };
+        let sending = self.network.transport.send_snapshot(self.target, header, records);
+        let reply = tokio::select! {
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            reply = sending => reply,
+        };
+        let reply = reply.map_err(|f| StreamingError::Unreachable(Unreachable::from_string(f)))?;
+        Ok(SnapshotResponse::new(vote_of(reply.vote.as_ref()).map_err(StreamingError::from)?))
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        // Every offer of leadership passes here before a node can act on it.
+        self.network.quorum.note_offer(req.from_leader().leader_id.term);
+        let body = Body::Transfer(pb::TransferRequest {
+            from_leader: Some(vote_to_pb(req.from_leader())),
+            to_node_id: req.to_node_id().0,
+            last_log_id: req.last_log_id().map(log_id_to_pb),
+        });
+        match self.ask(RPCTypes::TransferLeader, body, option.soft_ttl()).await? {
+            Body::TransferReply(pb::TransferReply { accepted: true, .. }) => Ok(Ok(())),
+            Body::TransferReply(pb::TransferReply { vote: Some(vote), .. }) => {
+                let (expected, actual) = (*req.from_leader(), vote_from_pb(&vote));
+                Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
+            }
+            Body::TransferReply(_) => {
+                let expected = req.last_log_id().cloned();
+                Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))
+            }
+            _ => Err(protocol_error("a transfer request")),
+        }
+    }
+
+    /// While a peer is down, the transport fails immediately and reconnects by itself. The leader ends the wait when
+    /// the node is back, so thousands of groups need not try often.
+    fn backoff(&self) -> Option<Backoff> {
+        let delays = [20, 50, 100, 200, 300, 500, 1_000, 2_000].into_iter().chain(std::iter::repeat(5_000));
+        Some(Backoff::new(delays.map(Duration::from_millis)))
+    }
+}
+
+/// The header of a snapshot, without a vote.
+pub(in crate::group) fn snapshot_header(
+    group: GroupId,
+    generation: u64,
+    meta: &SnapshotMeta,
+) -> pb::SnapshotHeader {
+    pb::SnapshotHeader {
+        group_id: group.0,
+        generation,
+        last_log_id: meta.last_log_id.as_ref().map(log_id_to_pb),
+        last_membership: Some(raft::stored_membership_to_pb(&meta.last_membership)),
+        ..pb::SnapshotHeader::default()
+    }
+}
+
+fn vote_of(vote: Option<&pb::Vote>) -> Result<Vote, RpcError> {
+    vote.map(vote_from_pb).ok_or_else(|| protocol_error("a request, without a vote"))
+}
+
+/// The peer violated the protocol.
+fn protocol_error(question: &str) -> RpcError {
+    RPCError::Network(NetworkError::from_string(format!("the peer sent an unexpected answer to {question}")))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,217 @@
+//! Append requests in a session: several are on their way at a time, and their answers come in order.
+
+use super::{NetworkClient, RpcError, protocol_error, vote_of};
+use crate::group::consensus::types::{
+    LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
+};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_net::transport::Session;
+use futures::{Stream, StreamExt};
+use openraft::entry::RaftEntry;
+use openraft::network::{RPCOption, RPCTypes};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+use tokio::time::Sleep;
+
+/// Minimum time without progress after which an append session is given up. If a follower's disk stalls for
+/// less, waiting is cheaper than resending everything in flight. The transport notices broken connections by
+/// itself.
+const PROGRESS_MIN: Duration = Duration::from_secs(2);
+
+/// What an unanswered request covers.
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub term: u64,
+    pub at: Instant,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+    /// The commit index in it, as far as the follower has the log. Even one that waits for a snapshot accepts heartbeats.
+    pub told: u64,
+    /// It only tells the commit index, so openraft learns nothing from its answer.
+    only_tells: bool,
+}
+
+impl Sent {
+    /// Must be called before the request is sent.
+    pub fn of(rpc: &AppendEntriesRequest<TypeConfig>, only_tells: bool) -> Sent {
+        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
+        Sent {
+            term: rpc.vote.leader_id.term,
+            at: clock::now(),
+            prev: rpc.prev_log_id,
+            last,
+            told: rpc.leader_commit.zip(last).map_or(0, |(commit, last)| commit.index().min(last.index())),
+            only_tells,
+        }
+    }
+}
+
+type Answer = Result<StreamAppendResult<TypeConfig>, RpcError>;
+
+/// Sends requests while there is room, and yields their answers in order.
+pub(super) struct AppendStream<'c, S> {
+    client: &'c NetworkClient,
+    session: Session,
+    input: Option<S>,
+    sent: VecDeque<Sent>,
+    /// Whether anything was sent in this session. The first request may be a question whether the logs match.
+    has_sent: bool,
+    patience: Duration,
+    /// Time of the last answer, or of the first request after an idle period.
+    progress: Instant,
+    alarm: Option<Pin<Box<Sleep>>>,
+    ended: bool,
+}
+
+impl<'c, S> AppendStream<'c, S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
+    /// Opens a session.
+    pub async fn open(
+        client: &'c NetworkClient,
+        mut input: S,
+        option: &RPCOption,
+    ) -> Result<AppendStream<'c, S>, RpcError> {
+        let patience = option.soft_ttl().max(PROGRESS_MIN);
+        let network = &client.network;
+        let session = match network.transport.session(client.target, network.group, network.generation) {
+            Ok(session) => session,
+            Err(failure) => {
+                // openraft waits out its backoff in the stream of requests and nowhere else. Without this
+                // read, it would try an unreachable peer a hundred thousand times a second.
+                input.next().await;
+                return Err(client.error(RPCTypes::AppendEntries, patience, &failure));
+            }
+        };
+        Ok(AppendStream {
+            client,
+            session,
+            input: Some(input),
+            sent: VecDeque::new(),
+            has_sent: false,
+            patience,
+            progress: clock::now(),
+            alarm: None,
+            ended: false,
+        })
+    }
+
+    /// Sends requests from the input while there is room.
+    fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
+        while let Some(input) = &mut self.input {
+            if self.session.poll_room(cx).is_pending() {
+                return Ok(());
+            }
+            match input.poll_next_unpin(cx) {
+                Poll::Ready(Some(rpc)) => {
+                    if self.sent.is_empty() {
+                        self.progress = clock::now();
+                    }
+                    let sent = Sent::of(&rpc, self.has_sent && rpc.entries.is_empty());
+                    self.session.send(append_to_pb(&rpc, self.client.network.lease_ms))?;
+                    self.has_sent = true;
+                    self.sent.push_back(sent);
+                }
+                Poll::Ready(None) => self.input = None,
+                Poll::Pending => return Ok(()),
+            }
+        }
+        Ok(())
+    }
+
+    fn failed(&self, failure: &Failure) -> Answer {
+        Err(self.client.error(RPCTypes::AppendEntries, self.patience, failure))
+    }
+
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
+        while self.input.is_some() || !self.sent.is_empty() {
+            match self.session.poll_reply(cx) {
+                Poll::Ready(Ok(reply)) => {
+                    self.progress = clock::now();
+                    let Some(sent) = self.sent.pop_front() else {
+                        return Poll::Ready(Some(Err(protocol_error("no request"))));
+                    };
+                    let result = self.client.append_result(&sent, &reply);
+                    if !(sent.only_tells && matches!(result, Ok(Ok(_)))) {
+                        return Poll::Ready(Some(result));
+                    }
+                }
+                Poll::Ready(Err(failure)) => return Poll::Ready(Some(self.failed(&failure))),
+                Poll::Pending if self.sent.is_empty() => return Poll::Pending,
+                Poll::Pending => return self.poll_alarm(cx).map(Some),
+            }
+        }
+        Poll::Ready(None)
+    }
+
+    /// One timer for the whole session. It is set again only when it fires too early.
+    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        loop {
+            let due = self.progress + self.patience;
+            let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due.into())));
+            ready!(alarm.as_mut().poll(cx));
+            if clock::now() >= due {
+                return Poll::Ready(Err(self.client.timeout(RPCTypes::AppendEntries, self.patience)));
+            }
+            alarm.as_mut().reset(due.into());
+        }
+    }
+}
+
+impl<S> Stream for AppendStream<'_, S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
+    type Item = Answer;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
+        let this = &mut *self;
+        if this.ended {
+            return Poll::Ready(None);
+        }
+        let answer = match this.send(cx) {
+            Ok(()) => ready!(this.poll_answer(cx)),
+            Err(failure) => Some(this.failed(&failure)),
+        };
+        this.ended = !matches!(answer, Some(Ok(Ok(_))));
+        Poll::Ready(answer)
+    }
+}
+
+/// The request as a message.
+pub(super) fn append_to_pb(rpc: &AppendEntriesRequest<TypeConfig>, lease_ms: u32) -> pb::AppendRequest {
+    pb::AppendRequest {
+        vote: Some(vote_to_pb(&rpc.vote)),
+        prev_log_id: rpc.prev_log_id.as_ref().map(log_id_to_pb),
+        leader_commit: rpc.leader_commit.as_ref().map(log_id_to_pb),
+        entries: rpc.entries.iter().map(entry_to_pb).collect(),
+        progress: None,
+        lease_ms,
+    }
+}
+
+/// What openraft learns from an answer.
+pub(super) fn append_result(sent: &Sent, reply: &pb::AppendReply) -> Answer {
+    match reply.kind() {
+        pb::append_reply::Kind::Accepted => {
+            let accepted = reply.log_id.as_ref().map(log_id_from_pb);
+            if accepted != sent.last {
+                return Err(protocol_error("an append request, with another log id"));
+            }
+            Ok(Ok(accepted))
+        }
+        pb::append_reply::Kind::Conflict => match sent.prev {
+            Some(prev) => Ok(Err(StreamAppendError::Conflict(prev))),
+            None => Err(protocol_error("an append request at the start of the log, with a conflict")),
+        },
+        pb::append_reply::Kind::HigherVote => {
+            Ok(Err(StreamAppendError::HigherVote(vote_of(reply.vote.as_ref())?)))
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! openraft of one replica, which rests while nobody uses the replica.
+//!
+//! openraft allocates its queues for the worst case, and use fills them with time: more than a megabyte for each
+//! replica, for good. So it is stopped when the replica is parked, and started for the next use. What it reported last
+//! stays readable.
+
+use crate::group::consensus::state_machine::LetGo;
+use crate::group::consensus::types::TypeConfig;
+use crate::group::storage::snapshot::SnapshotHandle;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
+use openraft::storage::RaftStateMachine;
+use openraft::type_config::TypeConfigExt;
+use openraft::type_config::alias::{JoinErrorOf, WatchReceiverOf};
+use openraft::{Raft, RaftMetrics};
+use parking_lot::RwLock;
+use std::io;
+
+type Receiver<T> = WatchReceiverOf<TypeConfig, T>;
+
+/// openraft, and when it has let go of its state machine.
+pub type Started<SM> = (Raft<TypeConfig, SM>, LetGo);
+
+/// Starts openraft on what the log and the state machine have.
+pub type Starter<SM> = Box<dyn Fn() -> BoxFuture<'static, io::Result<Started<SM>>> + Send + Sync>;
+
+/// openraft of one replica.
+pub struct Core<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    node_id: NodeId,
+    start: Option<Starter<SM>>,
+    state: RwLock<State<SM>>,
+}
+
+struct State<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    raft: Raft<TypeConfig, SM>,
+    let_go: LetGo,
+    phase: Phase,
+    /// What openraft reported before it rested, until the next one has reported.
+    seen: Option<Seen>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Awake,
+    Stopping {
+        /// Whether it is to be started again at once.
+        is_wanted: bool,
+    },
+    Resting,
+    Ended,
+}
+
+/// What came of an attempt to let openraft rest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rest {
+    /// It rests until it is woken.
+    Begun,
+    /// It went on all the time.
+    NotBegun,
+    /// It was needed at once, and has been started again.
+    Over,
+}
+
+struct Seen {
+    term: u64,
+    all: Receiver<RaftMetrics<TypeConfig>>,
+    data: Receiver<RaftDataMetrics<TypeConfig>>,
+    server: Receiver<RaftServerMetrics<TypeConfig>>,
+}
+
+fn frozen<T: Clone + Send + Sync + 'static>(receiver: &Receiver<T>) -> Receiver<T> {
+    let (_, frozen) = TypeConfig::watch_channel(receiver.borrow_watched().clone());
+    frozen
+}
+
+impl<SM> State<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    /// What to read instead of openraft's own metrics.
+    fn seen(&self) -> Option<&Seen> {
+        // A new core begins with empty metrics. It reports all of them at once, these last.
+        let is_up = |seen: &&Seen| {
+            self.phase == Phase::Awake
+                && self.raft.metrics().borrow_watched().vote.leader_id.term >= seen.term
+        };
+        self.seen.as_ref().filter(|seen| !is_up(seen))
+    }
+}
+
+impl<SM> Core<SM>
+where
+    SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
+{
+    /// What has been started, and how to start it again. Without that, it never rests.
+    pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> Core<SM> {
+        let node_id = *raft.node_id();
+        let state = State { raft, let_go, phase: Phase::Awake, seen: None };
+        Core { node_id, start, state: RwLock::new(state) }
+    }
+
+    /// This node.
+    pub fn node_id(&self) -> NodeId {
+        self.node_id
+    }
+
+    /// To ask openraft for something. It refuses everything while it rests, so the replica must have been touched.
+    pub fn get(&self) -> Raft<TypeConfig, SM> {
+        self.state.read().raft.clone()
+    }
+
+    /// All that openraft reports.
+    pub fn metrics(&self) -> Receiver<RaftMetrics<TypeConfig>> {
+        let state = self.state.read();
+        state.seen().map_or_else(|| state.raft.metrics(), |seen| seen.all.clone())
+    }
+
+    /// What openraft reports on the log.
+    pub fn data_metrics(&self) -> Receiver<RaftDataMetrics<TypeConfig>> {
+        let state = self.state.read();
+        state.seen().map_or_else(|| state.raft.data_metrics(), |seen| seen.data.clone())
+    }
+
+    /// What openraft reports on leaders and members.
+    pub fn server_metrics(&self) -> Receiver<RaftServerMetrics<TypeConfig>> {
+        let state = self.state.read();
+        state.seen().map_or_else(|| state.raft.server_metrics(), |seen| seen.server.clone())
+    }
+
+    /// To be called when openraft has reported something. Then nobody needs earlier reports.
+    pub fn note_report(&self) {
+        let mut state = self.state.write();
+        if state.seen.is_some() && state.seen().is_none() {
+            state.seen = None;
+        }
+    }
+
+    /// Whether this replica leads.
+    pub fn is_leader(&self) -> bool {
+        self.metrics().borrow_watched().state.is_leader()
+    }
+
+    /// Stops openraft until it is woken, unless `is_used` by now. `settle` waits until the disk has everything that it
+    /// wrote.
+    pub async fn rest(
+        &self,
+        is_used: impl Fn() -> bool,
+        settle: impl Future<Output = io::Result<()>>,
+    ) -> Rest {
+        let Some((raft, let_go)) = self.begin_rest(is_used) else { return Rest::NotBegun };
+        let _ = raft.shutdown().await;
+        if !planted::has(Mistake::StartedTooEarly) {
+            let _ = let_go.await;
+        }
+        {
+            let mut state = self.state.write();
+            if state.phase != (Phase::Stopping { is_wanted: true }) {
+                if state.phase != Phase::Ended {
+                    state.phase = Phase::Resting;
+                }
+                return Rest::Begun;
+            }
+        }
+        // openraft takes everything in the log for durable when it starts.
+        let settled = settle.await;
+        let mut state = self.state.write();
+        if state.phase == Phase::Ended {
+            return Rest::Begun;
+        }
+        state.phase = Phase::Resting;
+        if settled.is_ok() && self.start(&mut state) { Rest::Over } else { Rest::Begun }
+    }
+
+    fn begin_rest(&self, is_used: impl Fn() -> bool) -> Option<Started<SM>> {
+        let mut state = self.state.write();
+        if state.phase != Phase::Awake || state.seen().is_some() || self.start.is_none() {
+            return None;
+        }
+        state.phase = Phase::Stopping { is_wanted: false };
+        // From now on, every use of the replica sees the phase.
+        if is_used() {
+            state.phase = Phase::Awake;
+            return None;
+        }
+        let term = state.raft.server_metrics().borrow_watched().vote.leader_id.term;
+        let (all, data, server) =
+            (state.raft.metrics(), state.raft.data_metrics(), state.raft.server_metrics());
+        state.seen = Some(Seen { term, all: frozen(&all), data: frozen(&data), server: frozen(&server) });
+        Some((state.raft.clone(), state.let_go.clone()))
+    }
+
+    /// Whether openraft refuses everything now, but not for good.
+    pub fn is_resting(&self) -> bool {
+        matches!(self.state.read().phase, Phase::Stopping { .. } | Phase::Resting)
+    }
+
+    /// Starts openraft if it rests. Returns whether it did.
+    pub fn wake(&self) -> bool {
+        let mut state = self.state.write();
+        match state.phase {
+            Phase::Awake | Phase::Ended => false,
+            Phase::Stopping { .. } => {
+                state.phase = Phase::Stopping { is_wanted: true };
+                false
+            }
+            Phase::Resting => self.start(&mut state),
+        }
+    }
+
+    fn start(&self, state: &mut State<SM>) -> bool {
+        let Some(start) = &self.start else { return false };
+        // Nothing here waits: the log and the state are in memory.
+        match tokio::task::unconstrained(start()).now_or_never() {
+            Some(Ok((raft, let_go))) => {
+                (state.raft, state.let_go, state.phase) = (raft, let_go, Phase::Awake);
+                true
+            }
+            Some(Err(error)) => {
+                tracing::error!(%error, "cannot start a replica that rested; trying again");
+                false
+            }
+            None => {
+                tracing::error!("a replica that rested did not start at once; trying again");
+                false
+            }
+        }
+    }
+
+    /// Stops openraft for good, and waits until it applies nothing any more.
+    ///
+    /// # Errors
+    /// When it panicked.
+    pub async fn shutdown(&self) -> Result<(), JoinErrorOf<TypeConfig>> {
+        let (raft, let_go) = {
+            let mut state = self.state.write();
+            state.phase = Phase::Ended;
+            (state.raft.clone(), state.let_go.clone())
+        };
+        let stopped = raft.shutdown().await;
+        let _ = let_go.await;
+        stopped
+    }
+}

@@ -1,0 +1,103 @@
+//! openraft's state machine over a [`Replica`].
+
+use crate::group::consensus::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::group::requests::cost;
+use crate::group::storage::replica::Replica;
+use crate::group::storage::snapshot::SnapshotHandle;
+use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::planted;
+use futures::future::Shared;
+use futures::{FutureExt, Stream, StreamExt};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::type_config::alias::SnapshotOf;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// Ends when openraft has dropped the state machine: it may still apply entries after it has stopped.
+pub type LetGo = Shared<oneshot::Receiver<Infallible>>;
+
+/// Connects openraft to the shared [`Replica`], which holds all state.
+pub struct StateMachine {
+    replica: Arc<Replica>,
+    memory: Arc<MemoryWatch>,
+    _in_use: oneshot::Sender<Infallible>,
+}
+
+impl StateMachine {
+    /// A state machine on this replica.
+    pub fn new(replica: Arc<Replica>, memory: Arc<MemoryWatch>) -> (StateMachine, LetGo) {
+        let (in_use, let_go) = oneshot::channel();
+        (StateMachine { replica, memory, _in_use: in_use }, let_go.shared())
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotHandle;
+    type SnapshotBuilder = CheckpointBuilder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        Ok(self.replica.applied_state())
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
+    {
+        planted::apply_slowly().await;
+        while let Some(item) = entries.next().await {
+            let (entry, responder) = item?;
+            cost::check_memory(&self.replica, &entry, &self.memory)?;
+            let applied = self.replica.apply(&entry);
+            // A damaged replica has no results. Dropping the responder reports an unknown outcome.
+            if let Some((responder, applied)) = responder.zip(applied) {
+                responder.send(applied);
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> CheckpointBuilder {
+        self.replica.begin_checkpoint();
+        CheckpointBuilder(self.replica.clone())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotHandle,
+    ) -> Result<(), io::Error> {
+        match snapshot {
+            SnapshotHandle::Received(received) => self.replica.install(meta, received).await,
+            other => {
+                Err(io::Error::other(format!("cannot install a snapshot that was not received: {other:?}")))
+            }
+        }
+    }
+
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotHandle>>, io::Error> {
+        let current = self.replica.current_snapshot().await?;
+        // A disputed state would make its own majority, and replace a state that could have decided the dispute.
+        let sent =
+            |snapshot| if self.replica.is_disputed() { SnapshotHandle::Checkpointed } else { snapshot };
+        Ok(current.map(|(meta, snapshot)| openraft::storage::Snapshot { meta, snapshot: sent(snapshot) }))
+    }
+}
+
+/// Writes one checkpoint. openraft runs it concurrently with applies.
+pub struct CheckpointBuilder(Arc<Replica>);
+
+impl RaftSnapshotBuilder<TypeConfig> for CheckpointBuilder {
+    type SnapshotData = SnapshotHandle;
+
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotHandle>, io::Error> {
+        self.0.clone().write_checkpoint().await?;
+        Ok(openraft::storage::Snapshot {
+            meta: self.0.checkpoint_meta(),
+            snapshot: SnapshotHandle::Checkpointed,
+        })
+    }
+}

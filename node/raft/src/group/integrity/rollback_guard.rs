@@ -1,0 +1,262 @@
+//! Keeps a replica out of all quorums after its disk has gone back in time, until it has caught up.
+//!
+//! It may have forgotten entries that it acknowledged and votes that it gave. So it refuses every message, and asks the
+//! leader for the index of the group. The leader answers once a quorum has confirmed it, which cannot include this replica.
+//! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
+//! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
+
+use crate::group::Group;
+use crate::group::consensus::types::{log_id_from_pb, vote_from_pb};
+use crate::group::lifecycle::vote_timeout;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1::Counted;
+use dtkv_node_engine::{Engine, WriteOp};
+use dtkv_node_net::transport::Disks;
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::VoteRequest;
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// The pause between two attempts to catch up doubles from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// When a loss is accepted, the group skips so many terms. Lost terms must not be used again: a replica that is away
+/// may have other entries under the same ids.
+const TERMS_SKIPPED: u64 = 1_000;
+
+/// Whether a replica counts in quorums.
+#[derive(Debug, Default)]
+pub struct Standing {
+    disks: Arc<Disks>,
+    /// The replica counts while its disk is in this era.
+    counted_in: AtomicU64,
+    recovery: Mutex<Option<Recovery>>,
+    /// The end of the newest log that was left when a loss was accepted.
+    leads_from: Mutex<Option<pb::LogId>>,
+    /// Not stored: after a restart, the replica asks its leader again.
+    is_contradicted: AtomicBool,
+}
+
+/// The way back, in one era.
+#[derive(Debug)]
+struct Recovery {
+    era: u64,
+    /// When the next attempt begins; None while one runs.
+    due: Option<Instant>,
+    pause: Duration,
+    source: Option<Source>,
+}
+
+/// A leader, and the index up to which this replica needs its log.
+#[derive(Clone, Copy, Debug)]
+struct Source {
+    vote: pb::Vote,
+    index: u64,
+}
+
+/// The write that makes a replica count while its disk is in this era.
+pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> WriteOp {
+    let key = MetaKey::Group(id, GroupKind::Counted).encode();
+    WriteOp::put(Family::Meta, key, disk_format::encode_record(&Counted { era, leads_from }))
+}
+
+impl Standing {
+    /// Reads the standing of a replica.
+    ///
+    /// # Errors
+    /// When the engine fails or the record is damaged.
+    pub fn load(engine: &Engine, id: GroupId, disks: Arc<Disks>) -> io::Result<Standing> {
+        let record = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Counted).encode())?;
+        let counted: Option<Counted> = record.map(|bytes| disk_format::decode_record(&bytes)).transpose()?;
+        let Counted { era, leads_from } = counted.unwrap_or_default();
+        Ok(Standing { disks, counted_in: era.into(), leads_from: leads_from.into(), ..Standing::default() })
+    }
+
+    /// Whether the disk has gone back since the replica last caught up.
+    pub fn has_gone_back(&self) -> bool {
+        self.counted_in.load(Ordering::SeqCst) < self.disks.era() && !planted::has(Mistake::GoneBackCounts)
+    }
+
+    /// Calls `change` unless another era has begun.
+    fn in_era<T>(&self, era: u64, change: impl FnOnce(&mut Recovery) -> T) -> Option<T> {
+        self.recovery.lock().as_mut().filter(|recovery| recovery.era == era).map(change)
+    }
+
+    fn source(&self, era: u64) -> Option<Source> {
+        self.in_era(era, |recovery| recovery.source).flatten()
+    }
+}
+
+impl Group {
+    /// Whether the disk has gone back in time, and the replica has not caught up since.
+    pub fn has_gone_back(&self) -> bool {
+        self.0.standing.has_gone_back()
+    }
+
+    /// Whether the replica has gone back and committed other entries than its group. It must be replaced.
+    pub fn is_contradicted(&self) -> bool {
+        self.0.standing.is_contradicted.load(Ordering::SeqCst)
+    }
+
+    /// Whether the replica may try to lead. After an accepted loss, its configuration may be so old that it would
+    /// need no vote of those who have more.
+    pub(in crate::group) fn may_campaign(&self) -> bool {
+        let has_gone_back = self.has_gone_back();
+        let leads_from = self.0.standing.leads_from.lock().as_ref().map(log_id_from_pb);
+        !has_gone_back && self.0.raft.data_metrics().borrow_watched().last_log >= leads_from
+    }
+
+    /// The disk of that node has gone back. A leader sends heartbeats until the replica there counts again, and they
+    /// create it if it is gone.
+    pub fn node_went_back(&self, node: NodeId) {
+        self.0.contact.forget_told(node);
+        self.node_returned(node);
+    }
+
+    /// Why the replica refuses a message. `leader` is the sender's vote if it sends entries or a snapshot.
+    pub fn refusal(&self, leader: Option<&pb::Vote>) -> Option<String> {
+        let standing = &self.0.standing;
+        let is_source = || standing.source(standing.disks.era()).is_some_and(|s| Some(&s.vote) == leader);
+        (self.has_gone_back() && !is_source()).then(|| {
+            format!(
+                "its disk went back in time, and {} needs a leader that is confirmed without it",
+                self.id()
+            )
+        })
+    }
+
+    /// Lets a replica that has gone back count with what it has. It does not lead before its log has reached `newest`.
+    /// Returns whether it had gone back.
+    ///
+    /// # Errors
+    /// When the engine fails, or the replica stops or must be replaced.
+    pub async fn accept_loss(&self, newest: pb::LogId) -> io::Result<bool> {
+        let era = self.0.standing.disks.era();
+        if !self.has_gone_back() {
+            // The log that an earlier decision waited for may have been given up since.
+            let awaited = self.0.standing.leads_from.lock().as_ref().map(log_id_from_pb);
+            if awaited > Some(log_id_from_pb(&newest)) {
+                self.count_again(era, Some(newest)).await?;
+            }
+            return Ok(false);
+        }
+        if self.is_contradicted() {
+            return Err(io::Error::other(self.contradiction()));
+        }
+        self.skip_terms(TERMS_SKIPPED).await?;
+        self.count_again(era, Some(newest)).await?;
+        tracing::warn!(group = %self.id(), "the loss was accepted; the replica votes without having caught up");
+        Ok(true)
+    }
+
+    /// Begins the next attempt to catch up if it is due.
+    pub(in crate::group) fn recover_if_needed(&self, now: Instant) {
+        if !self.has_gone_back() || self.is_contradicted() {
+            return;
+        }
+        let era = self.0.standing.disks.era();
+        let mut recovery = self.0.standing.recovery.lock();
+        recovery.take_if(|recovery| recovery.era != era);
+        let recovery = recovery.get_or_insert_with(|| {
+            // Until then, a candidate may still count a vote that this replica has forgotten.
+            let due = Some(now + vote_timeout(&self.0.options));
+            Recovery { era, due, pause: PAUSE_MIN, source: None }
+        });
+        if self.is_leader() {
+            // It was elected before a peer that remembers could be reached.
+            let group = self.clone();
+            tokio::spawn(async move { group.skip_terms(1).await });
+        } else if recovery.due.take_if(|due| *due <= now).is_some() {
+            tokio::spawn(self.clone().attempt(era));
+        }
+    }
+
+    async fn attempt(self, era: u64) {
+        let source = self.confirmed_source(era).await;
+        let has_caught_up = source.is_some_and(|Source { vote, index }| {
+            self.follows() == Some((NodeId(vote.node_id), vote.term)) && self.applied_index() >= index
+        });
+        if has_caught_up && self.count_again(era, None).await.is_ok() {
+            tracing::info!(group = %self.id(), "the replica has caught up and votes again");
+        }
+        self.0.standing.in_era(era, |recovery| {
+            recovery.due = Some(clock::now() + recovery.pause);
+            recovery.pause = (recovery.pause * 2).min(PAUSE_MAX);
+        });
+    }
+
+    /// The current leader, once a quorum has confirmed it without this replica.
+    async fn confirmed_source(&self, era: u64) -> Option<Source> {
+        let mut found = self.leader_among(self.member_nodes()).await;
+        if found.is_none() {
+            // The members may have changed since the copy was made.
+            let known = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
+            found = self.leader_among(known.map(|entry| entry.node)).await;
+        }
+        let (found, standing) = (found?, &self.0.standing);
+        if let Some(source) = standing.source(era).filter(|source| source.vote == found.vote) {
+            return Some(source);
+        }
+        let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
+        let committed = self.ask_committed(leader).await.ok()?;
+        if !self.fits_log_of(leader, own).await? {
+            // So that its own last writes are among those that are set aside.
+            self.0.replica.checkpoint_now().await.ok()?;
+            standing.is_contradicted.store(true, Ordering::SeqCst);
+            standing.in_era(era, |recovery| recovery.source = None);
+            // It serves no stale reads or watches either, also after a restart.
+            self.condemn(self.contradiction(), None).await.ok()?;
+            return None;
+        }
+        // Not only what is committed: the leader may still count what this replica acknowledged and lost.
+        let source = Source { index: found.index.max(committed), ..found };
+        standing.in_era(era, |recovery| (recovery.source, recovery.pause) = (Some(source), PAUSE_MIN))?;
+        Some(source)
+    }
+
+    /// The newest leader on these nodes, and the end of its log. A leader that is asked for its vote also sends a
+    /// heartbeat, which shows it what this replica lacks.
+    async fn leader_among(&self, nodes: impl IntoIterator<Item = NodeId>) -> Option<Source> {
+        let ask = async |node: NodeId| {
+            let reply = self.ask_for_vote(node, self.term()).await?;
+            let vote = reply.vote.filter(|vote| vote.committed && vote.node_id == node.0)?;
+            Some(Source { vote, index: reply.last_log_id?.index })
+        };
+        let others: Vec<_> = nodes.into_iter().filter(|node| *node != self.node_id()).map(ask).collect();
+        join_all(others).await.into_iter().flatten().max_by_key(|source| source.vote.term)
+    }
+
+    /// The write is behind the entries in the engine's queue, so it never reaches the disk without them.
+    async fn count_again(&self, era: u64, leads_from: Option<pb::LogId>) -> io::Result<()> {
+        self.0.log.engine().write(vec![counted_op(self.id(), era, leads_from)]).await?;
+        *self.0.standing.leads_from.lock() = leads_from;
+        self.0.standing.counted_in.fetch_max(era, Ordering::SeqCst);
+        self.want_comparison();
+        Ok(())
+    }
+
+    /// Votes for nobody in a later term, which also ends this replica's leadership.
+    async fn skip_terms(&self, terms: u64) -> io::Result<()> {
+        let request = VoteRequest {
+            vote: vote_from_pb(&pb::Vote { term: self.term() + terms, node_id: 0, committed: false }),
+            last_log_id: Some(log_id_from_pb(&pb::LogId { term: u64::MAX, index: 0 })),
+            leadership_transfer: true,
+        };
+        self.touch();
+        self.raft().vote(request).await.map(drop).map_err(io::Error::other)
+    }
+}
+
+/// The vote of the leader that sends this message, if it is an append request.
+pub(in crate::group) fn appender(message: &pb::Message) -> Option<&pb::Vote> {
+    if let Some(Body::Append(append)) = &message.body { append.vote.as_ref() } else { None }
+}

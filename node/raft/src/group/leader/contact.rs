@@ -1,0 +1,161 @@
+//! Whether a replica has a leader, how long ago it was in contact with it, and how old its data may be.
+//!
+//! The vote on disk may name a leader that is long gone, so a known name is not enough. A follower must have accepted a
+//! message of this leader, and a leader must have been confirmed by a quorum. From then on, the messages between the
+//! nodes count, whatever group they are for: a group may be silent for long.
+
+use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::state_machine::StateMachine;
+use crate::group::consensus::types::Membership;
+use crate::group::leader::leader_view::{Heard, Mark};
+use crate::group::leader::peer_liveness::Nodes;
+use crate::group::leader::quorum_clock::{QuorumClock, reached_by_quorum};
+use crate::group::storage::replica::Replica;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
+use openraft::async_runtime::WatchReceiver;
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Contact of a replica with its leader, or of a leader with a quorum.
+pub struct Contact {
+    node_id: NodeId,
+    raft: Arc<Core<StateMachine>>,
+    nodes: Arc<Nodes>,
+    quorum: Arc<QuorumClock>,
+    heard: Arc<Heard>,
+    replica: Arc<Replica>,
+    began: Instant,
+}
+
+impl Contact {
+    /// Without any contact yet.
+    pub fn new(
+        raft: Arc<Core<StateMachine>>,
+        nodes: Arc<Nodes>,
+        quorum: Arc<QuorumClock>,
+        heard: Arc<Heard>,
+        replica: Arc<Replica>,
+    ) -> Contact {
+        let (node_id, began) = (raft.node_id(), clock::now());
+        Contact { node_id, raft, nodes, quorum, heard, replica, began }
+    }
+
+    /// The leader of the group: this replica, or the one that it follows.
+    pub fn leader(&self) -> Option<NodeId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let leader = metrics.current_leader?;
+        let leads = match leader == self.node_id {
+            true => self.quorum.allows_lease(metrics.vote.leader_id.term),
+            false => self.heard.leader() == Some(leader),
+        };
+        leads.then_some(leader)
+    }
+
+    /// The term in which this replica leads.
+    pub fn led_term(&self) -> Option<u64> {
+        // Not from openraft's other metrics, which are updated a little later.
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let term = metrics.vote.leader_id.term;
+        (metrics.current_leader == Some(self.node_id) && self.quorum.allows_lease(term)).then_some(term)
+    }
+
+    /// Whether the nodes of a majority, including this one, can be reached.
+    pub fn reaches_quorum(&self) -> bool {
+        if !self.nodes.is_any_lost() {
+            return true;
+        }
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let is_there = |node| (node == self.node_id || !self.nodes.is_lost(node)).then_some(());
+        reached_by_quorum(metrics.membership_config.membership(), is_there).is_some()
+    }
+
+    /// Maximum age of the data: everything that was committed that long ago has been applied here. None: not
+    /// known yet.
+    pub fn data_age(&self) -> Option<Duration> {
+        if planted::has(Mistake::SilenceForAge) {
+            return self.silence();
+        }
+        self.note_progress().map(|mark| mark.at.elapsed())
+    }
+
+    /// Notes up to when the replica has applied everything, for its own stale reads and, on a leader, for its
+    /// followers.
+    pub fn note_progress(&self) -> Option<Mark> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        // A leader knows everything that earlier leaders committed once it has applied an entry of its own
+        // term.
+        let knows_all = self.replica.applied_term() == metrics.current_term;
+        let confirmed = self.quorum.confirmed_at(&metrics).filter(|_| knows_all);
+        // Read last, so that everything acknowledged before the confirmation has been applied at this index.
+        let index = self.replica.applied_index();
+        if let Some(at) = confirmed {
+            self.heard.reach(Mark { index, at });
+        }
+        self.heard.reached(index)
+    }
+
+    /// Time since the node of the leader was heard or, on the leader, the nodes of a quorum. Without a leader, time
+    /// since one was last heard. None: never.
+    pub fn silence(&self) -> Option<Duration> {
+        match self.leader() {
+            Some(leader) if leader == self.node_id => {
+                let metrics = self.raft.metrics();
+                let metrics = metrics.borrow_watched();
+                self.quorum.confirmed_at(&metrics)?;
+                self.silence_of_majorities(metrics.membership_config.membership())
+            }
+            Some(leader) => self.nodes.silence(leader),
+            None => self.heard.last().map(|at| at.elapsed()),
+        }
+    }
+
+    /// Whether the replica has a leader and was in contact within the last `silence_max`.
+    pub fn is_recent(&self, silence_max: Duration) -> bool {
+        self.leader().is_some() && self.silence().is_some_and(|silence| silence <= silence_max)
+    }
+
+    /// Whether no leader was heard for `patience` although the nodes of a majority are reachable. Most likely
+    /// the group has removed this replica, or was destroyed, while this node was away.
+    pub fn is_orphaned(&self, patience: Duration) -> bool {
+        if self.began.elapsed() < patience || self.silence().is_some_and(|silence| silence < patience) {
+            return false;
+        }
+        let metrics = self.raft.server_metrics();
+        let nodes = self.silence_of_majorities(metrics.borrow_watched().membership_config.membership());
+        nodes.is_some_and(|silence| silence < patience)
+    }
+
+    /// The replica on that node may have lost what it was sent.
+    pub fn forget_told(&self, node: NodeId) {
+        self.quorum.forget_told(node);
+    }
+
+    /// On a leader: whether every other member that can be reached knows what is committed.
+    pub fn has_told_all(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = metrics.local_committed.map_or(0, |id| id.index());
+        let mut others = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
+        others.all(|node| {
+            node == self.node_id
+                || self.nodes.is_lost(node)
+                || self.quorum.told(node, metrics.current_term) >= committed
+        })
+    }
+
+    /// The shortest time within which a majority of the nodes, including this one, was heard.
+    fn silence_of_majorities(&self, members: &Membership) -> Option<Duration> {
+        let silence_of = |node| match node == self.node_id {
+            true => Some(Duration::ZERO),
+            false => self.nodes.silence(node),
+        };
+        reached_by_quorum(members, |node| silence_of(node).map(Reverse)).map(|Reverse(silence)| silence)
+    }
+}

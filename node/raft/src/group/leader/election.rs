@@ -1,0 +1,286 @@
+//! Finds a leader for a group that has none.
+//!
+//! Replicas have no timers. They follow their leader until its node is lost, or until it answers that it no longer
+//! leads (see `store::roll_call`). Only then does a task look for a new one, and it ends with the search.
+//!
+//! A replica first asks the others whether they would vote for it, so that one that was merely cut off disturbs nobody.
+//! The voters take turns, in an order that differs from group to group: so they do not compete, and the groups of a lost
+//! node spread over those that remain.
+
+use crate::group::consensus::types::{LogId, Membership, Vote, log_id_to_pb};
+use crate::group::leader::quorum_clock::reached_by_quorum;
+use crate::group::{Group, Inner};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// How long the voters leave an election to the one whose turn it is.
+const TURN: Duration = Duration::from_millis(200);
+/// How long a parked group leaves the processor to others before it looks for a leader.
+const TURN_OF_PARKED: Duration = Duration::from_millis(500);
+/// How long the other replicas may take to say whether they would vote.
+const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The search of a replica for a leader.
+#[derive(Debug, Default)]
+pub struct Search {
+    is_running: AtomicBool,
+    /// The last vote of this replica, and when it was seen first. Somebody is being elected, so others wait.
+    last_vote: Mutex<Option<(Vote, Instant)>>,
+}
+
+/// The order in which the nodes of a group try to lead it.
+pub fn precedence(group: GroupId, node: NodeId) -> u64 {
+    let mut bytes = [0; 12];
+    bytes[..4].copy_from_slice(&group.0.to_le_bytes());
+    bytes[4..].copy_from_slice(&node.0.to_le_bytes());
+    xxhash_rust::xxh3::xxh3_64(&bytes)
+}
+
+impl Group {
+    /// Looks for a leader unless there is one.
+    pub fn find_leader(&self) {
+        if self.has_leader() || self.0.search.is_running.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        tokio::spawn(search(std::sync::Arc::downgrade(&self.0)));
+    }
+
+    /// The leader on that node is gone, or does not lead any more. Looks for another one if this replica followed it.
+    pub fn lose_leader(&self, leader: NodeId) {
+        if self.0.heard.forget_leader(leader) {
+            self.find_leader();
+        }
+    }
+
+    /// The node is back after it was lost.
+    pub fn node_returned(&self, node: NodeId) {
+        if self.0.raft.is_leader() && self.member_nodes().contains(&node) {
+            self.touch();
+            // The replication waits longer and longer for a follower that cannot be reached.
+            let (group, nodes) = (self.clone(), [node]);
+            tokio::spawn(async move { group.raft().trigger().reset_backoff(nodes).await });
+        }
+    }
+
+    /// The leader that this replica follows, and its term.
+    pub fn follows(&self) -> Option<(NodeId, u64)> {
+        let leader = self.0.heard.leader()?;
+        let metrics = self.0.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.current_leader == Some(leader)).then_some((leader, metrics.vote.leader_id.term))
+    }
+
+    /// How long the group has had its current leader.
+    pub fn led_for(&self) -> Duration {
+        self.0.search.last_vote.lock().map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+
+    /// The nodes of all members.
+    pub fn member_nodes(&self) -> BTreeSet<NodeId> {
+        self.members().nodes().map(|(node, _)| *node).collect()
+    }
+
+    /// Whether the replica leads or follows a leader.
+    pub(in crate::group) fn has_leader(&self) -> bool {
+        self.0.contact.leader().is_some()
+    }
+
+    /// Call this whenever the vote, the leader or the members have changed.
+    pub(in crate::group) fn note_roles(&self) {
+        let (vote, is_led) = {
+            let metrics = self.0.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            let members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
+            members.filter(|node| *node != self.node_id()).for_each(|node| drop(self.0.nodes.watch(node)));
+            (metrics.vote, metrics.current_leader.is_some())
+        };
+        self.0.nodes.note_role();
+        let mut last = self.0.search.last_vote.lock();
+        if last.is_none_or(|(known, _)| known != vote) {
+            *last = Some((vote, clock::now()));
+        }
+        drop(last);
+        // A vote from before the start may name a leader that is long gone.
+        if !is_led || self.0.heard.last().is_none() {
+            self.find_leader();
+        }
+    }
+
+    /// Tries to become the leader now.
+    pub async fn elect(&self) {
+        if !self.has_leader() && self.ask_for_votes().await {
+            self.campaign().await;
+        }
+    }
+
+    /// Begins an election, once no leader relies on this replica any more.
+    async fn campaign(&self) {
+        self.touch();
+        let elect = async {
+            if self.may_campaign() {
+                let _ = self.raft().trigger().elect(false).await;
+            }
+        };
+        self.0.promise.vote(elect).await;
+    }
+
+    fn members(&self) -> Membership {
+        self.0.raft.server_metrics().borrow_watched().membership_config.membership().clone()
+    }
+
+    /// Asks the other voters whether they would vote for this replica. If one of them leads, it will be heard.
+    async fn ask_for_votes(&self) -> bool {
+        if !self.may_campaign() {
+            return false;
+        }
+        let members = self.members();
+        let mut term = self.term();
+        // The second time, the question names the term of those who were ahead.
+        for _ in 0..2 {
+            let (granted, highest) = self.ask_for_votes_after(term, &members).await;
+            let is_member = members.voter_ids().any(|node| node == self.node_id());
+            if is_member
+                && reached_by_quorum(&members, |node| granted.contains(&node).then_some(())).is_some()
+            {
+                return true;
+            }
+            if highest <= term {
+                return false;
+            }
+            term = highest;
+        }
+        false
+    }
+
+    /// Asks a node whether it would vote for this replica in the term after this one.
+    pub(in crate::group) async fn ask_for_vote(&self, node: NodeId, term: u64) -> Option<pb::VoteReply> {
+        let last_log_id: Option<LogId> = self.0.raft.data_metrics().borrow_watched().last_log;
+        let question = self.message_of(Body::PreVote(pb::VoteRequest {
+            vote: Some(pb::Vote { term: term + 1, node_id: self.node_id().0, committed: false }),
+            last_log_id: last_log_id.as_ref().map(log_id_to_pb),
+            leader_transfer: false,
+        }));
+        let answer = self.0.transport.call_within(ASK_TIMEOUT, node, pb::Lane::Control, question).await;
+        if let Body::VoteReply(reply) = answer.ok()?.body? { Some(reply) } else { None }
+    }
+
+    async fn ask_for_votes_after(&self, term: u64, members: &Membership) -> (BTreeSet<NodeId>, u64) {
+        let others: BTreeSet<NodeId> = members.voter_ids().filter(|node| *node != self.node_id()).collect();
+        let ask = |node| async move { (node, self.ask_for_vote(node, term).await) };
+        let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
+        let (mut granted, mut highest) = (BTreeSet::from([self.node_id()]), term);
+        while let Some((node, answer)) = answers.next().await {
+            let Some(reply) = answer else { continue };
+            if reply.granted {
+                granted.insert(node);
+            }
+            highest = highest.max(reply.vote.map_or(0, |vote| vote.term));
+            if reached_by_quorum(members, |node| granted.contains(&node).then_some(())).is_some() {
+                break;
+            }
+        }
+        (granted, highest)
+    }
+
+    /// How long to wait for others before attempt number `attempt`, counted from 0.
+    fn turn(&self, attempt: u32) -> Duration {
+        if attempt > 0 {
+            let longest = Duration::from_millis(self.0.options.election_timeout_max_ms);
+            return (TURN * (2 << attempt.min(4))).min(longest).mul_f64(rand::random());
+        }
+        let own = precedence(self.id(), self.node_id());
+        let members = self.members();
+        let voters: BTreeSet<NodeId> = members.voter_ids().collect();
+        // Groups in use come first: there may be thousands to wake.
+        let later = if self.is_parked() { TURN_OF_PARKED } else { Duration::ZERO };
+        let is_ahead = |node: &&NodeId| !self.0.nodes.is_lost(**node) && precedence(self.id(), **node) < own;
+        later + TURN * voters.iter().filter(is_ahead).count() as u32
+    }
+
+    /// When this replica may try to lead.
+    fn next_attempt(&self, attempt: u32) -> Instant {
+        let voted = self.0.search.last_vote.lock().map(|(_, at)| at + TURN);
+        // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
+        let later =
+            Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
+        self.0.promise.until().max(voted.unwrap_or_else(clock::now)).max(clock::now())
+            + self.turn(attempt)
+            + later
+    }
+
+    fn last_vote(&self) -> Option<Vote> {
+        self.0.search.last_vote.lock().map(|(vote, _)| vote)
+    }
+
+    /// Ends the search if it is over.
+    fn is_found(&self) -> bool {
+        let is_over = || self.has_leader() || self.is_stopped() || self.members().nodes().next().is_none();
+        if !is_over() {
+            return false;
+        }
+        self.0.search.is_running.store(false, Ordering::SeqCst);
+        // The leader may have been lost before this search was over, and nobody else has begun one.
+        is_over() || self.0.search.is_running.swap(true, Ordering::SeqCst)
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.breakdown().is_some() || self.0.raft.metrics().borrow_watched().running_state.is_err()
+    }
+}
+
+/// Holds the replica only while it works.
+async fn search(group: Weak<Inner>) {
+    let mut attempt = 0;
+    loop {
+        let (due, vote) = {
+            let Some(inner) = group.upgrade() else { return };
+            let group = Group(inner);
+            if group.is_found() {
+                return;
+            }
+            if attempt == 0 && group.0.heard.last().is_none() {
+                // It has just been started. If there is a leader, it answers.
+                group.ask_for_votes().await;
+            }
+            (group.next_attempt(attempt), group.last_vote())
+        };
+        tokio::time::sleep_until(due.into()).await;
+        let Some(inner) = group.upgrade() else { return };
+        let group = Group(inner);
+        if group.has_leader() || group.last_vote() != vote {
+            // Somebody else was faster.
+            continue;
+        }
+        attempt += 1;
+        if group.ask_for_votes().await {
+            group.campaign().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_turn_is_spread_evenly() {
+        let mut first = [0; 3];
+        for group in 1..=3_000 {
+            let nodes = [1, 2, 3].map(NodeId);
+            let best =
+                nodes.iter().min_by_key(|node| precedence(GroupId(group), **node)).expect("there are nodes");
+            first[best.0 as usize - 1] += 1;
+        }
+        assert!(first.iter().all(|count| (900..1_100).contains(count)), "{first:?}");
+    }
+}

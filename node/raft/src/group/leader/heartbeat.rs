@@ -1,0 +1,43 @@
+//! Heartbeats of a leader, for the few cases that need them. Normally, followers hear their leader by the entries that
+//! it sends, and the nodes watch each other for all groups together.
+
+use crate::group::Group;
+use futures::FutureExt;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
+
+/// How long a follower may take to hear what is committed. Normally, the next append request tells it.
+const TOLD_WITHIN: Duration = Duration::from_secs(1);
+
+/// When the leader last checked whether a heartbeat is needed, and since when a follower has missed something.
+#[derive(Debug, Default)]
+pub struct Heartbeat(Mutex<(Option<Instant>, Option<Instant>)>);
+
+impl Group {
+    /// Sends a heartbeat if a follower has missed that something was committed, or starts elections without heartbeats.
+    pub(in crate::group) fn send_heartbeat_if_needed(&self, now: Instant) {
+        let interval = Duration::from_millis(self.0.options.heartbeat_interval_ms);
+        let mut state = self.0.heartbeat.0.lock();
+        let (checked, untold) = &mut *state;
+        if !self.0.raft.is_leader() || checked.is_some_and(|last| now < last + interval) {
+            return;
+        }
+        *checked = Some(now);
+        *untold = (!self.0.contact.has_told_all()).then_some(untold.unwrap_or(now));
+        if self.has_earlier_members() || untold.is_some_and(|since| now >= since + TOLD_WITHIN) {
+            let raft = self.raft();
+            let trigger = raft.trigger();
+            // If openraft is too busy to take it, the next one comes soon.
+            let _ = tokio::task::unconstrained(trigger.heartbeat()).now_or_never();
+        }
+    }
+
+    /// Whether a member runs on a node of an earlier release, whose replicas start elections without heartbeats.
+    pub(in crate::group) fn has_earlier_members(&self) -> bool {
+        let metrics = self.0.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let mut members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
+        members.any(|node| self.0.nodes.needs_heartbeats(node))
+    }
+}

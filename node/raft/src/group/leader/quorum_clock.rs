@@ -1,0 +1,190 @@
+//! When a quorum last confirmed this leader: the send time of the requests that the quorum answered.
+//!
+//! openraft also reports such a time, but it can be too recent. openraft counts an answer to an append
+//! request for every later request that ends at the same log entry, which includes unanswered requests that
+//! only advance the commit index. A leader that was paused for long would take old answers for new ones, and
+//! return values that others have overwritten meanwhile.
+
+use crate::group::consensus::types::{Membership, TypeConfig};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
+use openraft::{Instant as _, RaftMetrics};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+/// For each replica, the latest append request that it accepted.
+#[derive(Debug)]
+pub struct QuorumClock {
+    me: NodeId,
+    accepted: Mutex<BTreeMap<NodeId, Accepted>>,
+    /// The last term in which this leader offered its leadership to another node.
+    offered_term: AtomicU64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Accepted {
+    term: u64,
+    sent: Instant,
+    /// The highest commit index in the requests that it accepted in this term.
+    told: u64,
+}
+
+impl QuorumClock {
+    /// The clock of the replica on node `me`. No replica has answered it yet.
+    pub fn new(me: NodeId) -> QuorumClock {
+        QuorumClock { me, accepted: Mutex::default(), offered_term: AtomicU64::new(0) }
+    }
+
+    /// Call this before the replica, as leader of `term`, offers its leadership to another node.
+    pub fn note_offer(&self, term: u64) {
+        self.offered_term.fetch_max(term, Ordering::SeqCst);
+    }
+
+    /// Whether the leader of `term` may rely on a lease. Once it has offered its leadership, another node can
+    /// be elected at any time.
+    pub fn allows_lease(&self, term: u64) -> bool {
+        self.offered_term.load(Ordering::SeqCst) < term || planted::has(Mistake::LeaseKeptAfterOffer)
+    }
+
+    /// The replica on `node` accepted a request that this replica sent at `sent` as the leader of `term`, and that
+    /// contained the commit index `told`.
+    pub fn note(&self, node: NodeId, term: u64, sent: Instant, told: u64) {
+        let new = Accepted { term, sent, told };
+        let mut accepted = self.accepted.lock();
+        let last = accepted.entry(node).or_insert(new);
+        let told = if last.term == term { told.max(last.told) } else { told };
+        if (term, sent) >= (last.term, last.sent) {
+            *last = Accepted { told, ..new };
+        } else if last.term == term {
+            last.told = told;
+        }
+    }
+
+    /// The replica on `node` may have lost what it was sent.
+    pub fn forget_told(&self, node: NodeId) {
+        self.accepted.lock().entry(node).and_modify(|last| last.told = 0);
+    }
+
+    /// The commit index that the replica on `node` knows from the leader of `term`.
+    pub fn told(&self, node: NodeId, term: u64) -> u64 {
+        self.accepted.lock().get(&node).filter(|last| last.term == term).map_or(0, |last| last.told)
+    }
+
+    /// The latest time at which a quorum confirmed that this replica leads. None if it does not lead or no
+    /// quorum has answered yet.
+    ///
+    /// The metrics may be one configuration behind openraft. That is enough, because quorums of two
+    /// successive configurations have a voter in common.
+    pub fn confirmed_at(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<Instant> {
+        if metrics.current_leader != Some(self.me) {
+            return None;
+        }
+        if planted::has(Mistake::LaterRequestsConfirmed) {
+            return metrics.last_quorum_acked.and_then(|at| clock::now().checked_sub(at.elapsed()));
+        }
+        let accepted = self.accepted.lock();
+        reached_by_quorum(metrics.membership_config.membership(), |node| {
+            if node == self.me {
+                return Some(clock::now());
+            }
+            let last = accepted.get(&node).filter(|last| last.term == metrics.current_term);
+            last.map(|last| last.sent)
+        })
+    }
+}
+
+/// The highest value that a majority of the voters has reached, in both configurations if there are two. None
+/// if there is no such majority.
+pub fn reached_by_quorum<T: Ord + Copy>(
+    membership: &Membership,
+    value_of: impl Fn(NodeId) -> Option<T>,
+) -> Option<T> {
+    let of_majority = |voters: &BTreeSet<NodeId>| {
+        let mut values: Vec<T> = voters.iter().filter_map(|node| value_of(*node)).collect();
+        values.sort_unstable();
+        // Of n sorted values, the one that n / 2 + 1 voters have reached.
+        values.iter().rev().nth(voters.len() / 2).copied()
+    };
+    let values = membership.get_joint_config().iter().map(of_majority);
+    values.collect::<Option<Vec<T>>>()?.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::consensus::types::StoredMembership;
+    use openraft::EmptyNode;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    fn membership(configs: &[&[u64]]) -> Membership {
+        let configs: Vec<BTreeSet<_>> =
+            configs.iter().map(|ids| ids.iter().copied().map(NodeId).collect()).collect();
+        let nodes: BTreeMap<_, _> = configs.iter().flatten().map(|id| (*id, EmptyNode::new())).collect();
+        Membership::new(configs, nodes).expect("a membership")
+    }
+
+    #[test]
+    fn a_quorum_has_reached_what_a_majority_of_each_configuration_has() {
+        let value = |NodeId(id)| (id < 6).then_some(id * 10);
+        for (configs, reached) in [
+            (&[&[1][..]][..], Some(10)),
+            (&[&[1, 2]], Some(10)),
+            (&[&[1, 2, 3]], Some(20)),
+            (&[&[1, 2, 3, 4]], Some(20)),
+            (&[&[1, 2, 3, 4, 5]], Some(30)),
+            (&[&[3, 4, 5], &[1, 2, 3]], Some(20)),
+            // 6 and 7 have none.
+            (&[&[4, 5, 6]], Some(40)),
+            (&[&[5, 6, 7]], None),
+            (&[&[1, 2, 3], &[5, 6, 7]], None),
+        ] {
+            assert_eq!(reached_by_quorum(&membership(configs), value), reached, "{configs:?}");
+        }
+    }
+
+    fn metrics(leader: u64, term: u64) -> RaftMetrics<TypeConfig> {
+        let mut metrics = RaftMetrics::new_initial(NodeId(1));
+        metrics.current_leader = Some(NodeId(leader));
+        metrics.current_term = term;
+        let members = membership(&[&[1, 2, 3, 4, 5]]);
+        metrics.membership_config = Arc::new(StoredMembership::new(None, members));
+        metrics
+    }
+
+    #[test]
+    fn what_a_quorum_confirms_is_no_later_than_what_it_answered_in_this_term() {
+        let clock = QuorumClock::new(NodeId(1));
+        let start = clock::now() - Duration::from_secs(1);
+        let at = |ms| start + Duration::from_millis(ms);
+        clock.note(NodeId(2), 7, at(20), 0);
+        assert_eq!(clock.confirmed_at(&metrics(1, 7)), None, "two of five");
+        clock.note(NodeId(3), 7, at(10), 0);
+        assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(10)));
+        // An answer that comes late takes nothing back.
+        clock.note(NodeId(2), 7, at(5), 0);
+        clock.note(NodeId(4), 6, at(30), 0);
+        assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(10)));
+        clock.note(NodeId(4), 7, at(15), 0);
+        assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(15)));
+        assert_eq!(clock.confirmed_at(&metrics(2, 7)), None, "another node leads");
+        assert_eq!(clock.confirmed_at(&metrics(1, 8)), None, "that was another term");
+    }
+
+    #[test]
+    fn what_a_replica_was_told_in_this_term_stays_in_any_order_of_answers() {
+        let (clock, start) = (QuorumClock::new(NodeId(1)), clock::now());
+        let note = |term, ms, told| clock.note(NodeId(2), term, start + Duration::from_millis(ms), told);
+        assert_eq!(clock.told(NodeId(2), 7), 0);
+        note(7, 10, 5);
+        note(7, 5, 6);
+        note(7, 20, 3);
+        assert_eq!((clock.told(NodeId(2), 7), clock.told(NodeId(2), 8)), (6, 0));
+        note(8, 30, 1);
+        note(7, 40, 9);
+        assert_eq!((clock.told(NodeId(2), 8), clock.told(NodeId(2), 7)), (1, 0));
+    }
+}

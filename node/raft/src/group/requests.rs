@@ -1,0 +1,9 @@
+//! Serves clients: writes, reads and watches.
+
+pub(super) mod cost;
+pub mod fair_share;
+pub mod propose;
+pub mod read;
+pub(super) mod refresh;
+pub mod reply;
+pub mod watch;

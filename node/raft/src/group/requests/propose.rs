@@ -1,0 +1,523 @@
+//! Turns frames into proposals.
+//!
+//! A large frame is proposed at once, as an entry of its own. Small frames of a group are merged: they wait while two
+//! proposals of the group are in flight, and are then proposed together. There is no timer; a batch is what
+//! arrived while the previous proposals were in flight. While other groups are written to, large frames wait as well; see
+//! `neighbours`.
+//!
+//! Frames that may not share an index (`dtkv_contract::sharing`) become several entries of one proposal. These go to Raft
+//! together, so many writers of one key do not wait for each other's replication.
+
+use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::state_machine::StateMachine;
+use crate::group::consensus::types::{Applied, Commands, Responder, TypeConfig};
+use crate::group::metrics::ReplicaMetrics;
+use crate::group::requests::reply::{Answer, Deadlines, Reply, ReplySlot};
+use crate::group::storage::replica::Replica;
+use bytes::{Bytes, BytesMut};
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_TARGET};
+use dtkv_contract::packed::{self, Kind, PackedResult};
+use dtkv_contract::sharing::Company;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_machine::machine::Outcome;
+use futures::FutureExt;
+use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::raft::ClientWriteResult;
+use openraft::vote::leader_id_std::CommittedLeaderId;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::VecDeque;
+use std::future::IntoFuture;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// A frame with at least this many operations or bytes becomes an entry of its own.
+const DIRECT_OPS_MIN: u32 = 32;
+const DIRECT_BYTES_MIN: usize = 16 << 10;
+/// Limits of a merged proposal.
+const MERGED_OPS_MAX: u32 = 1024;
+const MERGED_BYTES_MAX: usize = 256 << 10;
+/// While this many proposals are in flight, small frames wait to be merged.
+const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
+/// While a group with neighbours has this many bytes in flight, all its frames wait.
+const SHARED_IN_FLIGHT_BYTES: usize = 2 << 20;
+
+/// Packed writes of one caller. The service has checked them.
+pub struct WriteFrame {
+    /// Packed operations.
+    pub ops: Bytes,
+    /// Number of operations.
+    pub count: u32,
+    /// When the caller gives up.
+    pub deadline: Instant,
+    /// Receives the answer.
+    pub reply: Reply,
+}
+
+struct Waiting {
+    ops: Bytes,
+    count: u32,
+    reply: ReplySlot,
+}
+
+impl Waiting {
+    fn is_large(&self) -> bool {
+        self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
+    }
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Waiting>,
+    /// The frames of proposals that count as in flight, but have not been passed to Raft yet.
+    ready: VecDeque<Vec<Waiting>>,
+    /// Whether a thread is passing them on. Only one does, so that they keep their order.
+    is_submitting: bool,
+    in_flight: u32,
+    in_flight_bytes: usize,
+    has_neighbours: bool,
+    /// How many callers are waking the group. Frames wait for them.
+    paused: u32,
+    closed: bool,
+}
+
+impl Queue {
+    /// Frames of one caller keep their order, so a large frame takes a few small ones along, or waits behind more.
+    fn push(&mut self, frame: Waiting) {
+        let starts = frame.is_large()
+            && !self.is_held()
+            && self.waiting.len() < DIRECT_OPS_MIN as usize
+            && !self.waiting.iter().any(Waiting::is_large);
+        self.waiting.push_back(frame);
+        if starts {
+            self.in_flight += 1;
+            self.in_flight_bytes += self.waiting.iter().map(|frame| frame.ops.len()).sum::<usize>();
+            self.ready.push_back(self.waiting.drain(..).collect());
+        }
+    }
+
+    fn is_held(&self) -> bool {
+        self.paused > 0 || self.has_neighbours && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
+    }
+}
+
+/// The proposals of one replica.
+pub struct Proposals {
+    group: GroupId,
+    raft: Arc<Core<StateMachine>>,
+    replica: Arc<Replica>,
+    queue: Mutex<Queue>,
+    deadlines: Deadlines,
+    metrics: ReplicaMetrics,
+}
+
+impl Proposals {
+    /// The proposals of this replica.
+    pub fn new(
+        group: GroupId,
+        raft: Arc<Core<StateMachine>>,
+        replica: Arc<Replica>,
+        metrics: ReplicaMetrics,
+    ) -> Proposals {
+        Proposals { group, raft, replica, queue: Mutex::default(), deadlines: Deadlines::default(), metrics }
+    }
+
+    /// Takes a frame without blocking. The reply is called exactly once, also for failures.
+    pub fn propose(self: &Arc<Self>, frame: WriteFrame) {
+        let reply = ReplySlot::new(frame.reply);
+        self.deadlines.add(frame.deadline, reply.clone());
+        let waiting = Waiting { ops: frame.ops, count: frame.count, reply };
+        let mut queue = self.queue.lock();
+        if queue.closed {
+            drop(queue);
+            return waiting.reply.send(Err(Failure::stopping(self.group)));
+        }
+        queue.push(waiting);
+        self.advance(queue);
+    }
+
+    /// Sets whether other groups of the node are being written to.
+    pub fn set_neighbours(&self, has_neighbours: bool) {
+        self.queue.lock().has_neighbours = has_neighbours;
+    }
+
+    /// Holds frames back until `resume` has been called as many times.
+    pub fn pause(&self) {
+        self.queue.lock().paused += 1;
+    }
+
+    /// Ends one `pause`.
+    pub fn resume(self: &Arc<Self>) {
+        let mut queue = self.queue.lock();
+        queue.paused = queue.paused.saturating_sub(1);
+        self.advance(queue);
+    }
+
+    /// Answers the frames whose deadline has passed; returns how many.
+    pub fn expire(&self, now: Instant) -> usize {
+        self.deadlines.expire(now, self.group)
+    }
+
+    /// Number of proposals in flight and waiting frames.
+    pub fn in_flight(&self) -> usize {
+        let queue = self.queue.lock();
+        queue.in_flight as usize + queue.waiting.len()
+    }
+
+    /// Refuses new frames and answers the waiting ones.
+    pub fn close(&self) {
+        let waiting = {
+            let mut queue = self.queue.lock();
+            queue.closed = true;
+            std::mem::take(&mut queue.waiting)
+        };
+        for frame in waiting {
+            frame.reply.send(Err(Failure::stopping(self.group)));
+        }
+    }
+
+    /// Answers all open frames with an unknown outcome. To be called after openraft has stopped.
+    pub fn abandon(&self) {
+        for reply in self.deadlines.drain() {
+            let failure = Failure::stopping(self.group).unknown();
+            reply.send(Err(failure));
+        }
+    }
+
+    /// Starts the next proposal if it may, and passes on those that have started.
+    fn advance(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) {
+        let batch = take_batch(&mut queue);
+        queue.ready.extend(batch);
+        if std::mem::replace(&mut queue.is_submitting, true) {
+            return;
+        }
+        while let Some(frames) = queue.ready.pop_front() {
+            MutexGuard::unlocked(&mut queue, || {
+                let bytes = frames.iter().map(|frame| frame.ops.len()).sum();
+                let flight = Arc::new(Flight { proposals: self.clone(), bytes });
+                entries_of(frames).into_iter().for_each(|frames| self.submit(frames, flight.clone()));
+            });
+        }
+        queue.is_submitting = false;
+    }
+
+    fn submit(&self, frames: Vec<Waiting>, flight: Arc<Flight>) {
+        let (ops, count) = merge(&frames);
+        // First the term, then the clock. The clock is unreliable until all entries of earlier terms have
+        // been applied; read in this order, Raft refuses a proposal with such a clock.
+        let term = CommittedLeaderId { term: self.replica.applied_term() };
+        let (time_ms, clock_ms) = (clock::wall_ms(), self.replica.clock_ms());
+        let commands =
+            Commands { time_ms, clock_ms, count, ops, format: self.replica.entry_format(), compares: false };
+        self.metrics.proposals.inc();
+        self.metrics.commands.inc_by(u64::from(count));
+        let completion = Completion { flight, frames, proposed_at: clock::now() };
+        let responder = Responder(Box::new(move |result| completion.complete(result)));
+        let raft = self.raft.get();
+        let send = raft.write(commands).with_leader(term).responder(responder).into_future();
+        // The channel into Raft has room for far more proposals than admission lets in, so the first poll
+        // completes the send. Unconstrained, because tokio's cooperative budget could make the channel look
+        // full.
+        match tokio::task::unconstrained(send).now_or_never() {
+            Some(Ok(())) => {}
+            Some(Err(_)) | None => tracing::warn!(group = %self.group, "Raft did not accept a proposal"),
+        }
+    }
+
+    fn failure_of(&self, error: &ClientWriteError<TypeConfig>) -> Failure {
+        let (failure, me) = (failure_of(self.group, error), self.raft.node_id());
+        if failure.leader != Some(me) || failure.outcome_unknown {
+            return failure;
+        }
+        let message = format!("{me} has just become leader of {} and is not ready yet", self.group);
+        Failure { retry_after_ms: Some(10), ..Failure::new(Reason::GroupNotReady, message) }
+    }
+
+    fn proposal_done(self: &Arc<Self>, bytes: usize) {
+        let mut queue = self.queue.lock();
+        queue.in_flight = queue.in_flight.saturating_sub(1);
+        queue.in_flight_bytes -= bytes;
+        self.advance(queue);
+    }
+}
+
+/// Takes the frames of the next proposal, if one may start.
+fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
+    if queue.in_flight >= IN_FLIGHT_BEFORE_MERGE || queue.waiting.is_empty() || queue.is_held() {
+        return None;
+    }
+    let (mut count, mut bytes, mut frames) = (0, 0, 0);
+    for frame in &queue.waiting {
+        let fits = count + frame.count <= MERGED_OPS_MAX && bytes + frame.ops.len() <= MERGED_BYTES_MAX;
+        if frames > 0 && !fits {
+            break;
+        }
+        count += frame.count;
+        bytes += frame.ops.len();
+        frames += 1;
+    }
+    queue.in_flight += 1;
+    queue.in_flight_bytes += bytes;
+    Some(queue.waiting.drain(..frames).collect())
+}
+
+/// Divides the frames of a proposal into entries, in order. A large frame gains little from company, so its keys are not
+/// looked at.
+fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
+    if frames.len() == 1 || planted::has(Mistake::FramesMergedBlindly) {
+        return vec![frames];
+    }
+    let (mut entries, mut company) = (Vec::<Vec<Waiting>>::new(), Company::default());
+    for frame in frames {
+        if frame.is_large() {
+            company.clear();
+        }
+        let joins = !frame.is_large() && company.join(|| packed::ops(&frame.ops).flatten());
+        match entries.last_mut() {
+            Some(entry) if joins && !entry[0].is_large() => entry.push(frame),
+            _ => entries.push(vec![frame]),
+        }
+    }
+    entries
+}
+
+fn merge(frames: &[Waiting]) -> (Bytes, u32) {
+    if let [single] = frames {
+        return (single.ops.clone(), single.count);
+    }
+    let mut ops = BytesMut::with_capacity(frames.iter().map(|frame| frame.ops.len()).sum());
+    for frame in frames {
+        ops.extend_from_slice(&frame.ops);
+    }
+    (ops.freeze(), frames.iter().map(|frame| frame.count).sum())
+}
+
+/// A proposal in flight, until all its entries are completed.
+struct Flight {
+    proposals: Arc<Proposals>,
+    bytes: usize,
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        self.proposals.proposal_done(self.bytes);
+    }
+}
+
+/// Answers every frame of an entry. If it is dropped without a result, because Raft has stopped or did not
+/// accept the entry, it reports an unknown outcome.
+struct Completion {
+    flight: Arc<Flight>,
+    frames: Vec<Waiting>,
+    proposed_at: Instant,
+}
+
+impl Completion {
+    fn complete(mut self, result: ClientWriteResult<TypeConfig>) {
+        let (frames, proposals) = (std::mem::take(&mut self.frames), &self.flight.proposals);
+        match result {
+            Ok(response) => {
+                proposals.metrics.proposal_seconds.observe(self.proposed_at.elapsed().as_secs_f64());
+                answer_frames(frames, response.data);
+            }
+            Err(error) => {
+                let failure = proposals.failure_of(&error);
+                for frame in frames {
+                    frame.reply.send(Err(failure.clone()));
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Completion {
+    fn drop(&mut self) {
+        for frame in self.frames.drain(..) {
+            frame.reply.send(Err(Failure::stopping(self.flight.proposals.group).unknown()));
+        }
+    }
+}
+
+fn answer_frames(frames: Vec<Waiting>, Applied { index, outcome }: Applied) {
+    let Outcome { results, repeats, is_cut } = outcome;
+    let (all, mut repeats) = (Bytes::from(results), repeats.into_iter().peekable());
+    let (mut reader, mut offset, is_alone) = (packed::results(&all), 0, frames.len() == 1);
+    for frame in frames {
+        let from = reader.offset();
+        let answer = match repeats.next_if(|repeat| repeat.offset == offset) {
+            Some(repeat) => Ok((repeat.index, Bytes::from_owner(repeat.results))),
+            None if is_cut => Err(format!(
+                "the results of entry {index} exceed {ANSWER_BYTES_MAX} bytes; read before you write again"
+            )),
+            None if is_alone => Ok((index, all.clone())),
+            None => skip_results(&mut reader, &frame.ops)
+                .map(|()| (index, part_of(&all, from..reader.offset())))
+                .ok_or_else(|| "the entry has fewer results than operations".to_owned()),
+        };
+        offset += frame.ops.len();
+        let answer = answer.map(|(index, results)| Answer { index, results, lag_ms: None });
+        frame.reply.send(answer.map_err(|message| Failure::internal(message).unknown()));
+    }
+}
+
+/// A part of large results is copied. Otherwise a small answer that waits for its reader would keep them all in memory.
+fn part_of(results: &Bytes, range: Range<usize>) -> Bytes {
+    if results.len() > FRAME_BYTES_TARGET {
+        Bytes::copy_from_slice(&results[range])
+    } else {
+        results.slice(range)
+    }
+}
+
+fn skip_results(results: &mut packed::Results<'_>, ops: &[u8]) -> Option<()> {
+    for op in packed::ops(ops) {
+        let kind = op.ok()?.kind;
+        if kind != Kind::Scope {
+            let _: PackedResult<'_> = results.next(kind).ok()?;
+        }
+    }
+    Some(())
+}
+
+/// The failure that the caller of a refused proposal gets.
+pub fn failure_of(group: GroupId, error: &ClientWriteError<TypeConfig>) -> Failure {
+    match error {
+        ClientWriteError::ForwardToLeader(forward) => match forward.reason {
+            ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
+                Failure::not_leader(group, forward.leader_id)
+            }
+            ForwardReason::LeaseExpired => Failure {
+                retry_after_ms: Some(100),
+                ..Failure::new(
+                    Reason::GroupNotReady,
+                    format!("{group}: the leader has lost contact with its quorum"),
+                )
+            },
+        },
+        ClientWriteError::LogEntryDiscarded(forward) => Failure {
+            leader: forward.leader_id,
+            ..Failure::new(
+                Reason::NotLeader,
+                format!("{group}: leadership changed while the write was in flight"),
+            )
+        }
+        .unknown(),
+        ClientWriteError::ChangeMembershipError(error) => Failure::precondition(format!("{group}: {error}")),
+        ClientWriteError::PreconditionFailed(error) => Failure::precondition(format!("{group}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_checker::planted::assert_found;
+    use dtkv_contract::packed::Op;
+    use dtkv_contract::packed::scope::Scope;
+    use dtkv_node_machine::machine::Repeat;
+    use proptest::prelude::*;
+
+    fn waiting(count: u32, bytes: usize) -> Waiting {
+        Waiting { ops: Bytes::from(vec![0; bytes]), count, reply: ReplySlot::new(Box::new(|_| {})) }
+    }
+
+    #[test]
+    fn small_frames_wait_while_two_proposals_are_on_their_way() {
+        let mut queue = Queue { in_flight: 2, ..Queue::default() };
+        queue.waiting.push_back(waiting(1, 10));
+        assert!(take_batch(&mut queue).is_none());
+        queue.in_flight = 1;
+        assert_eq!(take_batch(&mut queue).map(|batch| batch.len()), Some(1));
+        assert_eq!(queue.in_flight, 2);
+    }
+
+    #[test]
+    fn a_large_frame_starts_at_once_and_takes_small_ones_along() {
+        let mut queue = Queue { in_flight: 2, ..Queue::default() };
+        queue.push(waiting(1, 10));
+        assert!(queue.ready.is_empty());
+        queue.push(waiting(DIRECT_OPS_MIN, 500));
+        assert_eq!((queue.ready[0].len(), queue.in_flight, queue.in_flight_bytes), (2, 3, 510));
+    }
+
+    /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.
+    fn entries_write_each_key_once(frames: Vec<(u8, u32)>) -> Result<(), TestCaseError> {
+        let frame = |(key, count): &(u8, u32)| {
+            let mut ops = Vec::new();
+            (0..*count).for_each(|_| Op::new(Kind::Put, &[*key], b"v").pack(&mut ops));
+            Waiting { ops: ops.into(), ..waiting(*count, 0) }
+        };
+        let mut expected: Vec<Vec<(u8, u32)>> = Vec::new();
+        for (key, count) in frames.iter().copied() {
+            let may_join = |other: &(u8, u32)| other.0 != key && other.1.max(count) < DIRECT_OPS_MIN;
+            match expected.last_mut() {
+                Some(entry) if entry.iter().all(may_join) => entry.push((key, count)),
+                _ => expected.push(vec![(key, count)]),
+            }
+        }
+        let describe = |frame: &Waiting| (frame.ops[packed::HEADER_BYTES], frame.count);
+        let entries = entries_of(frames.iter().map(frame).collect());
+        let entries: Vec<Vec<_>> = entries.iter().map(|entry| entry.iter().map(describe).collect()).collect();
+        prop_assert_eq!(entries, expected);
+        Ok(())
+    }
+
+    #[test]
+    fn frames_that_share_an_entry_and_a_key_are_found() {
+        let frames = prop::collection::vec((b'a'..b'f', prop::sample::select(vec![1, 1, 2, 40])), 1..30);
+        assert_found(|| Mistake::FramesMergedBlindly.plant(), &frames, entries_write_each_key_once);
+    }
+
+    #[test]
+    fn every_frame_of_an_entry_gets_its_own_results_and_index() {
+        let (send, receive) = std::sync::mpsc::channel();
+        let frame = |number: usize, sequence: Option<u64>, count: u16| {
+            let mut ops = Vec::new();
+            let scope = |sequence| Scope {
+                client_id: [1; 16],
+                sequence,
+                acknowledged_below: 0,
+                operations: count,
+                is_retry: false,
+            };
+            sequence.map(scope).iter().for_each(|scope| scope.pack(&mut ops));
+            (0..count).for_each(|_| Op::new(Kind::Put, b"k", b"v").pack(&mut ops));
+            let send = send.clone();
+            let reply: Reply = Box::new(move |answer| drop(send.send((number, answer))));
+            Waiting { ops: ops.into(), count: count.into(), reply: ReplySlot::new(reply) }
+        };
+        let frames = vec![frame(0, None, 1), frame(1, Some(4), 2), frame(2, Some(5), 1)];
+        let applied = |results: &[u8], repeat| Applied {
+            index: 9,
+            outcome: Outcome { results: results.to_vec(), repeats: vec![repeat], is_cut: false },
+        };
+        // These results belong to other operations that had the same sequence, and do not disturb the next frame.
+        let repeat = Repeat { offset: frames[0].ops.len(), index: 7, results: Arc::from([0, 2, 0]) };
+        answer_frames(frames, applied(&[0, 2], repeat));
+        let alone = vec![frame(3, Some(6), 1)];
+        answer_frames(alone, applied(&[], Repeat { offset: 0, index: 8, results: Arc::from([0]) }));
+        let answers: Vec<_> = receive.try_iter().collect();
+        let expected: [(u64, &[u8]); 4] = [(9, &[0]), (7, &[0, 2, 0]), (9, &[2]), (8, &[0])];
+        for ((number, answer), (index, results)) in answers.into_iter().zip(expected) {
+            let answer = answer.expect("an answer");
+            assert_eq!((answer.index, &answer.results[..]), (index, results), "frame {number}");
+        }
+    }
+
+    #[test]
+    fn a_merged_proposal_is_bounded_in_operations_and_bytes() {
+        let mut queue = Queue::default();
+        queue.waiting.extend([waiting(1000, 10), waiting(30, 10), waiting(1, 10)]);
+        assert_eq!(take_batch(&mut queue).map(|batch| batch.len()), Some(1));
+        let mut queue = Queue::default();
+        queue.waiting.extend([waiting(1, MERGED_BYTES_MAX + 1), waiting(1, 10)]);
+        assert_eq!(
+            take_batch(&mut queue).map(|batch| batch.len()),
+            Some(1),
+            "a frame over the bound goes alone"
+        );
+    }
+}

@@ -1,0 +1,301 @@
+//! Reads: linearizable (all waiting reads share one confirmation by a quorum), by lease, or stale.
+
+use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::state_machine::StateMachine;
+use crate::group::consensus::types::TypeConfig;
+use crate::group::leader::contact::Contact;
+use crate::group::leader::quorum_clock::QuorumClock;
+use crate::group::metrics::ReplicaMetrics;
+use crate::group::requests::reply::{Answer, Reply};
+use crate::group::storage::replica::Replica;
+use bytes::Bytes;
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
+use dtkv_contract::packed;
+use dtkv_contract::v1::Consistency;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use openraft::LinearizerOption;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{Fatal, LinearizableReadError, RaftError};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Packed gets of one caller. The service has checked them.
+pub struct ReadFrame {
+    /// Packed operations.
+    pub ops: Bytes,
+    /// Number of operations.
+    pub count: u32,
+    /// How fresh the answer must be.
+    pub consistency: Consistency,
+    /// When the caller gives up.
+    pub deadline: Instant,
+    /// Receives the answer.
+    pub reply: Reply,
+}
+
+/// Called when the tree may be read, or with the reason why it may not.
+type Grant = Box<dyn FnOnce(Result<(), Failure>) + Send>;
+
+#[derive(Default)]
+struct Queue {
+    waiting: Vec<(Instant, Grant)>,
+    is_round_running: bool,
+}
+
+/// Times that reads depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the promise of its voters.
+    pub lease: Duration,
+    /// After this time without an answer, the leader asks the quorum again.
+    pub round: Duration,
+    /// After this time, the leader cannot reach a quorum.
+    pub rounds: Duration,
+}
+
+/// The reads of one replica.
+pub struct Reads {
+    group: GroupId,
+    raft: Arc<Core<StateMachine>>,
+    replica: Arc<Replica>,
+    contact: Arc<Contact>,
+    quorum: Arc<QuorumClock>,
+    queue: Mutex<Queue>,
+    patience: Patience,
+    /// The last term in which a round succeeded here. From then on this leader has applied everything that
+    /// earlier leaders committed, so its lease is enough.
+    confirmed_term: AtomicU64,
+    metrics: ReplicaMetrics,
+}
+
+impl Reads {
+    /// The reads of this replica.
+    pub fn new(
+        group: GroupId,
+        raft: Arc<Core<StateMachine>>,
+        replica: Arc<Replica>,
+        contact: Arc<Contact>,
+        quorum: Arc<QuorumClock>,
+        patience: Patience,
+        metrics: ReplicaMetrics,
+    ) -> Reads {
+        let (queue, confirmed_term) = (Mutex::default(), AtomicU64::new(0));
+        Reads { group, raft, replica, contact, quorum, queue, patience, confirmed_term, metrics }
+    }
+
+    /// Starts a read without waiting. The reply is called exactly once.
+    pub fn read(self: &Arc<Self>, frame: ReadFrame) {
+        match frame.consistency {
+            Consistency::Stale => {
+                let lag_ms = self.lag_ms();
+                let answer = answer_gets(&self.replica, &frame.ops);
+                (frame.reply)(answer.map(|answer| Answer { lag_ms, ..answer }));
+            }
+            Consistency::Lease => match self.by_lease(|| answer_gets(&self.replica, &frame.ops)) {
+                Some(answer) => (frame.reply)(answer),
+                None => self.read_by_index(frame),
+            },
+            Consistency::Linearizable => self.read_by_index(frame),
+        }
+    }
+
+    /// Returns the result of `read` if this leader had a lease throughout; otherwise None.
+    pub fn by_lease<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        if !self.holds_lease() {
+            return None;
+        }
+        planted::pause(Spot::LeaseRead);
+        let found = read();
+        // The thread may have paused between the check and the read, and the lease may have run out
+        // meanwhile.
+        (self.holds_lease() || planted::has(Mistake::LeaseNotCheckedAgain)).then_some(found)
+    }
+
+    fn read_by_index(self: &Arc<Self>, frame: ReadFrame) {
+        let replica = self.replica.clone();
+        let grant: Grant = Box::new(move |granted| {
+            let answer = granted.and_then(|()| answer_gets(&replica, &frame.ops));
+            (frame.reply)(answer);
+        });
+        self.wait_for_round(frame.deadline, grant);
+    }
+
+    /// Waits until the tree may be read with this consistency, without using a lease. Returns the lag of a
+    /// stale read.
+    ///
+    /// # Errors
+    /// When this replica cannot answer. Nothing has happened then.
+    pub async fn permit(
+        self: &Arc<Self>,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<Option<u64>, Failure> {
+        if consistency == Consistency::Stale {
+            return Ok(self.lag_ms());
+        }
+        let (send, receive) = tokio::sync::oneshot::channel();
+        self.wait_for_round(deadline, Box::new(move |granted| drop(send.send(granted))));
+        receive.await.unwrap_or_else(|_| Err(Failure::stopping(self.group))).map(|()| None)
+    }
+
+    /// Whether no read waits for a quorum.
+    pub fn is_idle(&self) -> bool {
+        !self.queue.lock().is_round_running
+    }
+
+    /// Whether this replica leads, a quorum confirmed it recently enough, and no other node can be elected
+    /// before the lease runs out.
+    fn holds_lease(&self) -> bool {
+        let term = self.confirmed_term.load(Ordering::Acquire);
+        self.led_at(term).is_some_and(|at| at.elapsed() < self.patience.lease)
+            && self.quorum.allows_lease(term)
+    }
+
+    /// The latest time at which a quorum confirmed that this replica leads in `term`.
+    fn led_at(&self, term: u64) -> Option<Instant> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        self.quorum.confirmed_at(&metrics).filter(|_| metrics.current_term == term)
+    }
+
+    /// Maximum age of the data for a stale read; None if it is not known.
+    fn lag_ms(&self) -> Option<u64> {
+        self.contact.data_age().map(|age| age.as_millis() as u64)
+    }
+
+    fn wait_for_round(self: &Arc<Self>, deadline: Instant, grant: Grant) {
+        let starts = {
+            let mut queue = self.queue.lock();
+            queue.waiting.push((deadline, grant));
+            !std::mem::replace(&mut queue.is_round_running, true)
+        };
+        if starts {
+            tokio::spawn(self.clone().run_rounds());
+        }
+    }
+
+    /// Runs one round after another, each for all reads that wait when it begins.
+    async fn run_rounds(self: Arc<Self>) {
+        loop {
+            let waiting = {
+                let mut queue = self.queue.lock();
+                if queue.waiting.is_empty() {
+                    queue.is_round_running = false;
+                    return;
+                }
+                std::mem::take(&mut queue.waiting)
+            };
+            let deadline = waiting.iter().map(|(deadline, _)| *deadline).max().unwrap_or_else(clock::now);
+            let granted = self.round(deadline).await;
+            for (_, grant) in waiting {
+                grant(granted.clone());
+            }
+        }
+    }
+
+    async fn round(&self, deadline: Instant) -> Result<(), Failure> {
+        self.metrics.read_rounds.inc();
+        if planted::has(Mistake::ReadWithoutQuorum) {
+            return Ok(());
+        }
+        let began = clock::now();
+        loop {
+            let question =
+                LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(self.patience.round);
+            let round =
+                tokio::time::timeout_at(deadline.into(), self.raft.get().ensure_linearizable(question)).await;
+            let read_log_id = match round.map_err(|_| self.unconfirmed())? {
+                Ok(read_log_id) => read_log_id,
+                // The question or its answers may have been lost.
+                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))
+                    if began.elapsed() < self.patience.rounds =>
+                {
+                    continue;
+                }
+                Err(RaftError::Fatal(Fatal::Stopped)) if self.raft.is_resting() => {
+                    let message = format!("{} is being woken", self.group);
+                    let failure = Failure::new(Reason::GroupNotReady, message);
+                    return Err(Failure { retry_after_ms: Some(10), ..failure });
+                }
+                Err(error) => return Err(self.failure_of(&error)),
+            };
+            // The read log id carries the term of the leader that returned it.
+            let term = read_log_id.log_id().committed_leader_id().term;
+            // openraft may count an older confirmation: see `quorum_clock`.
+            if self.led_at(term).is_some_and(|at| at >= began) {
+                self.confirmed_term.store(term, Ordering::Release);
+                return Ok(());
+            }
+        }
+    }
+
+    fn unconfirmed(&self) -> Failure {
+        let message = format!("{}: no quorum confirmed the leader before the deadline", self.group);
+        Failure::new(Reason::Timeout, message)
+    }
+
+    fn failure_of(&self, error: &RaftError<TypeConfig, LinearizableReadError<TypeConfig>>) -> Failure {
+        match error {
+            RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
+                Failure::not_leader(self.group, forward.leader_id)
+            }
+            RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => Failure {
+                retry_after_ms: Some(100),
+                ..Failure::new(
+                    Reason::GroupNotReady,
+                    format!("{}: the leader cannot reach a quorum", self.group),
+                )
+            },
+            RaftError::Fatal(_) => Failure::stopping(self.group),
+        }
+    }
+}
+
+/// Answers packed gets from the tree. The size of the answer is known only while it is built, so the limit is
+/// checked after each key.
+fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<Answer, Failure> {
+    let clock_ms = replica.clock_ms();
+    let state = replica.state()?;
+    let mut results = Vec::with_capacity((ops.len() * 4).min(ANSWER_BYTES_MAX));
+    for (at, op) in packed::ops(ops).flatten().enumerate() {
+        state.machine.tree.pack_get(op.key, clock_ms, &mut results);
+        if results.len() > ANSWER_BYTES_MAX {
+            return Err(Failure::invalid(format!(
+                "the response is too large: {} bytes after key {} of the request, the limit is {ANSWER_BYTES_MAX}; request fewer keys at a time",
+                results.len(),
+                at + 1
+            )));
+        }
+    }
+    Ok(Answer { index: state.applied_index(), results: results.into(), lag_ms: None })
+}
+
+/// Answers as many keys as fit into a page, which is at least one, and returns their number.
+pub(in crate::group) fn answer_page(
+    replica: &Replica,
+    keys: &[Bytes],
+    lag_ms: Option<u64>,
+) -> Result<(usize, Answer), Failure> {
+    /// What the message of a node may take beyond its key and its packed form.
+    const ENVELOPE_BYTES: usize = 32;
+    let clock_ms = replica.clock_ms();
+    let state = replica.state()?;
+    let (mut results, mut count, mut other_bytes) = (Vec::new(), 0, 0);
+    for key in keys {
+        let before = results.len();
+        state.machine.tree.pack_get(key, clock_ms, &mut results);
+        other_bytes += key.len() + ENVELOPE_BYTES;
+        if count > 0 && results.len() + other_bytes > GET_PAGE_BYTES_MAX {
+            results.truncate(before);
+            break;
+        }
+        count += 1;
+    }
+    Ok((count, Answer { index: state.applied_index(), results: results.into(), lag_ms }))
+}

@@ -1,0 +1,9 @@
+//! What a replica stores: its log, its state in memory and on disk, and the snapshots that copy the state to other nodes.
+
+pub mod catch_up;
+pub mod log_store;
+pub mod receive;
+pub mod replica;
+pub mod snapshot;
+pub mod stored_state;
+pub mod upkeep;

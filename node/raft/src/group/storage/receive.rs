@@ -1,0 +1,191 @@
+//! The receiving end of a snapshot.
+
+use crate::group::Group;
+use crate::group::consensus::types::{
+    SnapshotMeta, log_id_from_pb, stored_membership_from_pb, vote_from_pb, vote_to_pb,
+};
+use crate::group::parking::InUse;
+use crate::group::storage::replica::read_back;
+use crate::group::storage::snapshot::{Received, SnapshotHandle};
+use crate::group::storage::stored_state::Place;
+use bytes::Bytes;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Engine, Mark, WriteOp};
+use dtkv_node_net::transport::{SnapshotSink, StreamSum, unpack_records};
+use futures::future::BoxFuture;
+use std::io;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedMutexGuard;
+
+/// When a leader should try again if the replica is busy with another snapshot.
+const BUSY_RETRY_AFTER_MS: u32 = 1_000;
+
+/// Stores the records of one snapshot under an epoch of their own and installs them at the end. If it is
+/// dropped before that, it deletes them.
+pub struct SnapshotReceiver {
+    group: Group,
+    /// The replica must not rest meanwhile: openraft would stop in the middle of the installation.
+    _use: InUse,
+    /// A replica has one receiver, until the installation has ended. So epochs become valid in their order.
+    _turn: Option<OwnedMutexGuard<()>>,
+    /// Whether openraft may install the records, now or even after it has stopped. The next start or snapshot deletes
+    /// them if it does not.
+    is_offered: bool,
+    engine: Engine,
+    header: pb::SnapshotHeader,
+    epoch: u64,
+    place: Place,
+    /// When the records are durable.
+    mark: Mark,
+}
+
+impl Group {
+    /// Begins to receive a snapshot.
+    ///
+    /// # Errors
+    /// OVERLOADED while the replica receives or installs another one, PRECONDITION for a copy that it does not need.
+    pub async fn receive_snapshot(
+        &self,
+        engine: Engine,
+        header: pb::SnapshotHeader,
+    ) -> Result<Box<dyn SnapshotSink>, Failure> {
+        let turn = self.0.receiving.clone().try_lock_owned().ok();
+        if turn.is_none() && !planted::has(Mistake::SecondSnapshotDeleted) {
+            let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
+            return Err(Failure::overloaded(message, BUSY_RETRY_AFTER_MS));
+        }
+        if header.is_copy && !self.is_damaged() {
+            return Err(Failure::precondition(format!(
+                "the replica of {} needs no copy any more",
+                self.id()
+            )));
+        }
+        let (epoch, place) = (self.0.replica.allocate_epoch(), Place::of_new(&engine));
+        tracing::info!(group = %self.id(), epoch, "receiving a snapshot");
+        let mut receiver = Box::new(SnapshotReceiver {
+            group: self.clone(),
+            _use: self.keep_awake(),
+            _turn: turn,
+            is_offered: false,
+            engine,
+            header,
+            epoch,
+            place,
+            mark: Mark::default(),
+        });
+        // Epochs count on from the valid one at every start, so this one may have been used before.
+        if !planted::has(Mistake::EpochUsedTwice) {
+            receiver.write(vec![place.delete_op(self.id(), epoch)]).await?;
+        }
+        Ok(receiver)
+    }
+}
+
+impl SnapshotReceiver {
+    async fn write(&mut self, ops: Vec<WriteOp>) -> Result<(), Failure> {
+        self.mark = self.place.write(&self.engine, ops).await.map_err(internal)?;
+        Ok(())
+    }
+
+    /// Makes the records durable, and then reads them from the disk.
+    async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
+        self.engine.settle(self.mark).await?;
+        let (engine, place, id, epoch) = (self.engine.clone(), self.place, self.group.id(), self.epoch);
+        let read = tokio::task::spawn_blocking(move || {
+            let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
+            for item in place.records(&engine, id, epoch) {
+                let (key, record) = item?;
+                sum.add(&key, &record);
+                tally.add(&key, &record);
+            }
+            Ok((sum, tally))
+        });
+        read.await.map_err(io::Error::other)?
+    }
+
+    async fn check_and_install(mut self, end: pb::SnapshotEnd) -> Result<pb::SnapshotReply, Failure> {
+        let (found, tally) = self.read_back().await.map_err(internal)?;
+        read_back::check(&self.group.0.metrics, found, StreamSum(end))
+            .map_err(|error| Failure::internal(format!("{error}; the replica keeps its old state")))?;
+        if let Err(failure) = self.group.set_aside_if_doubted().await {
+            return Err(self.group.note_repair_failure(failure));
+        }
+        self.install(tally).await
+    }
+
+    async fn install(&mut self, tally: Tally) -> Result<pb::SnapshotReply, Failure> {
+        let header = std::mem::take(&mut self.header);
+        let membership = header.last_membership.as_ref().map(stored_membership_from_pb).transpose();
+        let membership = membership.map_err(|e| Failure::invalid(e.to_string()))?.unwrap_or_default();
+        let meta = SnapshotMeta {
+            last_log_id: header.last_log_id.as_ref().map(log_id_from_pb),
+            last_membership: membership,
+        };
+        let received = Received { epoch: self.epoch, place: self.place, tally };
+        if header.is_copy {
+            return self.group.replace_state(&meta, received).await.map(|()| pb::SnapshotReply::default());
+        }
+        let vote = header.vote.as_ref().map(vote_from_pb);
+        let vote = vote.ok_or_else(|| Failure::invalid("the snapshot header has no vote"))?;
+        let snapshot = openraft::storage::Snapshot { meta, snapshot: SnapshotHandle::Received(received) };
+        self.is_offered = true;
+        let reply = self.group.raft().install_full_snapshot(vote, snapshot).await;
+        let reply = reply.map_err(|_| Failure::stopping(self.group.id()))?;
+        self.is_offered = false;
+        if self.group.0.replica.epoch() == self.epoch {
+            self.group.0.metrics.snapshots_installed.inc();
+            tracing::info!(group = %self.group.id(), epoch = self.epoch, %tally, "installed a snapshot");
+        }
+        Ok(pb::SnapshotReply { vote: Some(vote_to_pb(&reply.vote)) })
+    }
+}
+
+fn internal(error: io::Error) -> Failure {
+    Failure::internal(error.to_string())
+}
+
+impl SnapshotSink for SnapshotReceiver {
+    fn records(&mut self, chunk: Bytes) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
+            let (family, id, epoch) = (self.place.family(), self.group.id(), self.epoch);
+            let put = |(key, record): (Bytes, Bytes)| {
+                WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)
+            };
+            self.write(records.into_iter().map(put).collect()).await?;
+            if planted::has(Mistake::SnapshotSwitchedEarly) {
+                let (_, tally) = self.read_back().await.map_err(internal)?;
+                self.install(tally).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn finish(
+        self: Box<Self>,
+        end: pb::SnapshotEnd,
+    ) -> BoxFuture<'static, Result<pb::SnapshotReply, Failure>> {
+        // Runs as a task of its own. If the caller went away during the installation, the records must not be
+        // deleted.
+        let group = self.group.id();
+        let install = tokio::spawn(self.check_and_install(end));
+        Box::pin(async move { install.await.unwrap_or_else(|_| Err(Failure::stopping(group))) })
+    }
+}
+
+impl Drop for SnapshotReceiver {
+    fn drop(&mut self) {
+        let is_offered = self.is_offered && !planted::has(Mistake::OfferedSnapshotDeleted);
+        if !is_offered && self.group.0.replica.epoch() != self.epoch {
+            // Without a runtime, the node stops, and the next start deletes them.
+            let Ok(runtime) = Handle::try_current() else { return };
+            let (place, engine) = (self.place, self.engine.clone());
+            let ops = vec![place.delete_op(self.group.id(), self.epoch)];
+            runtime.spawn(async move { place.write(&engine, ops).await });
+        }
+    }
+}

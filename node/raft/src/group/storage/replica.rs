@@ -1,0 +1,521 @@
+//! The state of one replica: the machine in memory, the last applied log id, and the base on disk.
+//!
+//! The machine's tree serves reads. A checkpoint writes everything that changed since the previous one,
+//! together with the applied log id and the membership, in one atomic write. A restart loads that base, and
+//! openraft replays the log after it. A checkpoint reaches the disk later, and the log stays until then.
+
+mod checkpoint;
+mod damage;
+mod install;
+pub mod read_back;
+
+pub use checkpoint::Compared;
+pub use damage::{Damage, Remedy};
+
+use crate::group::consensus::types::{
+    Applied, Commands, Entry, LogId, SnapshotMeta, StoredMembership, log_id_from_pb, log_id_to_pb,
+    stored_membership_from_pb, stored_membership_to_pb,
+};
+use crate::group::metrics::ReplicaMetrics;
+use crate::group::storage::snapshot::{Records, SnapshotHandle};
+use crate::group::storage::stored_state::{Base, Place, WrongRecords};
+use crate::group::ttl::expiry_pace::ExpiryPace;
+use crate::group::ttl::group_clock::GroupClock;
+use checkpoint::Frozen;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Engine, Mark};
+use dtkv_node_machine::machine::{Machine, Outcome};
+use dtkv_node_machine::tree::{ApplyContext, Due, EventKind, Spares};
+use dtkv_node_machine::watch::{Hub, WatchOptions};
+use openraft::EntryPayload;
+use parking_lot::{Mutex, RwLock};
+use std::collections::VecDeque;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Number of detached nodes that are freed while the lock is held, which takes less than a millisecond ...
+const FREED_AT_ONCE: usize = 2048;
+/// ... and the pause after them.
+const FREEING_PAUSE: Duration = Duration::from_millis(1);
+
+/// The state that reads see. Installing a snapshot replaces it as a whole.
+pub struct State {
+    /// The machine to which the log is applied.
+    pub machine: Machine,
+    /// Whether the machine is only an empty placeholder, because a snapshot is being installed.
+    is_dropped: bool,
+    /// The last applied log id.
+    pub applied: Option<LogId>,
+    membership: StoredMembership,
+    epoch: u64,
+    place: Place,
+    checkpointed: Checkpointed,
+    frozen: Option<Frozen>,
+    /// The last comparisons of this epoch.
+    compared: Vec<Compared>,
+    damage: Option<Damage>,
+}
+
+/// The last entry that a state contains, and the membership at this entry.
+#[derive(Clone, Default)]
+struct Position {
+    log_id: Option<LogId>,
+    membership: StoredMembership,
+}
+
+impl Position {
+    fn index(&self) -> u64 {
+        self.log_id.map_or(0, |id| id.index())
+    }
+
+    fn into_meta(self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.log_id, last_membership: self.membership }
+    }
+}
+
+/// What the base on disk contains.
+#[derive(Clone)]
+struct Checkpointed {
+    position: Position,
+    tally: Tally,
+}
+
+/// How much of the base is durable.
+#[derive(Default)]
+struct Settling {
+    /// Index of the last durable checkpoint.
+    index: u64,
+    /// Indexes of later ones, and when they are durable.
+    waiting: VecDeque<(Mark, u64)>,
+}
+
+/// The state of one replica, shared by openraft's state machine task and readers.
+pub struct Replica {
+    id: GroupId,
+    engine: Engine,
+    state: RwLock<State>,
+    /// Held while the base on disk changes, so that a checkpoint, the installation of a snapshot and the
+    /// start of an outgoing snapshot do not overlap. Protects the epoch that is current on disk.
+    disk: tokio::sync::Mutex<()>,
+    settling: Mutex<Settling>,
+    next_epoch: AtomicU64,
+    applied_index: AtomicU64,
+    applied_term: AtomicU64,
+    unsaved_bytes: AtomicU64,
+    /// Index of the last entry with operations, as far as it is known.
+    written_index: AtomicU64,
+    /// Index of the last entry at which the replicas compare their states.
+    compared_index: AtomicU64,
+    /// Follows `State::damage`.
+    is_damaged: AtomicBool,
+    /// The epoch whose state is disputed; 0 if none is.
+    disputed_epoch: AtomicU64,
+    is_closed: AtomicBool,
+    hub: Arc<Hub>,
+    history_bytes_max: u64,
+    metrics: ReplicaMetrics,
+    /// Whether openraft has loaded the replica. Before that, it asks for snapshots only to learn their log ids.
+    is_loaded: AtomicBool,
+    clock: GroupClock,
+    expiry_pace: ExpiryPace,
+    /// Notified when the next deadline has moved closer.
+    earlier_deadline: Arc<Notify>,
+}
+
+impl State {
+    /// The state that a base contains.
+    fn new(machine: Machine, place: Place, epoch: u64, checkpointed: Checkpointed) -> State {
+        let Position { log_id: applied, membership } = checkpointed.position.clone();
+        State {
+            machine,
+            is_dropped: false,
+            applied,
+            membership,
+            epoch,
+            place,
+            checkpointed,
+            frozen: None,
+            compared: Vec::new(),
+            damage: None,
+        }
+    }
+
+    fn position(&self) -> Position {
+        Position { log_id: self.applied, membership: self.membership.clone() }
+    }
+
+    /// Index of the last applied entry.
+    pub fn applied_index(&self) -> u64 {
+        self.applied.map_or(0, |id| id.index())
+    }
+}
+
+impl Replica {
+    /// Loads the base from disk. The replica uses no epochs before `first_epoch`. It is damaged if the records are not
+    /// those that were written.
+    ///
+    /// # Errors
+    /// When the engine fails or the progress record is damaged.
+    pub fn open(
+        engine: Engine,
+        id: GroupId,
+        first_epoch: u64,
+        watch: &WatchOptions,
+        metrics: ReplicaMetrics,
+    ) -> io::Result<Replica> {
+        let base = Base::find(&engine, id, first_epoch)?;
+        let position = base.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
+        let (place, epoch, applied) = (base.place, base.epoch, position.log_id);
+        let loaded = place.load(&engine, id, epoch, Spares::default()).and_then(|machine| {
+            read_back::check(&metrics, machine.tally(), base.promised().unwrap_or(machine.tally()))?;
+            Ok(machine)
+        });
+        let (mut machine, wrong) = match loaded {
+            Ok(machine) => (machine, None),
+            Err(error) => (Machine::default(), Some(error.downcast::<WrongRecords>()?)),
+        };
+        let (tally, written_index) = (machine.tally(), machine.tree.nearest(b"").meta().update_index);
+        machine.tree.limit_events(watch.history_bytes_max);
+        base.delete_leftovers(&engine, id)?;
+        let clock = GroupClock::new(machine.tree.counters().clock_ms, clock::now());
+        let state = State::new(machine, place, epoch, Checkpointed { position, tally });
+        let replica = Replica {
+            id,
+            engine,
+            applied_index: AtomicU64::new(applied.map_or(0, |id| id.index())),
+            applied_term: AtomicU64::new(term_of(applied)),
+            state: RwLock::new(state),
+            disk: tokio::sync::Mutex::new(()),
+            settling: Mutex::new(Settling {
+                index: applied.map_or(0, |id| id.index()),
+                ..Settling::default()
+            }),
+            next_epoch: AtomicU64::new(epoch + 1),
+            unsaved_bytes: AtomicU64::new(0),
+            written_index: AtomicU64::new(written_index),
+            compared_index: AtomicU64::new(0),
+            is_damaged: AtomicBool::new(false),
+            disputed_epoch: AtomicU64::new(0),
+            is_closed: AtomicBool::new(false),
+            hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
+            history_bytes_max: watch.history_bytes_max,
+            metrics,
+            is_loaded: AtomicBool::new(false),
+            clock,
+            expiry_pace: ExpiryPace::default(),
+            earlier_deadline: Arc::default(),
+        };
+        if let Some(wrong) = wrong {
+            replica.mark_damaged(epoch, Remedy::Peers(Vec::new()), &wrong.0);
+        }
+        Ok(replica)
+    }
+
+    /// Lets no more work on the base begin, and waits for what has begun.
+    pub async fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        drop(self.disk.lock().await);
+    }
+
+    /// Whether the replica has stopped.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// The indexes of the last entry with operations, and of the last comparison since the start.
+    pub fn written_and_compared(&self) -> (u64, u64) {
+        (self.written_index.load(Ordering::Relaxed), self.compared_index.load(Ordering::Relaxed))
+    }
+
+    /// The group.
+    pub fn id(&self) -> GroupId {
+        self.id
+    }
+
+    /// The watches on this replica.
+    pub fn hub(&self) -> &Arc<Hub> {
+        &self.hub
+    }
+
+    /// The state, for readers.
+    ///
+    /// # Errors
+    /// GROUP_NOT_READY while a snapshot is being installed, and while the replica is damaged.
+    pub fn state(&self) -> Result<parking_lot::RwLockReadGuard<'_, State>, Failure> {
+        let state = self.state.read();
+        self.check_sound()?;
+        if !state.is_dropped {
+            return Ok(state);
+        }
+        let message =
+            format!("the replica of {} on this node is installing a snapshot; ask another node", self.id);
+        Err(Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) })
+    }
+
+    /// Index of the last applied entry, without taking the lock.
+    pub fn applied_index(&self) -> u64 {
+        self.applied_index.load(Ordering::Acquire)
+    }
+
+    /// Term of the last applied entry, without taking the lock. If the group clock is read after it, the
+    /// clock accounts for all TTLs that began before this term.
+    pub fn applied_term(&self) -> u64 {
+        self.applied_term.load(Ordering::Acquire)
+    }
+
+    /// Index up to which the log can be purged: even after a crash, the base on disk contains everything up to there.
+    pub fn settled_index(&self) -> u64 {
+        let mut settling = self.settling.lock();
+        let settled = self.engine.settled();
+        while let Some((mark, index)) = settling.waiting.front().copied()
+            && (mark <= settled || planted::has(Mistake::LogPurgedEarly))
+        {
+            settling.index = index;
+            settling.waiting.pop_front();
+        }
+        settling.index
+    }
+
+    /// Whether every checkpoint is durable.
+    pub fn is_settled(&self) -> bool {
+        self.settled_index();
+        self.settling.lock().waiting.is_empty()
+    }
+
+    /// Bytes of commands applied since the last checkpoint began.
+    pub fn unsaved_bytes(&self) -> u64 {
+        self.unsaved_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The group clock, in ms.
+    pub fn clock_ms(&self) -> u64 {
+        self.clock.at(clock::now())
+    }
+
+    /// The format that the entries of this replica name when it leads.
+    pub fn entry_format(&self) -> u32 {
+        disk_format::named_format(self.engine.format())
+    }
+
+    /// Notified when the next deadline has moved closer.
+    pub fn earlier_deadline(&self) -> Arc<Notify> {
+        self.earlier_deadline.clone()
+    }
+
+    /// The nodes for one log entry that have expired by `clock_ms`; only those that are due after this one.
+    pub fn due(&self, clock_ms: u64, after: Option<&Due>) -> Vec<Due> {
+        let due = self.state().map(|state| state.machine.tree.due(clock_ms, after, self.expiry_pace.nodes()));
+        due.unwrap_or_default()
+    }
+
+    /// Time until the next node expires; None if no node has a TTL.
+    pub fn until_deadline(&self) -> Option<Duration> {
+        let deadline_ms = self.state().ok()?.machine.tree.next_deadline()?;
+        Some(self.clock.until(deadline_ms.saturating_add(1), clock::now()))
+    }
+
+    /// Time until no entry with the group clock has been applied for `idle`.
+    pub fn until_idle_for(&self, idle: Duration) -> Duration {
+        let applied_ms = self.state.read().machine.tree.counters().clock_ms;
+        self.clock.until(applied_ms + idle.as_millis() as u64, clock::now())
+    }
+
+    /// The last applied log id and the membership, for openraft.
+    pub fn applied_state(&self) -> (Option<LogId>, StoredMembership) {
+        let state = self.state.read();
+        (state.applied, state.membership.clone())
+    }
+
+    /// Applies one committed entry. A damaged replica only notes it, and has no result.
+    pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
+        let _timer = self.metrics.apply_seconds.start_timer();
+        let (mut outcome, index) = (Outcome::default(), entry.log_id.index());
+        let mut state = self.state.write();
+        let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
+        let deadline = state.machine.tree.next_deadline();
+        let (commands, compares) = match &entry.payload {
+            EntryPayload::Blank => (None, false),
+            EntryPayload::Normal(commands) if commands.compares => (None, true),
+            EntryPayload::Normal(commands) => (Some(commands), false),
+            EntryPayload::Membership(membership) => {
+                state.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                (None, false)
+            }
+        };
+        let is_sound = state.damage.is_none();
+        assert!(
+            !(is_sound && state.is_dropped),
+            "openraft applies no entry during an installation, or after one that failed"
+        );
+        if let Some(commands) = commands {
+            self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
+            self.written_index.store(index, Ordering::Relaxed);
+            if is_sound {
+                outcome.results.reserve(commands.count as usize);
+                apply_commands(self.id, &mut state.machine, index, commands, &mut outcome);
+            }
+        }
+        state.applied = Some(entry.log_id);
+        self.applied_index.store(index, Ordering::Release);
+        self.applied_term.store(term_of(state.applied), Ordering::Release);
+        if !is_sound {
+            return None;
+        }
+        self.note_unsaved(commands.map_or(0, |commands| commands.ops.len()));
+        self.note_deadline(deadline, state.machine.tree.next_deadline());
+        if compares {
+            self.compared_index.store(index, Ordering::Relaxed);
+            self.freeze(&mut state, true);
+            // An error has stopped the engine, and with it the node.
+            tokio::spawn(self.clone().write_checkpoint());
+        }
+        let tree = &mut state.machine.tree;
+        let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
+        if tree.has_detached() && !had_detached {
+            tokio::spawn(free_detached(Arc::downgrade(self)));
+        }
+        drop(state);
+        let expired =
+            events.first().filter(|event| event.kind == EventKind::Expire).map_or(0, |_| events.len());
+        if has_gap {
+            self.hub.reset(index);
+        } else {
+            self.hub.publish(index, commands.map_or(0, |commands| commands.time_ms), events);
+        }
+        self.expiry_pace.note(expired, began.elapsed());
+        Some(Applied { index, outcome })
+    }
+
+    /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.
+    fn note_unsaved(&self, bytes: usize) {
+        self.unsaved_bytes.fetch_add(bytes as u64 + 64, Ordering::Relaxed);
+    }
+
+    fn note_deadline(&self, before: Option<u64>, now: Option<u64>) {
+        if now.is_some_and(|now| before.is_none_or(|before| now < before)) {
+            self.earlier_deadline.notify_one();
+        }
+    }
+
+    /// The last entry that a checkpoint contains.
+    pub fn checkpointed(&self) -> Option<LogId> {
+        self.state.read().checkpointed.position.log_id
+    }
+
+    /// Log id and membership of the last checkpoint.
+    pub fn checkpoint_meta(&self) -> SnapshotMeta {
+        self.state.read().checkpointed.position.clone().into_meta()
+    }
+
+    /// To be called before openraft loads the replica. It only looks at the log id of the snapshot then.
+    pub fn note_loading(&self) {
+        self.is_loaded.store(false, Ordering::Release);
+    }
+
+    /// To be called when openraft has loaded the replica. From then on, snapshots contain their records.
+    pub fn note_loaded(&self) {
+        self.is_loaded.store(true, Ordering::Release);
+    }
+
+    /// The last checkpoint as a snapshot to send; None before the first one. That of a damaged replica has no records.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn current_snapshot(self: &Arc<Self>) -> io::Result<Option<(SnapshotMeta, SnapshotHandle)>> {
+        let _disk = match planted::has(Mistake::SnapshotBetweenPieces) {
+            true => None,
+            false => Some(self.disk.lock().await),
+        };
+        let (place, epoch) = self.base();
+        let meta = self.checkpoint_meta();
+        if meta.last_log_id.is_none() {
+            return Ok(None);
+        }
+        if !self.is_loaded.load(Ordering::Acquire) || self.check_sound().is_err() {
+            return Ok(Some((meta, SnapshotHandle::Checkpointed)));
+        }
+        let (from, to) = disk_format::state_range(self.id, epoch);
+        let prefix = from.len();
+        let scan = self.engine.snapshot_scan(place.family(), from, to)?;
+        let records: Records =
+            Box::new(scan.map(move |item| item.map(|(key, value)| (Box::from(&key[prefix..]), value))));
+        Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, self.viewed())))))
+    }
+
+    /// Reserves an epoch for a snapshot that is about to be received.
+    pub fn allocate_epoch(&self) -> u64 {
+        self.next_epoch.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// The epoch of the records that this replica uses.
+    pub fn epoch(&self) -> u64 {
+        self.state.read().epoch
+    }
+
+    /// Where its records are.
+    fn base(&self) -> (Place, u64) {
+        let state = self.state.read();
+        (state.place, state.epoch)
+    }
+}
+
+fn apply_commands(
+    id: GroupId,
+    machine: &mut Machine,
+    index: u64,
+    commands: &Commands,
+    outcome: &mut Outcome,
+) {
+    let Commands { time_ms, clock_ms, format, compares, .. } = *commands;
+    // Admission rejects malformed operations. If the log contains some all the same, every replica stops at the same
+    // operation, so the replicas stay equal.
+    if !compares
+        && let Err(error) =
+            machine.apply(ApplyContext { index, time_ms, clock_ms, format }, &commands.ops, outcome)
+    {
+        tracing::error!(group = %id, index, %error, "log entry with malformed operations");
+    }
+}
+
+/// Frees the nodes of removed directories, between the requests of clients.
+async fn free_detached(replica: Weak<Replica>) {
+    let free_some = |replica: Arc<Replica>| {
+        let tree = &mut replica.state.write().machine.tree;
+        tree.free_detached(FREED_AT_ONCE);
+        tree.has_detached()
+    };
+    while replica.upgrade().is_some_and(free_some) {
+        tokio::time::sleep(FREEING_PAUSE).await;
+    }
+}
+
+fn term_of(id: Option<LogId>) -> u64 {
+    id.map_or(0, |id| id.committed_leader_id().term)
+}
+
+fn progress_record(epoch: u64, Checkpointed { position, tally }: &Checkpointed) -> pb::Applied {
+    pb::Applied {
+        epoch,
+        log_id: position.log_id.as_ref().map(log_id_to_pb),
+        membership: Some(stored_membership_to_pb(&position.membership)),
+        tally: Some((*tally).into()),
+    }
+}
+
+fn position_of(record: &pb::Applied) -> io::Result<Position> {
+    let membership = record.membership.as_ref().map(stored_membership_from_pb).transpose()?;
+    Ok(Position {
+        log_id: record.log_id.as_ref().map(log_id_from_pb),
+        membership: membership.unwrap_or_default(),
+    })
+}

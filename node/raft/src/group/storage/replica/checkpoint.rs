@@ -1,0 +1,205 @@
+//! Writes the changes of a replica to its base on disk.
+
+use super::{Checkpointed, Position, Replica, State, progress_record};
+use crate::group::consensus::types::Membership;
+use crate::group::storage::stored_state::{self, Place};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::{Mark, WriteOp};
+use dtkv_node_machine::machine::Changes;
+use std::cell::OnceCell;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Number of changed nodes that are taken in one go while the lock is held.
+const DRAINED_AT_ONCE: usize = 64;
+/// A checkpoint rests for so many times as long as it works, because clients need the processor as well.
+const REST: u32 = 2;
+/// Number of comparisons whose tallies a replica keeps for those that reach them later.
+const COMPARED_MAX: usize = 4;
+/// How often a checkpoint that somebody waits for looks whether the detached nodes have been freed.
+const DETACHED_PAUSE: Duration = Duration::from_millis(10);
+
+/// A consistent set of changes: frozen in the machine, and still to be written.
+pub(super) struct Frozen {
+    /// Bytes of the commands that led to them.
+    bytes: u64,
+    position: Position,
+    /// Whether the replicas compare their tallies at this position.
+    is_compared: bool,
+}
+
+/// The tally of the state at the index of a comparison.
+#[derive(Clone)]
+pub struct Compared {
+    /// The index.
+    pub index: u64,
+    /// The members at this index.
+    pub members: Membership,
+    /// The epoch of the state.
+    pub epoch: u64,
+    /// Its tally.
+    pub tally: Tally,
+}
+
+impl Replica {
+    /// Freezes the changes since the last checkpoint, if there are any. A checkpoint that is being written takes them in.
+    pub fn begin_checkpoint(&self) {
+        let mut state = self.state.write();
+        // The checkpoint of a comparison must stay at its index.
+        if !state.frozen.as_ref().is_some_and(|frozen| frozen.is_compared) {
+            self.freeze(&mut state, false);
+        }
+    }
+
+    /// Does nothing while detached nodes wait to be freed: that would take too long here.
+    pub(super) fn freeze(&self, state: &mut State, is_compared: bool) {
+        let is_usable = !state.is_dropped && state.damage.is_none() && !state.machine.tree.has_detached();
+        if is_usable && state.applied != state.checkpointed.position.log_id {
+            let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed);
+            state.machine.freeze_dirty();
+            state.frozen = Some(Frozen { bytes, position: state.position(), is_compared });
+        }
+    }
+
+    /// The tallies of the last comparisons, oldest first, and the index up to which no other one will follow.
+    pub fn compared(&self) -> (Vec<Compared>, u64) {
+        let state = self.state.read();
+        let pending = state.frozen.as_ref().filter(|frozen| frozen.is_compared);
+        (state.compared.clone(), pending.map_or(state.applied_index(), |frozen| frozen.position.index() - 1))
+    }
+
+    /// Brings the base up to the entry that is applied now, unless the replica is damaged or stops.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn checkpoint_now(self: &Arc<Self>) -> io::Result<()> {
+        let (replica, index) = (self.clone(), self.applied_index());
+        // A task of its own, which keeps `disk` locked even if the caller goes away.
+        let task = tokio::spawn(async move {
+            loop {
+                // Locked first: taking changes in again and again could keep a checkpoint from ever ending.
+                let disk = replica.disk.lock().await;
+                if replica.state().is_err() || replica.is_closed() || replica.viewed().index >= index {
+                    return Ok(());
+                }
+                replica.begin_checkpoint();
+                if !replica.write_locked().await? {
+                    drop(disk);
+                    tokio::time::sleep(DETACHED_PAUSE).await;
+                }
+            }
+        });
+        task.await.map_err(io::Error::other)?
+    }
+
+    /// Writes the frozen changes, if there are any.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn write_checkpoint(self: Arc<Self>) -> io::Result<()> {
+        let _disk = self.disk.lock().await;
+        self.write_locked().await.map(drop)
+    }
+
+    /// Returns whether there was something to write.
+    async fn write_locked(self: &Arc<Self>) -> io::Result<bool> {
+        // An earlier checkpoint may have taken the changes in, or a snapshot may have replaced the machine.
+        if self.state.read().frozen.is_none() || self.is_closed() {
+            return Ok(false);
+        }
+        self.move_base().await?;
+        let replica = self.clone();
+        // A thread of its own, because clients would wait for all the work on one of the runtime.
+        let written = tokio::task::spawn_blocking(move || replica.write_frozen());
+        let (mark, checkpointed) = written.await.map_err(io::Error::other)??;
+        self.metrics.checkpoints.inc();
+        self.settling.lock().waiting.push_back((mark, checkpointed.position.index()));
+        self.state.write().checkpointed = checkpointed;
+        Ok(true)
+    }
+
+    fn write_frozen(&self) -> io::Result<(Mark, Checkpointed)> {
+        let (place, epoch) = self.base();
+        let drained = OnceCell::new();
+        let mut pieces = self.frozen_pieces(place, epoch, &drained);
+        if planted::has(Mistake::CheckpointInPieces) || planted::has(Mistake::SnapshotBetweenPieces) {
+            pieces.try_for_each(|piece| place.write_blocking(&self.engine, piece).map(drop))?;
+        }
+        let progress = std::iter::once_with(|| {
+            let checkpointed = drained.get().filter(|_| !planted::has(Mistake::ProgressSkipped))?;
+            Some(place.progress_op(self.id, &progress_record(epoch, checkpointed)))
+        });
+        // Each piece goes into the batch as it is collected, so the changes are in memory only once more.
+        let ops =
+            pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Mistake::CheckpointSkipped));
+        let mark = place.write_base(&self.engine, ops)?;
+        Ok((mark, drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?))
+    }
+
+    /// The frozen changes, a few at a time, with rests in between. The last piece sets `drained`.
+    fn frozen_pieces(
+        &self,
+        place: Place,
+        epoch: u64,
+        drained: &OnceCell<Checkpointed>,
+    ) -> impl Iterator<Item = Vec<WriteOp>> {
+        let mut last = None::<(Instant, u64)>;
+        std::iter::from_fn(move || {
+            if drained.get().is_some() {
+                return None;
+            }
+            if let Some((worked, frozen_bytes)) = last.map(|(began, bytes)| (began.elapsed(), bytes)) {
+                planted::pause(Spot::Checkpoint);
+                // Unless changes arrive faster than they are written.
+                if self.unsaved_bytes() < frozen_bytes {
+                    std::thread::sleep(worked * REST);
+                }
+            }
+            let (began, mut changes) = (clock::now(), Changes::default());
+            let mut state = self.state.write();
+            last = Some((began, state.frozen.as_ref()?.bytes));
+            if state.machine.drain_frozen(DRAINED_AT_ONCE, &mut changes) {
+                let (Frozen { position, is_compared, .. }, tally) =
+                    (state.frozen.take()?, state.machine.tally());
+                if is_compared {
+                    let (index, members) = (position.index(), position.membership.membership().clone());
+                    state.compared.push(Compared { index, members, epoch, tally });
+                    let forgotten = state.compared.len().saturating_sub(COMPARED_MAX);
+                    state.compared.drain(..forgotten);
+                }
+                drained.set(Checkpointed { position, tally }).ok()?;
+            }
+            drop(state);
+            // The changes were collected under the lock; they are encoded without it.
+            let (changed, removed) = changes.into_records();
+            let key = |record: &[u8]| disk_format::state_key(self.id, epoch, record);
+            let puts = changed.map(|(record, value)| WriteOp::put(place.family(), key(&record), value));
+            Some(puts.chain(removed.map(|record| WriteOp::delete(place.family(), key(&record)))).collect())
+        })
+    }
+
+    /// Moves the base to where new ones are. Nothing else may change it meanwhile.
+    async fn move_base(&self) -> io::Result<()> {
+        let (place, epoch) = self.base();
+        if place == Place::of_new(&self.engine) {
+            return Ok(());
+        }
+        if let Some(progress) = place.progress(&self.engine, self.id)? {
+            tracing::debug!(group = %self.id, "moving the state to its own database");
+            let (engine, id) = (self.engine.clone(), self.id);
+            let copy = tokio::task::spawn_blocking(move || {
+                base::copy_apart(&engine, id, epoch)?;
+                engine.write_state_blocking([Place::Apart.progress_op(id, &progress)])
+            });
+            self.engine.settle(copy.await.map_err(io::Error::other)??).await?;
+            self.engine.write(base::leave_log_ops(self.id, epoch)).await?;
+        }
+        self.state.write().place = Place::Apart;
+        Ok(())
+    }
+}

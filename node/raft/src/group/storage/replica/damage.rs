@@ -1,0 +1,143 @@
+//! A replica whose state cannot be trusted.
+//!
+//! It refuses reads and watches, and applies nothing: the applied log id moves on, but machine and base stay as they are.
+//! So its log is not purged either, and whichever state replaces the damaged one can catch up from it. Raft does not
+//! notice any of this, so the replica still votes and counts for commits.
+
+use super::{Position, Replica, State};
+use crate::group::consensus::types::SnapshotMeta;
+use crate::group::storage::snapshot::Received;
+use crate::group::storage::stored_state::{self, Place};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
+use std::io;
+use std::sync::atomic::Ordering;
+
+/// Where a damaged replica gets a sound state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// From its own machine: only the disk is wrong.
+    Memory,
+    /// From any sound replica, these first.
+    Peers(Vec<NodeId>),
+    /// From the replica that a person has chosen.
+    Chosen(NodeId),
+}
+
+/// What is wrong with a replica.
+#[derive(Clone)]
+pub struct Damage {
+    /// What was found, for people.
+    pub detail: String,
+    /// What helps.
+    pub remedy: Remedy,
+    /// Where the machine has stopped.
+    position: Position,
+}
+
+impl State {
+    /// A later finding replaces an earlier one, unless it would make the replica trust its machine again.
+    fn mark_damaged(&mut self, remedy: Remedy, detail: &str) {
+        let position = match &self.damage {
+            Some(_) if remedy == Remedy::Memory => return,
+            Some(earlier) => earlier.position.clone(),
+            None => self.position(),
+        };
+        self.damage = Some(Damage { detail: detail.to_owned(), remedy, position });
+    }
+}
+
+impl Replica {
+    /// Stops trusting the state of this epoch. Returns false if another one has replaced it, or is about to.
+    pub fn mark_damaged(&self, epoch: u64, remedy: Remedy, detail: &str) -> bool {
+        let mut state = self.state.write();
+        if state.epoch != epoch || state.is_dropped && state.damage.is_none() {
+            return false;
+        }
+        state.mark_damaged(remedy, detail);
+        self.is_damaged.store(true, Ordering::Release);
+        self.unsaved_bytes.store(0, Ordering::Relaxed);
+        drop(state);
+        tracing::error!(group = %self.id, detail, "the replica is damaged, and serves nothing until it is repaired");
+        self.hub.close(self.damaged_failure());
+        true
+    }
+
+    /// Whether the replica is damaged, without taking the lock.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Notes whether the state of this epoch is disputed.
+    pub fn note_verdict(&self, epoch: u64, is_disputed: bool) {
+        self.disputed_epoch.store(if is_disputed { epoch } else { 0 }, Ordering::Release);
+    }
+
+    /// Whether the state differs from that of another voter, and no majority is known.
+    pub fn is_disputed(&self) -> bool {
+        self.disputed_epoch.load(Ordering::Acquire) == self.epoch()
+            && !planted::has(Mistake::DisputedStateSent)
+    }
+
+    /// What is wrong; None if the replica is not damaged.
+    pub fn damage(&self) -> Option<Damage> {
+        self.state.read().damage.clone()
+    }
+
+    /// Checks that the replica is not damaged.
+    ///
+    /// # Errors
+    /// GROUP_NOT_READY.
+    pub fn check_sound(&self) -> Result<(), Failure> {
+        if self.is_damaged() && !planted::has(Mistake::DamagedReplicaServes) {
+            Err(self.damaged_failure())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn damaged_failure(&self) -> Failure {
+        let message = format!(
+            "the replica of {} on this node is damaged; ask another node, and see dtkv status",
+            self.id
+        );
+        Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) }
+    }
+
+    /// Writes the machine of a replica whose remedy is [`Remedy::Memory`] under a new epoch. Blocks the thread.
+    ///
+    /// # Errors
+    /// When the engine fails, or the machine is not the remedy any more.
+    pub fn store_machine(&self) -> io::Result<(SnapshotMeta, Received)> {
+        let _disk = self.disk.blocking_lock();
+        let mut state = self.state.write();
+        let damage = state.damage.as_mut().filter(|damage| damage.remedy == Remedy::Memory);
+        let damage = damage.ok_or_else(|| io::Error::other("the state in memory is not trusted"))?;
+        // There is one attempt: the machine is gone if the replacement fails.
+        damage.remedy = Remedy::Peers(Vec::new());
+        let meta = damage.position.clone().into_meta();
+        // Taken out, because the lock must not be held for long.
+        let machine = std::mem::take(&mut state.machine);
+        state.frozen = None;
+        drop(state);
+        let (epoch, place) = (self.allocate_epoch(), Place::of_new(&self.engine));
+        let tally = base::store(&self.engine, (self.id, place, epoch), machine.records().map(Ok))?;
+        self.state.write().machine = machine;
+        Ok((meta, Received { epoch, place, tally }))
+    }
+
+    /// Copies the records of the base to a new epoch, whatever their tally is. Blocks the thread.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn store_base(&self) -> io::Result<(SnapshotMeta, Received)> {
+        let _disk = self.disk.blocking_lock();
+        let (old_place, old_epoch) = self.base();
+        let (epoch, place) = (self.allocate_epoch(), Place::of_new(&self.engine));
+        let records = old_place.records(&self.engine, self.id, old_epoch);
+        let tally = base::store(&self.engine, (self.id, place, epoch), records)?;
+        Ok((self.checkpoint_meta(), Received { epoch, place, tally }))
+    }
+}

@@ -1,0 +1,172 @@
+//! Replaces the state of a replica: by a snapshot that openraft installs, or by a sound copy if it is damaged.
+//!
+//! The old machine is dropped before the new one is loaded, because the node may have no memory for both. The old base
+//! stays valid on disk until the new one is durable.
+
+use super::{
+    Checkpointed, Position, Replica, Settling, State, apply_commands, progress_record, read_back, term_of,
+};
+use crate::group::consensus::types::SnapshotMeta;
+use crate::group::storage::log_store::LogStore;
+use crate::group::storage::snapshot::Received;
+use crate::group::storage::stored_state::{self, Place};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_engine::WriteOp;
+use dtkv_node_machine::machine::{Machine, Outcome};
+use openraft::EntryPayload;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A repaired machine applies at most so many last entries while the state is locked.
+const REPLAYED_LOCKED_MAX: u64 = 4;
+
+impl Replica {
+    /// Installs the records of an epoch. The replica answers no reads meanwhile.
+    ///
+    /// # Errors
+    /// When the engine fails or the records are not those that were received. The old base stays valid then, and the
+    /// replica must be opened again.
+    pub async fn install(self: &Arc<Self>, meta: &SnapshotMeta, received: Received) -> io::Result<()> {
+        let _disk = self.disk.lock().await;
+        let machine = self.switch_base(meta, received).await?;
+        let mut state = self.state.write();
+        (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
+        let term = term_of(meta.last_log_id);
+        self.clock.observe(term, machine.tree.counters().clock_ms, clock::now());
+        self.applied_index.store(state.applied_index(), Ordering::Release);
+        self.applied_term.store(term, Ordering::Release);
+        self.resume(&mut state, machine);
+        drop(state);
+        self.reopen_hub();
+        Ok(())
+    }
+
+    /// Replaces the state of a damaged replica by the records of an epoch, and applies the log after them again.
+    ///
+    /// # Errors
+    /// When the records are older than the base or newer than the applied entry, when they are not those that were
+    /// received, or the engine fails. The replica stays damaged then.
+    pub async fn repair(
+        self: &Arc<Self>,
+        meta: &SnapshotMeta,
+        received: Received,
+        log: LogStore,
+    ) -> io::Result<()> {
+        let _disk = self.disk.lock().await;
+        let (from, fitting) = (meta.last_log_id.map_or(0, |id| id.index()), self.repairable_indexes());
+        if self.is_closed() || !self.is_damaged() || !fitting.contains(&from) {
+            return Err(io::Error::other(format!("the replica cannot use a state at index {from} now")));
+        }
+        let mut machine = self.switch_base(meta, received).await?;
+        let replica = self.clone();
+        let replay = tokio::task::spawn_blocking(move || {
+            let mut at = from;
+            loop {
+                let mut state = replica.state.write();
+                let applied = state.applied_index();
+                if applied - at <= REPLAYED_LOCKED_MAX {
+                    replica.replay(&mut machine, &log, at, applied)?;
+                    // The damaged state may have lost the clock.
+                    replica.clock.raise(machine.tree.counters().clock_ms, clock::now());
+                    replica.resume(&mut state, machine);
+                    return io::Result::Ok(());
+                }
+                drop(state);
+                replica.replay(&mut machine, &log, at, applied)?;
+                at = applied;
+            }
+        });
+        replay.await.map_err(io::Error::other)??;
+        self.reopen_hub();
+        Ok(())
+    }
+
+    /// The indexes of states that can replace a damaged one: the log is there from the base on, and openraft applies no
+    /// entry twice.
+    pub fn repairable_indexes(&self) -> std::ops::RangeInclusive<u64> {
+        let state = self.state.read();
+        state.checkpointed.position.index()..=state.applied_index()
+    }
+
+    /// Drops the machine, loads the new one, and makes its records the base. The caller holds `disk`.
+    async fn switch_base(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Machine> {
+        let (engine, id, place) = (self.engine.clone(), self.id, Place::of_new(&self.engine));
+        let (epoch, metrics, (old_place, _)) = (received.epoch, self.metrics.clone(), self.base());
+        let old = {
+            let mut state = self.state.write();
+            (state.is_dropped, state.frozen) = (true, None);
+            state.compared.clear();
+            std::mem::take(&mut state.machine)
+        };
+        let position = Position { log_id: meta.last_log_id, membership: meta.last_membership.clone() };
+        let checkpointed = Checkpointed { position, tally: received.tally };
+        let mut switch = vec![
+            place.delete_before_op(id, epoch),
+            place.progress_op(id, &progress_record(epoch, &checkpointed)),
+        ];
+        if planted::has(Mistake::SecondSnapshotDeleted) {
+            switch.push(WriteOp::delete_range(place.family(), disk_format::epochs_after(id, epoch)));
+        }
+        let load = tokio::task::spawn_blocking(move || {
+            planted::pause(Spot::Installation);
+            if received.place != place {
+                base::copy_apart(&engine, id, epoch)?;
+            }
+            let machine = place.load(&engine, id, epoch, place.spares(&engine, id, epoch, old)?)?;
+            read_back::check(&metrics, machine.tally(), received.tally)?;
+            io::Result::Ok((machine, place.write_base(&engine, switch)?))
+        });
+        let (mut machine, mark) = load.await.map_err(io::Error::other)??;
+        machine.tree.limit_events(self.history_bytes_max);
+        let index = checkpointed.position.index();
+        {
+            let mut state = self.state.write();
+            (state.place, state.epoch, state.checkpointed) = (place, epoch, checkpointed);
+        }
+        // The log is purged as soon as this returns.
+        self.engine.settle(mark).await?;
+        if place != received.place || place != old_place {
+            self.engine.write(base::leave_log_ops(id, epoch)).await?;
+        }
+        *self.settling.lock() = Settling { index, ..Settling::default() };
+        self.unsaved_bytes.store(0, Ordering::Relaxed);
+        Ok(machine)
+    }
+
+    /// Applies the entries after `at`, up to `to`. Nobody waits for their results or events.
+    fn replay(&self, machine: &mut Machine, log: &LogStore, mut at: u64, to: u64) -> io::Result<()> {
+        while at < to && !planted::has(Mistake::RepairSkipsLog) {
+            for entry in log.read_from(at + 1, to + 1)? {
+                at = entry.log_id.index();
+                let mut bytes = 0;
+                if let EntryPayload::Normal(commands) = &entry.payload {
+                    apply_commands(self.id, machine, at, commands, &mut Outcome::default());
+                    drop((machine.tree.take_events(), machine.tree.take_event_gap()));
+                    bytes = commands.ops.len();
+                }
+                self.note_unsaved(bytes);
+            }
+        }
+        Ok(())
+    }
+
+    fn reopen_hub(&self) {
+        if !self.is_closed() {
+            self.hub.reopen();
+        }
+    }
+
+    /// Serves again, with a machine that is at the applied entry.
+    fn resume(self: &Arc<Self>, state: &mut State, machine: Machine) {
+        (state.machine, state.is_dropped, state.damage) = (machine, false, None);
+        self.is_damaged.store(false, Ordering::Release);
+        self.note_deadline(None, state.machine.tree.next_deadline());
+        if state.machine.tree.has_detached() {
+            tokio::spawn(super::free_detached(Arc::downgrade(self)));
+        }
+        self.hub.reset(state.applied_index());
+    }
+}

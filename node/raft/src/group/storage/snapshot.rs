@@ -1,0 +1,39 @@
+//! A snapshot of a group, as openraft passes it around: a handle on records, not bytes.
+
+use crate::group::storage::stored_state::Place;
+use dtkv_node_base::tally::Tally;
+use std::fmt;
+
+/// Records of one group's state (key and record bytes), in key order.
+pub type Records = Box<dyn Iterator<Item = std::io::Result<(Box<[u8]>, Box<[u8]>)>> + Send>;
+
+/// openraft's `SnapshotData`.
+pub enum SnapshotHandle {
+    /// A checkpoint was written. There is nothing to read.
+    Checkpointed,
+    /// To be sent to a follower: a consistent view of the last checkpoint.
+    Outgoing(Records),
+    /// Received from a leader.
+    Received(Received),
+}
+
+/// Records that were stored under an epoch of their own, and read back.
+#[derive(Clone, Copy, Debug)]
+pub struct Received {
+    /// The epoch of the records.
+    pub epoch: u64,
+    /// Where they are.
+    pub place: Place,
+    /// Their tally.
+    pub tally: Tally,
+}
+
+impl fmt::Debug for SnapshotHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SnapshotHandle::Checkpointed => f.write_str("Checkpointed"),
+            SnapshotHandle::Outgoing(_) => f.write_str("Outgoing"),
+            SnapshotHandle::Received(Received { epoch, .. }) => write!(f, "Received(epoch {epoch})"),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Checkpoints and the length of the log.
+
+use crate::group::Group;
+use crate::group::consensus::types::LogId;
+use futures::FutureExt;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
+
+/// A checkpoint of fewer bytes of commands can wait.
+const SMALL_CHECKPOINT_BYTES_MAX: u64 = 256 << 10;
+/// Number of checkpointed entries that stay in the log for members that lag a little ...
+const ENTRIES_KEPT: u64 = 64;
+/// ... but only the newest ones, up to this many bytes in total: a single entry can have 4 MiB.
+const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
+
+/// The last checkpoint and purge, and whether the replica has recovered.
+pub struct Upkeep {
+    last_checkpoint: Mutex<Instant>,
+    is_purge_due: AtomicBool,
+    /// The applied index at the last upkeep.
+    applied: AtomicU64,
+    recovered: AtomicBool,
+    recover_to: u64,
+}
+
+impl Upkeep {
+    /// `recover_to` is the last index of the log at the start. A replica serves once it has applied the log
+    /// up to there, or has learnt from a leader that it need not.
+    pub fn new(now: Instant, recover_to: u64) -> Upkeep {
+        Upkeep {
+            last_checkpoint: Mutex::new(now),
+            is_purge_due: AtomicBool::new(false),
+            applied: AtomicU64::new(0),
+            recovered: AtomicBool::new(recover_to == 0),
+            recover_to,
+        }
+    }
+}
+
+impl Group {
+    /// Looks for neighbours, begins a checkpoint if one is due, and purges log entries that the last one covers.
+    pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
+        let applied = self.0.replica.applied_index();
+        if self.0.upkeep.applied.swap(applied, Ordering::Relaxed) != applied {
+            self.0.proposals.set_neighbours(self.0.options.neighbours.note(self.id(), now));
+        }
+        self.begin_checkpoint_if_due(now);
+        self.purge_behind_checkpoint(now, log_tail_bytes);
+    }
+
+    /// Whether the replica has applied the log that it had at its start. Computed on demand, because the
+    /// upkeep skips a replica that is parked soon after its start.
+    pub(in crate::group) fn is_recovered(&self) -> bool {
+        let Upkeep { recovered, recover_to, .. } = &self.0.upkeep;
+        if !recovered.load(Ordering::Relaxed) {
+            let last = self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+            let has_applied = self.0.replica.applied_index() >= last.min(*recover_to);
+            recovered.store(has_applied, Ordering::Relaxed);
+        }
+        recovered.load(Ordering::Relaxed)
+    }
+
+    /// Whether everything that was applied is in a durable checkpoint.
+    #[cfg(test)]
+    pub fn is_checkpointed(&self) -> bool {
+        self.0.replica.settled_index() >= self.0.replica.applied_index()
+    }
+
+    fn begin_checkpoint_if_due(&self, now: Instant) {
+        let unsaved = self.0.replica.unsaved_bytes();
+        // openraft purges only behind the checkpoints that it knows, and comparisons and digests write others.
+        let known = || self.0.raft.metrics().borrow_watched().snapshot;
+        if unsaved == 0 && known() >= self.0.replica.checkpointed() {
+            return;
+        }
+        let options = &self.0.options;
+        let interval = match unsaved < SMALL_CHECKPOINT_BYTES_MAX {
+            true => options.small_checkpoint_interval,
+            false => options.checkpoint_interval,
+        };
+        let mut last = self.0.upkeep.last_checkpoint.lock();
+        let is_due =
+            unsaved == 0 || unsaved >= options.checkpoint_log_bytes || now.duration_since(*last) >= interval;
+        if !is_due {
+            return;
+        }
+        // openraft begins no checkpoint while another one is being written.
+        let raft = self.raft();
+        let trigger = raft.trigger();
+        if tokio::task::unconstrained(trigger.snapshot()).now_or_never().is_some() {
+            *last = now;
+        }
+    }
+
+    /// Followers keep a tail of the log as well. If one of them becomes the leader, it can serve a member
+    /// that lags a little from its log.
+    fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
+        let settled = self.0.replica.settled_index();
+        let (needed, bytes_max) = (self.needed_by_followers(now), self.0.options.log_bytes_max);
+        let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));
+        let upto = purgeable(settled.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
+            .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)));
+        let is_due = upto > self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
+        self.0.upkeep.is_purge_due.store(is_due, Ordering::Relaxed);
+        if is_due {
+            // If openraft is busy, the next upkeep asks again.
+            let _ = tokio::task::unconstrained(self.raft().trigger().purge_log(upto)).now_or_never();
+        }
+    }
+
+    /// openraft puts a purge off until its next attempt to reach a lost follower, and forgets it when it rests.
+    pub(in crate::group) fn is_purge_due(&self) -> bool {
+        self.0.upkeep.is_purge_due.load(Ordering::Relaxed)
+    }
+
+    /// The index up to which every follower has the log. If the log has outgrown its limit, only followers that catch
+    /// up after a snapshot count, as long as there is space on the disk.
+    fn needed_by_followers(&self, now: Instant) -> u64 {
+        let metrics = self.0.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = |id: &Option<LogId>| id.map_or(0, |id| id.index());
+        let followers = metrics.replication.as_ref();
+        let catching_up =
+            self.0.catch_up.index(now, |node| followers.and_then(|all| all.get(&node)).map_or(0, matched));
+        if self.0.log.has_outgrown(self.0.options.log_bytes_max) {
+            return catching_up.filter(|_| self.0.log.has_disk_space()).unwrap_or(u64::MAX);
+        }
+        followers.and_then(|all| all.values().map(matched).min()).unwrap_or(u64::MAX)
+    }
+}

@@ -1,0 +1,5 @@
+//! Measures TTLs and removes what has expired.
+
+pub(super) mod expiry;
+pub(super) mod expiry_pace;
+pub mod group_clock;

@@ -1,0 +1,199 @@
+//! Removes nodes whose TTL has expired.
+//!
+//! Only the leader does it, and only through the log. Its entry names each node with the index at which the
+//! TTL began, and has no effect on a node whose TTL has been renewed by an earlier entry. So an entry that is
+//! late, or comes from a former leader, does no harm.
+//!
+//! The group clock decides what has expired. A new leader knows it once it has applied the first entry of its
+//! term; until then it proposes nothing, and clients' frames wait.
+//!
+//! Nothing is polled. The scheduler of a replica sleeps until the next deadline, and an earlier deadline or a
+//! change of leadership wakes it. It also runs in a parked group and wakes the group when a node expires.
+//!
+//! If many nodes expire at once, each entry removes as many as replicas apply in about a millisecond (see
+//! `expiry_pace`), and the next entry is on its way while the previous one is replicated. The writes of clients
+//! take their turns in between, so a renewal still saves what no entry names yet.
+
+use crate::group::consensus::types::TypeConfig;
+use crate::group::requests::propose::WriteFrame;
+use crate::group::requests::reply::Answer;
+use crate::group::{Group, Inner};
+use bytes::Bytes;
+use dtkv_contract::packed::expiry::Expired;
+use dtkv_contract::packed::{self, Kind, Op, PackedResult};
+use dtkv_contract::v1::Consistency;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_machine::tree::Due;
+use futures::channel::oneshot;
+use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::alias::WatchReceiverOf;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Maximum entries that are on their way at the same time.
+const ON_THEIR_WAY_MAX: usize = 2;
+/// Pause before a failed proposal is repeated.
+const RETRY: Duration = Duration::from_secs(1);
+/// Timeout of a proposal.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A group with TTLs proposes something at least this often, because a restart loses the part of the group
+/// clock that is not in the log.
+const TICK_AFTER: Duration = Duration::from_secs(30);
+/// How long a leader that hands over waits for its clock to be in the log.
+const LAST_TICK_TIMEOUT: Duration = Duration::from_millis(200);
+/// Nothing to do until something changes.
+const NEVER: Duration = Duration::from_secs(3600);
+
+/// Reports changes of leadership.
+type Roles = WatchReceiverOf<TypeConfig, openraft::metrics::RaftServerMetrics<TypeConfig>>;
+
+/// The scheduler of a replica; dropping it ends its task.
+pub(in crate::group) struct Scheduler(tokio::task::JoinHandle<()>);
+
+impl Drop for Scheduler {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Scheduler {
+    /// Starts the scheduler of a replica.
+    pub(in crate::group) fn start(group: &Group) -> Scheduler {
+        let earlier = group.0.replica.earlier_deadline();
+        let roles = group.raft().server_metrics();
+        Scheduler(tokio::spawn(run(Arc::downgrade(&group.0), earlier, roles)))
+    }
+}
+
+async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
+    loop {
+        let Some(inner) = group.upgrade() else { return };
+        // Read from the same receiver that wakes this task. openraft updates its other metrics a little
+        // later; a scheduler that read those in between would sleep through the whole leadership.
+        let led_term = {
+            let role = roles.borrow_watched();
+            role.state.is_leader().then_some(role.vote.leader_id.term)
+        };
+        let wait = match led_term {
+            Some(term) => Group(inner).lead(term).await,
+            None => NEVER,
+        };
+        tokio::select! {
+            () = tokio::time::sleep(wait) => {}
+            () = earlier.notified() => {}
+            changed = roles.changed(), if !planted::has(Mistake::ExpiryNotTakenOver) => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+impl Group {
+    /// Expires nodes as the leader; returns when to look again.
+    async fn lead(&self, term: u64) -> Duration {
+        if self.0.replica.applied_term() < term {
+            self.0.proposals.pause();
+            // This waits for the first entry of the term. If it fails, the frames are refused with their own
+            // reasons.
+            let _ = self.0.reads.permit(Consistency::Linearizable, clock::now() + PROPOSAL_TIMEOUT).await;
+            self.0.proposals.resume();
+        }
+        self.expire().await
+    }
+
+    /// Writes the group clock to the log if there are TTLs. It gives up after a short time. The next leader
+    /// may have been down recently, and continues from the clock in the log.
+    pub(in crate::group) async fn write_clock(&self) {
+        if self.0.replica.until_deadline().is_some() {
+            let _ = tokio::time::timeout(LAST_TICK_TIMEOUT, self.record_clock()).await;
+        }
+    }
+
+    /// Does what is due; returns when to look again.
+    async fn expire(&self) -> Duration {
+        let Some(wait) = self.0.replica.until_deadline() else { return NEVER };
+        let tick = self.0.replica.until_idle_for(TICK_AFTER);
+        let done = if wait.is_zero() {
+            self.remove_expired().await
+        } else if tick.is_zero() {
+            self.record_clock().await
+        } else {
+            return wait.min(tick);
+        };
+        match done {
+            Ok(()) => Duration::ZERO,
+            Err(failure) => {
+                tracing::debug!(group = %self.id(), %failure, "cannot remove expired nodes yet");
+                RETRY
+            }
+        }
+    }
+
+    async fn record_clock(&self) -> Result<(), Failure> {
+        self.confirm(self.propose_expiry(Vec::new())).await
+    }
+
+    /// Removes everything that has expired by now. What an entry fails to remove is due again the next time.
+    async fn remove_expired(&self) -> Result<(), Failure> {
+        let clock_ms = self.0.replica.clock_ms();
+        let (mut on_their_way, mut last) = (VecDeque::new(), None);
+        loop {
+            while on_their_way.len() < ON_THEIR_WAY_MAX {
+                let due = self.0.replica.due(clock_ms, last.as_ref());
+                if due.is_empty() {
+                    break;
+                }
+                last = due.last().cloned();
+                planted::pause(Spot::Expiry);
+                on_their_way.push_back(self.propose_expiry(due));
+            }
+            match on_their_way.pop_front() {
+                Some(proposed) => self.confirm(proposed).await?,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Proposes to remove these nodes. Without any, the entry only records the group clock.
+    fn propose_expiry(&self, due: Vec<Due>) -> Proposed {
+        let mut value = Vec::new();
+        due.iter().for_each(|due| Expired { ttl_index: due.ttl_index, key: &due.key }.pack(&mut value));
+        let mut ops = Vec::new();
+        Op::new(Kind::Expire, b"", &value).pack(&mut ops);
+        let (send, answer) = oneshot::channel();
+        self.propose(WriteFrame {
+            ops: Bytes::from(ops),
+            count: 1,
+            deadline: clock::now() + PROPOSAL_TIMEOUT,
+            // The scheduler may have ended.
+            reply: Box::new(move |answer| drop(send.send(answer))),
+        });
+        Proposed { due, answer }
+    }
+
+    /// Waits until the nodes have been removed.
+    async fn confirm(&self, proposed: Proposed) -> Result<(), Failure> {
+        let answer = proposed.answer.await.map_err(|_| Failure::stopping(self.id()).unknown())??;
+        if let Ok(PackedResult::Count(_, removed)) = packed::results(&answer.results).next(Kind::Expire) {
+            self.0.metrics.expired.inc_by(removed.into());
+        }
+        let clock_ms = self.0.replica.clock_ms();
+        for due in proposed.due {
+            let late_ms = clock_ms.saturating_sub(due.deadline_ms);
+            self.0.metrics.expiry_lag_seconds.observe(Duration::from_millis(late_ms).as_secs_f64());
+        }
+        Ok(())
+    }
+}
+
+/// An entry that is on its way, and the nodes that it names.
+struct Proposed {
+    due: Vec<Due>,
+    answer: oneshot::Receiver<Result<Answer, Failure>>,
+}
