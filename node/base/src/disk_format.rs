@@ -11,22 +11,22 @@ pub use record::{
 
 /// The newest data format. A node writes it as soon as all nodes of its cluster know it, so that an upgrade can be taken
 /// back until then.
-pub const FORMAT_VERSION: u32 = RULES_IN_ENTRY;
+pub const FORMAT_VERSION: u32 = FORMAT_RULES_IN_ENTRY;
 
 /// Since this format, the state of the groups has a database of its own.
-pub const STATE_APART: u32 = 2;
+pub const FORMAT_STATE_DATABASE: u32 = 2;
 
 /// Since this format, an operation in the log may name another client than its scope. Earlier releases would apply it
 /// with the wrong owner.
-pub const OWNER_APART: u32 = 3;
+pub const FORMAT_SEPARATE_OWNER: u32 = 3;
 
 /// Since this format, an entry names the format by whose rules it is applied. Earlier releases would ignore that, and
 /// reach another state.
-pub const RULES_IN_ENTRY: u32 = 4;
+pub const FORMAT_RULES_IN_ENTRY: u32 = 4;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 stands for all that had no such field.
 pub fn named_format(format: u32) -> u32 {
-    if format < RULES_IN_ENTRY { 0 } else { format }
+    if format < FORMAT_RULES_IN_ENTRY { 0 } else { format }
 }
 
 /// The column families, shared by all groups.

@@ -24,7 +24,7 @@ pub enum Mistake {
     /// A replica votes immediately after a restart, although a leader may rely on its lease.
     LeaseForgotten,
     /// A replica votes although a leader may rely on its lease.
-    PromiseBroken,
+    VoteHoldIgnored,
     /// A node says that it still leads every group that others ask about.
     EveryLeaderConfirmed,
     /// A stale read reports the time since the leader was last heard as the age of its data.

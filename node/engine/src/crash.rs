@@ -1,6 +1,6 @@
 //! For tests: the content of a data directory after a power failure of its node.
 
-use super::manifest::DATABASES;
+use crate::directory::manifest::DATABASES;
 use std::collections::BTreeMap;
 use std::iter;
 use std::path::{Path, PathBuf};

@@ -30,14 +30,15 @@ pub use rocks::cursor::Cursor;
 pub use rocks::scan::SnapshotScan;
 pub use write::settle::Mark;
 
-use directory::watermark::WatermarkKeeper;
+use directory::watermark::{self, WatermarkKeeper};
+use directory::{foreign, format, inspect};
 use health::space::SpaceWatch;
 use health::stall::StallWatch;
 use rocks::Rocks;
-use write::commit::Commit;
-use write::flush::Flusher;
-use write::reclaim::Reclaimer;
-use write::settle::Settler;
+use write::commit::{self, Commit};
+use write::flush::{self, Flusher};
+use write::reclaim::{self, Reclaimer};
+use write::settle::{self, Settler};
 
 /// Called when a write is done, on a thread of the engine, in the order of the writes. Must be
 /// cheap.
@@ -405,7 +406,7 @@ impl Engine {
         family: Family,
         from: &[u8],
         to: &[u8],
-    ) -> impl Iterator<Item = io::Result<scan::Record>> + use<'_> {
+    ) -> impl Iterator<Item = io::Result<rocks::scan::Record>> + use<'_> {
         self.0.rocks.scan(family, from, to)
     }
 

@@ -7,15 +7,15 @@ pub(crate) mod cursor;
 pub(crate) mod scan;
 pub(crate) mod tuning;
 
-use super::inspect::incomplete;
-use super::manifest::DATABASES;
-use super::scan::Record;
-use super::{Cursor, EngineError, EngineOptions, Write, WriteOp, tuning};
+use super::{Cursor, EngineError, EngineOptions, Write, WriteOp};
+use crate::directory::inspect::incomplete;
+use crate::directory::manifest::DATABASES;
 use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
     Options, ReadOptions, WriteBatch,
 };
+use scan::Record;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};

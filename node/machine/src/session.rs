@@ -32,7 +32,7 @@ use changes::Changes;
 use client::Client;
 use dtkv_contract::limits;
 use dtkv_contract::packed::scope::Scope;
-use dtkv_node_base::disk_format::{FORMAT_VERSION, RULES_IN_ENTRY};
+use dtkv_node_base::disk_format::{FORMAT_RULES_IN_ENTRY, FORMAT_VERSION};
 use dtkv_node_base::planted::{self, Mistake};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -178,7 +178,10 @@ impl Sessions {
                 // An earlier session of this client may have been dropped, with answers below this sequence, and with
                 // answers above it if frames overtook each other.
                 let mut client = Client::new(at, if is_suspect { scope.sequence } else { 0 });
-                if is_suspect && self.format >= RULES_IN_ENTRY && !planted::has(Mistake::DoubtEndsEarly) {
+                if is_suspect
+                    && self.format >= FORMAT_RULES_IN_ENTRY
+                    && !planted::has(Mistake::DoubtEndsEarly)
+                {
                     client.doubtful_until_ms = self.suspect_until_ms;
                 }
                 client
@@ -207,7 +210,7 @@ impl Sessions {
         if client.bytes() > self.bounds.share() {
             self.large.insert((at.index, scope.client_id));
         }
-        if self.format >= RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
+        if self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
             self.drop_answers();
         }
         self.make_room();

@@ -14,26 +14,26 @@ pub mod ttl;
 pub use requests::{propose, read, reply};
 pub use storage::log_store;
 
-use crate::group::consensus::fatal::Breakdown;
+use crate::group::consensus::fatal::FatalError;
 use crate::group::consensus::inbound::GroupInbound;
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::TypeConfig;
 use crate::group::integrity::Integrity;
-use crate::group::integrity::rollback_guard::Standing;
+use crate::group::integrity::rollback_guard::RollbackGuard;
 use crate::group::leader::contact::Contact;
 use crate::group::leader::election::Search;
 use crate::group::leader::heartbeat::Heartbeat;
-use crate::group::leader::leader_view::Heard;
-use crate::group::leader::peer_liveness::Nodes;
-use crate::group::leader::vote_hold::Promise;
+use crate::group::leader::leader_view::LeaderView;
+use crate::group::leader::peer_liveness::PeerLiveness;
+use crate::group::leader::vote_hold::VoteHold;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::parking::Parking;
-use crate::group::requests::fair_share::Neighbours;
+use crate::group::requests::fair_share::FairShare;
 use crate::group::requests::propose::{Proposals, WriteFrame};
 use crate::group::requests::read::{ReadFrame, Reads};
 use crate::group::requests::refresh::Refresh;
-use crate::group::requests::reply::Answer;
+use crate::group::requests::reply::FrameResult;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::log_store::{LogBudget, LogStore};
 use crate::group::storage::replica::{Replica, State};
@@ -72,7 +72,7 @@ pub struct GroupOptions {
     /// What the logs of all groups of the node may take.
     pub log_budget: Arc<LogBudget>,
     /// Which groups of the node are being written to.
-    pub neighbours: Arc<Neighbours>,
+    pub fair_share: Arc<FairShare>,
     /// Log that all replicas of a node together keep after checkpoints, for members that lag a little when
     /// leadership moves.
     pub log_tail_bytes: u64,
@@ -98,7 +98,7 @@ impl Default for GroupOptions {
             log_bytes_max: 64 << 20,
             memory: Arc::default(),
             log_budget: Arc::default(),
-            neighbours: Arc::default(),
+            fair_share: Arc::default(),
             log_tail_bytes: 32 << 20,
             park_after: Some(Duration::from_secs(10)),
             compare_interval: Some(Duration::from_secs(300)),
@@ -114,17 +114,17 @@ struct Inner {
     node_id: NodeId,
     generation: u64,
     options: GroupOptions,
-    raft: Arc<Core<StateMachine>>,
+    raft: Arc<RaftHandle<StateMachine>>,
     replica: Arc<Replica>,
     log: LogStore,
     proposals: Arc<Proposals>,
     reads: Arc<Reads>,
     inbound: GroupInbound<StateMachine>,
     transport: Transport,
-    nodes: Arc<Nodes>,
-    heard: Arc<Heard>,
-    promise: Arc<Promise>,
-    standing: Arc<Standing>,
+    peers: Arc<PeerLiveness>,
+    leader_view: Arc<LeaderView>,
+    vote_hold: Arc<VoteHold>,
+    rollback_guard: Arc<RollbackGuard>,
     catch_up: Arc<CatchUp>,
     /// Held by the receiver of a snapshot.
     receiving: Arc<tokio::sync::Mutex<()>>,
@@ -139,7 +139,7 @@ struct Inner {
     /// Set right after the start, and again when openraft has rested.
     expiry: Mutex<Option<Scheduler>>,
     /// Set when the replica stops by itself.
-    breakdown: OnceLock<Breakdown>,
+    fatal_error: OnceLock<FatalError>,
 }
 
 /// A handle on one replica of one group.
@@ -245,7 +245,7 @@ impl Group {
         &self,
         request: &v1::BatchGetRequest,
         deadline: Instant,
-    ) -> Result<(usize, Answer), Failure> {
+    ) -> Result<(usize, FrameResult), Failure> {
         let page = |lag_ms| read::answer_page(&self.0.replica, &request.keys, lag_ms);
         self.read_with(request.consistency(), deadline, page).await
     }
@@ -331,12 +331,12 @@ impl Group {
 
     /// Whether this replica leads.
     pub fn is_leader(&self) -> bool {
-        self.0.raft.is_leader() && self.breakdown().is_none()
+        self.0.raft.is_leader() && self.fatal_error().is_none()
     }
 
     /// The term in which this replica leads. None if it does not, or has offered its leadership to another node.
     pub fn leads(&self) -> Option<u64> {
-        self.0.contact.led_term().filter(|_| self.breakdown().is_none())
+        self.0.contact.led_term().filter(|_| self.fatal_error().is_none())
     }
 
     /// The leader, as far as this replica knows.
@@ -353,7 +353,7 @@ impl Group {
     /// as the leader, with a quorum.
     pub fn is_ready(&self) -> bool {
         let silence_max = 2 * Duration::from_millis(self.0.options.election_timeout_max_ms);
-        self.breakdown().is_none()
+        self.fatal_error().is_none()
             && !self.is_damaged()
             && !self.has_gone_back()
             && self.is_recovered()
@@ -364,7 +364,7 @@ impl Group {
     /// not make its whole node not ready.
     pub fn is_orphaned(&self) -> bool {
         let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
-        self.breakdown().is_none() && self.0.contact.is_orphaned(patience)
+        self.fatal_error().is_none() && self.0.contact.is_orphaned(patience)
     }
 
     /// Drops history for watches that is no longer needed. To be called for parked replicas as well.

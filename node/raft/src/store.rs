@@ -14,7 +14,7 @@ mod sweep;
 pub mod ticker;
 
 use crate::group::integrity::set_aside::SetAside;
-use crate::group::leader::peer_liveness::Nodes;
+use crate::group::leader::peer_liveness::PeerLiveness;
 use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::{Group, GroupOptions};
@@ -48,7 +48,7 @@ const HANDOVER_TIME: Duration = Duration::from_millis(200);
 /// Each digest keeps a core busy.
 const DIGESTS_AT_ONCE: usize = 2;
 /// How often [`Store::broken_replica`] looks at the replicas.
-const BREAKDOWN_INTERVAL: Duration = Duration::from_secs(1);
+const FATAL_ERROR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options of the store and its replicas.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ struct Inner {
     options: StoreOptions,
     metrics: ReplicaMetrics,
     started: Instant,
-    nodes: Arc<Nodes>,
+    peers: Arc<PeerLiveness>,
     roles: Mutex<roll_call::Roles>,
     identity: RwLock<NodeIdentity>,
     /// Held while a changed identity is written to disk.
@@ -129,7 +129,7 @@ impl Store {
             options,
             metrics,
             started: dtkv_node_base::clock::now(),
-            nodes: Arc::default(),
+            peers: Arc::default(),
             roles: Mutex::default(),
             identity: RwLock::new(identity),
             saving_identity: tokio::sync::Mutex::new(()),
@@ -255,12 +255,13 @@ impl Store {
     pub async fn broken_replica(&self, steady_after: Duration) -> String {
         loop {
             let broken = self.0.groups.read().values().find_map(|group| {
-                let breakdown = group.breakdown().filter(|breakdown| breakdown.ran >= steady_after)?;
-                Some(format!("the replica of {} stopped by itself: {}", group.id(), breakdown.cause))
+                let fatal_error =
+                    group.fatal_error().filter(|fatal_error| fatal_error.ran >= steady_after)?;
+                Some(format!("the replica of {} stopped by itself: {}", group.id(), fatal_error.cause))
             });
             match broken {
                 Some(broken) => return broken,
-                None => tokio::time::sleep(BREAKDOWN_INTERVAL).await,
+                None => tokio::time::sleep(FATAL_ERROR_INTERVAL).await,
             }
         }
     }
@@ -347,7 +348,7 @@ impl Store {
             options: self.0.options.group.clone(),
             engine: self.0.engine.clone(),
             transport: self.0.transport.clone(),
-            nodes: self.0.nodes.clone(),
+            peers: self.0.peers.clone(),
             set_aside: self.0.set_aside.clone(),
             metrics: self.0.metrics.clone(),
         })

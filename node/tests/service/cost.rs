@@ -9,7 +9,7 @@ use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{BatchPutRequest, Code, Failure, Frame, FrameReply, IdentityRequest, KeyValue};
 use dtkv_node_base::config::ByteSize;
-use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use futures::future::try_join_all;
 use std::time::Duration;
 
@@ -144,7 +144,7 @@ async fn failed_removes_of_small_directories_do_not_fail_others_in_their_frame()
     let node = Running::start().await;
     let mut admin = node.admin().await;
     while admin.identity(IdentityRequest::default()).await.expect("an identity").get_ref().disk_format_version
-        < RULES_IN_ENTRY
+        < FORMAT_RULES_IN_ENTRY
     {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -3,7 +3,7 @@
 use crate::admission::{Hold, RETRY_AFTER_MS};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
-use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_raft::group::Group;
@@ -54,7 +54,7 @@ fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Resu
         ));
     }
     // From this format on, the tree refuses only the operations that go too far.
-    if format >= RULES_IN_ENTRY {
+    if format >= FORMAT_RULES_IN_ENTRY {
         return Ok(());
     }
     if read_bytes > ANSWER_BYTES_MAX {
@@ -85,7 +85,7 @@ mod tests {
         ];
         for (cost, text, is_always_refused) in cases {
             assert!(judge(cost, 3).unwrap_err().contains(text), "{cost:?}");
-            assert_eq!(judge(cost, RULES_IN_ENTRY).is_err(), is_always_refused, "{cost:?}");
+            assert_eq!(judge(cost, FORMAT_RULES_IN_ENTRY).is_err(), is_always_refused, "{cost:?}");
         }
         let most =
             Cost { created_bytes: CREATED_BYTES_MAX, read_bytes: ANSWER_BYTES_MAX, removes: BATCH_ITEMS_MAX };

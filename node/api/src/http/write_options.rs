@@ -9,7 +9,7 @@ use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::sha256;
-use dtkv_node_base::disk_format::OWNER_APART;
+use dtkv_node_base::disk_format::FORMAT_SEPARATE_OWNER;
 use dtkv_node_base::failure::Failure;
 use prost::Message;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl Exchange {
         let id = |key: String| self.id_of(&[key.as_bytes(), C::METHOD.as_bytes(), &request.encode_to_vec()]);
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.
-        while caller.once.is_some() && self.service.0.engine.format() < OWNER_APART {
+        while caller.once.is_some() && self.service.0.engine.format() < FORMAT_SEPARATE_OWNER {
             if dtkv_node_base::clock::now() + 2 * FORMAT_INTERVAL >= self.service.deadline_of(caller) {
                 let message = "Idempotency-Key works once this node has seen all others run 0.9.0 or later; finish the \
                                upgrade, or leave the header out";

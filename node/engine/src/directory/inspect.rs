@@ -5,7 +5,7 @@ use crate::directory::manifest::{DATABASES, ManifestEnd};
 use crate::directory::watermark::{Watermark, WatermarkFile};
 use crate::rocks::{self, Content};
 use crate::{EngineError, EngineOptions};
-use dtkv_node_base::disk_format::{Family, STATE_APART};
+use dtkv_node_base::disk_format::{FORMAT_STATE_DATABASE, Family};
 use dtkv_node_base::planted::{self, Mistake};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Re
         return Err(incomplete(&log, "its MANIFEST lists no table with the identity of the node"));
     }
     // Releases that knew only the first format had no database for the state.
-    if format >= STATE_APART || state_end.number > 0 {
+    if format >= FORMAT_STATE_DATABASE || state_end.number > 0 {
         manifest(&state, state_end)?;
         rocks::read_only(options, Family::State)?;
     }

@@ -21,7 +21,7 @@ impl Cursor<'_> {
         if !has_stepped {
             self.0.seek(key);
         }
-        self.0.status().map_err(super::rocks::io_error)?;
+        self.0.status().map_err(super::io_error)?;
         Ok(self.0.item())
     }
 }

@@ -3,7 +3,7 @@
 //! An entry of several calls never reaches these limits; see `dtkv_contract::cost`.
 
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FAILED_REMOVES_MAX};
-use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::planted::{self, Mistake};
 
 /// A remove or transaction that visits more nodes below directories is large. Changing this changes the results of
@@ -24,7 +24,7 @@ pub(super) struct Allowance {
 impl Allowance {
     /// The allowance of a whole entry. Earlier formats had no limits.
     pub(super) fn of_entry(format: u32) -> Allowance {
-        let is_limited = format >= RULES_IN_ENTRY && !planted::has(Mistake::EntryUnlimited);
+        let is_limited = format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::EntryUnlimited);
         let limit = |max| if is_limited { max } else { usize::MAX };
         Allowance {
             read_bytes: limit(ANSWER_BYTES_MAX),

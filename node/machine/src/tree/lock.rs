@@ -12,7 +12,7 @@ use dtkv_contract::limits::{check_lock_key, check_lock_times};
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::v1::Code;
-use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::planted::{self, Mistake};
 
 /// The result code, and the fencing token of the caller's grant; 0 if the caller does not hold the lock.
@@ -83,7 +83,8 @@ impl Tree {
 
     /// A request to wait may have been sent before the grant, and so must not shorten the hold that its client relies on.
     fn least_hold_ms(&self, at: ApplyContext, holder: Slot, wait_ms: u64) -> u64 {
-        let is_kept = wait_ms > 0 && at.format >= RULES_IN_ENTRY && !planted::has(Mistake::HoldShortened);
+        let is_kept =
+            wait_ms > 0 && at.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::HoldShortened);
         self.slab[holder].ttl.as_ref().filter(|_| is_kept).map_or(0, |ttl| ttl.ttl_ms)
     }
 

@@ -1,7 +1,7 @@
 //! The hello with which every stream begins: both nodes check whether they may communicate.
 
 use super::book::{AddressBook, NodeAddress};
-use dtkv_node_base::disk_format::{FORMAT_VERSION, OWNER_APART};
+use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 
@@ -94,11 +94,11 @@ pub(super) fn judge(
 
 /// Checks that the peer can apply the log of a node that writes this data format.
 pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
-    if own < OWNER_APART || hello.data_format >= own {
+    if own < FORMAT_SEPARATE_OWNER || hello.data_format >= own {
         return Ok(());
     }
     // The first release that knows the format.
-    let release = if own == OWNER_APART { "0.9.0" } else { "0.10.0" };
+    let release = if own == FORMAT_SEPARATE_OWNER { "0.9.0" } else { "0.10.0" };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
         hello.node_id

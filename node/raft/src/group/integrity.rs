@@ -166,7 +166,7 @@ impl Group {
         };
         let known = self.0.integrity.known.lock();
         let must_wait = known.attempts.is_some_and(|(last, _, again)| last == work && now < again);
-        (!known.is_working && !must_wait && self.breakdown().is_none()).then_some(work)
+        (!known.is_working && !must_wait && self.fatal_error().is_none()).then_some(work)
     }
 
     /// Does the work on a task of its own.
@@ -293,7 +293,7 @@ impl Group {
         let replica = self.0.replica.clone();
         replica.checkpoint_now().await.map_err(internal)?;
         replica.check_sound()?;
-        blocking(move || replica.digest_of_base()).await
+        blocking(move || replica.digest_of_stored_state()).await
     }
 }
 

@@ -2,18 +2,18 @@
 
 use crate::group::consensus::inbound::GroupInbound;
 use crate::group::consensus::network::GroupNetwork;
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::integrity::Integrity;
-use crate::group::integrity::rollback_guard::{Standing, appender};
+use crate::group::integrity::rollback_guard::{RollbackGuard, appender};
 use crate::group::integrity::set_aside::SetAside;
 use crate::group::leader::contact::Contact;
 use crate::group::leader::election::Search;
 use crate::group::leader::heartbeat::Heartbeat;
-use crate::group::leader::leader_view::Heard;
-use crate::group::leader::peer_liveness::Nodes;
+use crate::group::leader::leader_view::LeaderView;
+use crate::group::leader::peer_liveness::PeerLiveness;
 use crate::group::leader::quorum_clock::QuorumClock;
-use crate::group::leader::vote_hold::Promise;
+use crate::group::leader::vote_hold::VoteHold;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::parking::Parking;
 use crate::group::requests::propose::Proposals;
@@ -69,7 +69,7 @@ pub struct GroupParts {
     /// The node's transport.
     pub transport: Transport,
     /// What all groups of the node know about other nodes.
-    pub nodes: Arc<Nodes>,
+    pub peers: Arc<PeerLiveness>,
     /// The states that the node has set aside.
     pub set_aside: Arc<SetAside>,
     /// Metrics that all replicas of the node share.
@@ -89,19 +89,20 @@ impl Group {
         let opened = tokio::task::spawn_blocking(move || {
             let replica = Replica::open(engine.clone(), id, first_epoch, &watch, metrics)?;
             let log = LogStore::open(engine.clone(), id, log_budget)?;
-            log.fit_to_base(replica.applied_state().0)?;
+            log.fit_to_stored_state(replica.applied_state().0)?;
             let is_new = log.last_index() == 0 && replica.applied_index() == 0;
             let integrity = Integrity::open(engine, set_aside, &replica, is_new)?;
             Ok::<_, io::Error>((replica, log, integrity))
         });
         let (replica, log, integrity) = opened.await.map_err(io::Error::other)??;
         let replica = Arc::new(replica);
-        let standing = Arc::new(Standing::load(&parts.engine, id, parts.transport.disks().clone())?);
+        let rollback_guard =
+            Arc::new(RollbackGuard::load(&parts.engine, id, parts.transport.disks().clone())?);
         let recover_to = log.last_index();
         let election_timeout = Duration::from_millis(parts.options.election_timeout_min_ms);
-        let promise = Arc::new(Promise::new(end_of_leases(&log, election_timeout), election_timeout));
-        let (quorum, heard) =
-            (Arc::new(QuorumClock::new(parts.node_id)), Arc::new(Heard::new(parts.nodes.clone())));
+        let vote_hold = Arc::new(VoteHold::new(end_of_leases(&log, election_timeout), election_timeout));
+        let (quorum, leader_view) =
+            (Arc::new(QuorumClock::new(parts.node_id)), Arc::new(LeaderView::new(parts.peers.clone())));
         let catch_up = Arc::new(CatchUp::default());
         let lease = election_timeout.mul_f64(LEASE_PART);
         let network = GroupNetwork::new(
@@ -109,7 +110,7 @@ impl Group {
             id,
             parts.generation,
             quorum.clone(),
-            heard.clone(),
+            leader_view.clone(),
             catch_up.clone(),
             lease,
         );
@@ -131,22 +132,22 @@ impl Group {
         // Unlike after a restart of the node, a leader knows what it had committed, and continues.
         let again =
             Arc::new(openraft::Config { enable_leader_restore: Some(true), ..raft_config(&parts.options)? });
-        let raft = Arc::new(Core::new(first, Some(Box::new(move || start(again.clone())))));
+        let raft = Arc::new(RaftHandle::new(first, Some(Box::new(move || start(again.clone())))));
         let now = clock::now();
         let inbound = GroupInbound::new(
             raft.clone(),
             id,
             parts.generation,
-            promise.clone(),
-            heard.clone(),
+            vote_hold.clone(),
+            leader_view.clone(),
             quorum.clone(),
-            standing.clone(),
+            rollback_guard.clone(),
         );
         let contact = Arc::new(Contact::new(
             raft.clone(),
-            parts.nodes.clone(),
+            parts.peers.clone(),
             quorum.clone(),
-            heard.clone(),
+            leader_view.clone(),
             replica.clone(),
         ));
         let metrics = parts.metrics.clone();
@@ -168,10 +169,10 @@ impl Group {
             replica,
             log,
             transport: parts.transport,
-            nodes: parts.nodes,
-            heard,
-            promise,
-            standing,
+            peers: parts.peers,
+            leader_view,
+            vote_hold,
+            rollback_guard,
             catch_up,
             receiving: Arc::default(),
             integrity,
@@ -183,18 +184,18 @@ impl Group {
             upkeep: Upkeep::new(now, recover_to),
             metrics: parts.metrics,
             expiry: Mutex::default(),
-            breakdown: OnceLock::new(),
+            fatal_error: OnceLock::new(),
         }));
-        group.follow_core();
+        group.follow_raft();
         group.note_roles();
         group.find_leader();
         Ok(group)
     }
 
     /// Starts the tasks that follow what openraft reports. To be called whenever it has been started.
-    pub(super) fn follow_core(&self) {
+    pub(super) fn follow_raft(&self) {
         *self.0.expiry.lock() = Some(Scheduler::start(self));
-        self.watch_core();
+        self.watch_raft();
     }
 
     /// Writes the first configuration into an empty replica. Does nothing if the replica has one, or may have
@@ -340,7 +341,7 @@ pub(super) fn vote_timeout(options: &GroupOptions) -> Duration {
 fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
     let config = openraft::Config {
         cluster_name: "dtkv".to_owned(),
-        // `election` decides when to elect, and `promise` when to vote. This is only the timeout for votes, and how
+        // `election` decides when to elect, and `vote_hold` when to vote. This is only the timeout for votes, and how
         // long a leader writes without having heard from its followers.
         enable_tick: false,
         election_timeout_min: vote_timeout(options).as_millis() as u64,
@@ -358,7 +359,7 @@ fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
         // A restart loads the state of the last checkpoint. A leader that continued in its old term would not
         // know how far it had committed, and would answer reads from that older state.
         enable_leader_restore: Some(false),
-        // A follower whose disk went back in time needs entries again that it had acknowledged; see `standing`.
+        // A follower whose disk went back in time needs entries again that it had acknowledged; see `rollback_guard`.
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };

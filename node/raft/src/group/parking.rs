@@ -143,7 +143,7 @@ impl Group {
 
     /// To be called when openraft has been started again.
     fn begin_again(&self) {
-        self.follow_core();
+        self.follow_raft();
         let group = self.clone();
         tokio::spawn(async move {
             if group.is_leader() {

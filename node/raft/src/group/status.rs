@@ -52,7 +52,7 @@ impl Group {
         let (tree_bytes, tree_nodes) = size.unwrap_or_default();
         let last_log = self.0.raft.data_metrics().borrow_watched().last_log;
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
-        let broken = self.breakdown().map(|breakdown| breakdown.cause.clone());
+        let broken = self.fatal_error().map(|fatal_error| fatal_error.cause.clone());
         let contradiction = self.is_contradicted().then(|| self.contradiction());
         let state = if broken.is_some() { ServerState::Shutdown } else { metrics.state };
         let (integrity, integrity_detail, compared_index) = self.integrity();

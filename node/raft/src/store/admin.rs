@@ -1,7 +1,8 @@
 //! Administration. Every method first checks the operator's epoch and can safely be repeated.
 
 use crate::group::Group;
-use crate::group::{lifecycle, standing};
+use crate::group::integrity::rollback_guard;
+use crate::group::lifecycle;
 use crate::store::{Store, identity, records};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -232,7 +233,7 @@ impl Store {
             descriptor.first_epoch = self.0.engine.sequence() << EPOCH_BITS;
         }
         let era = if may_be_lost { 0 } else { self.0.transport.disks().era() };
-        let ops = vec![records::descriptor_op(&descriptor), standing::counted_op(id, era, None)];
+        let ops = vec![records::descriptor_op(&descriptor), rollback_guard::counted_op(id, era, None)];
         self.0.engine.write(ops).await.map_err(io_failure)?;
         self.start_group(&descriptor).await.map_err(io_failure)
     }
@@ -539,7 +540,7 @@ impl Store {
     ) -> Result<(), Failure> {
         let id = GroupId(descriptor.group_id);
         let group = self.0.groups.write().remove(&id);
-        self.0.nodes.note_role();
+        self.0.peers.note_role();
         self.0.failed.write().remove(&id);
         if let Some(group) = group {
             group.shutdown().await;

@@ -33,7 +33,7 @@ pub(super) async fn run(store: Weak<Inner>) {
         let Some(inner) = store.upgrade() else { return };
         let store = Store(inner);
         let calm = store.0.options.roll_call.interval * CALM_ROLL_CALLS;
-        if store.0.nodes.is_any_lost() || !store.takes_leaders() {
+        if store.0.peers.is_any_lost() || !store.takes_leaders() {
             calm_since = clock::now();
         } else if calm_since.elapsed() >= calm && store.0.identity.read().operator_epoch == 0 {
             store.hand_surplus_over(calm).await;
@@ -52,7 +52,7 @@ impl Store {
     }
 
     async fn hand_surplus_over(&self, rest: Duration) {
-        let mut takers = self.0.nodes.takers();
+        let mut takers = self.0.peers.takers();
         takers.sort_unstable();
         let own = self.roles().led_count();
         let Some((count, to)) = takers.into_iter().find(|(leads, _)| surplus(own, *leads) > 0) else {

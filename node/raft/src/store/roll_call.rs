@@ -64,7 +64,7 @@ pub(super) async fn run(store: Weak<Inner>) {
         let store = Store(inner);
         if before.elapsed() > options.interval * 3 {
             // This process was paused, so the silence of the others says nothing about them.
-            store.0.nodes.excuse();
+            store.0.peers.excuse();
         }
         before = dtkv_node_base::clock::now();
         if forgotten.elapsed() > FORGET_EVERY {
@@ -72,7 +72,7 @@ pub(super) async fn run(store: Weak<Inner>) {
             store.forget_strangers();
         }
         store.call_roll(options.silence_max);
-        for node in store.0.nodes.silent_for(options.silence_max) {
+        for node in store.0.peers.silent_for(options.silence_max) {
             store.lose_node(node);
         }
     }
@@ -83,7 +83,7 @@ impl Store {
     pub(super) fn roles(&self) -> MutexGuard<'_, Roles> {
         let mut roles = self.0.roles.lock();
         // Read first, so that a later change is noticed next time.
-        let changes = self.0.nodes.role_changes();
+        let changes = self.0.peers.role_changes();
         if roles.changes == Some(changes) && roles.read_at.is_some_and(|at| at.elapsed() < ROLES_KEPT) {
             return roles;
         }
@@ -110,7 +110,7 @@ impl Store {
                 takes_leaders,
                 ..roles.followed.get(&node).cloned().unwrap_or_default()
             };
-            self.0.nodes.watched().into_iter().map(|node| (node, roll_of(node))).collect()
+            self.0.peers.watched().into_iter().map(|node| (node, roll_of(node))).collect()
         };
         for (node, roll) in rolls {
             tokio::spawn(self.clone().ask(node, roll, patience));
@@ -122,7 +122,7 @@ impl Store {
         let call = self.0.transport.call_within(patience, node, pb::Lane::Control, message);
         let answer = call.await;
         let is_earlier = !self.0.transport.answers_roll_calls(node);
-        self.0.nodes.note_needs_heartbeats(node, is_earlier);
+        self.0.peers.note_needs_heartbeats(node, is_earlier);
         if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < patience / 2) {
             self.hear(node);
         }
@@ -141,7 +141,7 @@ impl Store {
 
     /// Answers the question of another node.
     pub(super) fn answer_roll_call(&self, from: NodeId, roll: &pb::RollCall, call: u64, reply: &ReplySender) {
-        self.0.nodes.note_leads(from, roll.takes_leaders.then_some(roll.leads));
+        self.0.peers.note_leads(from, roll.takes_leaders.then_some(roll.leads));
         let not_led = {
             let roles = self.roles();
             let leads = |id: u32, term: u64| {
@@ -156,7 +156,7 @@ impl Store {
 
     /// A message of the node has arrived.
     pub(super) fn hear(&self, node: NodeId) {
-        if self.0.nodes.note_heard(node) {
+        if self.0.peers.note_heard(node) {
             tracing::info!(%node, "the node is back");
             self.0.groups.read().values().for_each(|group| group.node_returned(node));
         }
@@ -164,7 +164,7 @@ impl Store {
 
     /// The node cannot be reached, or has been silent for too long.
     pub(super) fn lose_node(&self, node: NodeId) {
-        if self.0.nodes.note_lost(node) {
+        if self.0.peers.note_lost(node) {
             tracing::warn!(%node, "the node is lost; the groups that it leads look for new leaders");
             self.0.groups.read().values().for_each(|group| group.lose_leader(node));
         }
@@ -173,6 +173,6 @@ impl Store {
     fn forget_strangers(&self) {
         let mut members: BTreeSet<NodeId> = self.roles().followed.keys().copied().collect();
         self.0.groups.read().values().for_each(|group| members.extend(group.member_nodes()));
-        self.0.nodes.retain(|node| members.contains(&node));
+        self.0.peers.retain(|node| members.contains(&node));
     }
 }

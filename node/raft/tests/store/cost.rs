@@ -5,7 +5,7 @@ use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code, Consistency};
-use dtkv_node_base::disk_format::OWNER_APART;
+use dtkv_node_base::disk_format::FORMAT_SEPARATE_OWNER;
 use dtkv_node_base::ids::GroupId;
 
 const READERS: u32 = 40;
@@ -17,7 +17,7 @@ async fn node_of_earlier_format(memory_bytes: u64) -> Cluster {
     let join = v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes };
     cluster.store(1).join_cluster(join).await.unwrap();
     cluster.kill(1).await;
-    cluster.set_format(1, OWNER_APART);
+    cluster.set_format(1, FORMAT_SEPARATE_OWNER);
     cluster.set_memory_limit(memory_bytes);
     cluster.revive(1).await;
     for group in [1, 2] {
@@ -25,7 +25,7 @@ async fn node_of_earlier_format(memory_bytes: u64) -> Cluster {
         cluster.leader(group).await;
         cluster.put(1, group, "large", &"v".repeat(VALUE_BYTES_MAX)).await.unwrap();
     }
-    assert_eq!(cluster.store(1).identity().disk_format_version, OWNER_APART);
+    assert_eq!(cluster.store(1).identity().disk_format_version, FORMAT_SEPARATE_OWNER);
     cluster
 }
 

@@ -7,7 +7,7 @@ use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::clock;
-use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::reply::FrameResult;
 use std::time::Duration;
 
 const ME: [u8; 16] = [1; 16];
@@ -78,7 +78,13 @@ async fn an_earlier_deadline_wakes_the_scheduler_and_many_go_in_batches() {
 }
 
 /// Writes temporary nodes, or renews them, in one log entry.
-async fn write_all(cluster: &Cluster, leader: u64, kind: Kind, keys: &[String], ttl: Duration) -> Answer {
+async fn write_all(
+    cluster: &Cluster,
+    leader: u64,
+    kind: Kind,
+    keys: &[String],
+    ttl: Duration,
+) -> FrameResult {
     let mut ops = Vec::new();
     let value: &[u8] = if kind == Kind::Put { b"v" } else { b"" };
     keys.iter().for_each(|key| owned(ME, ttl, Op::new(kind, key.as_bytes(), value)).pack(&mut ops));

@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, Options, eventually};
 use dtkv_contract::v1;
-use dtkv_node_base::disk_format::{FORMAT_VERSION, OWNER_APART};
+use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {
@@ -18,10 +18,10 @@ async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {
     let format = |cluster: &Cluster, id| cluster.store(id).identity().disk_format_version;
     eventually("n1 has the newest format", || async { format(&cluster, 1) == FORMAT_VERSION }).await;
     cluster.kill(2).await;
-    cluster.set_format(2, OWNER_APART);
+    cluster.set_format(2, FORMAT_SEPARATE_OWNER);
     cluster.revive(2).await;
     cluster.bootstrap(1, &[1, 2]).await;
-    assert_eq!((cluster.leader(1).await, format(&cluster, 2)), (1, OWNER_APART));
+    assert_eq!((cluster.leader(1).await, format(&cluster, 2)), (1, FORMAT_SEPARATE_OWNER));
     cluster.put(1, 1, "k", "v").await.unwrap();
     assert_eq!(format(&cluster, 2), FORMAT_VERSION);
     cluster.stop().await;

@@ -14,7 +14,7 @@ use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetric
 use dtkv_node_raft::group::metrics::ReplicaMetrics;
 use dtkv_node_raft::group::propose::WriteFrame;
 use dtkv_node_raft::group::read::ReadFrame;
-use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::reply::FrameResult;
 use dtkv_node_raft::group::{Group, GroupOptions};
 use dtkv_node_raft::store::roll_call::RollCallOptions;
 use dtkv_node_raft::store::{Store, StoreOptions, identity, records};
@@ -339,14 +339,20 @@ impl Cluster {
     }
 
     /// Proposes one operation.
-    pub async fn write(&self, node: u64, group: u32, op: Op<'_>) -> Result<Answer, Failure> {
+    pub async fn write(&self, node: u64, group: u32, op: Op<'_>) -> Result<FrameResult, Failure> {
         let mut ops = Vec::new();
         op.pack(&mut ops);
         self.frame(node, group, ops, 1).await
     }
 
     /// Proposes packed operations.
-    pub async fn frame(&self, node: u64, group: u32, ops: Vec<u8>, count: u32) -> Result<Answer, Failure> {
+    pub async fn frame(
+        &self,
+        node: u64,
+        group: u32,
+        ops: Vec<u8>,
+        count: u32,
+    ) -> Result<FrameResult, Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
         self.store(node).group(GroupId(group))?.propose(WriteFrame {
             ops: Bytes::from(ops),

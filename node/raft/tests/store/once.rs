@@ -4,7 +4,7 @@ use crate::harness::{Cluster, Options, eventually};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
-use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::reply::FrameResult;
 
 const FIRST: Scope =
     Scope { client_id: [7; 16], sequence: 1, acknowledged_below: 0, operations: 3, is_retry: false };
@@ -20,7 +20,7 @@ fn frame(scope: Scope) -> Vec<u8> {
 }
 
 /// Sends a frame to the current leader until it is answered.
-async fn insist(cluster: &Cluster, scope: Scope) -> Answer {
+async fn insist(cluster: &Cluster, scope: Scope) -> FrameResult {
     let answer = std::sync::Mutex::new(None);
     eventually("the frame is answered", || async {
         let leader = cluster.leader(1).await;
@@ -32,11 +32,11 @@ async fn insist(cluster: &Cluster, scope: Scope) -> Answer {
     answer.into_inner().unwrap().expect("an answer")
 }
 
-async fn again(cluster: &Cluster) -> Answer {
+async fn again(cluster: &Cluster) -> FrameResult {
     insist(cluster, Scope { is_retry: true, ..FIRST }).await
 }
 
-fn assert_same(first: &Answer, again: &Answer) {
+fn assert_same(first: &FrameResult, again: &FrameResult) {
     assert_eq!((again.index, &again.results), (first.index, &first.results));
 }
 

@@ -98,7 +98,7 @@ async fn is_understood_when_it_answers() {
 async fn loses_its_streams_and_gets_no_snapshot_once_the_format_is_too_new_for_it() {
     let a = Node::start(1, |_, _| {}).await;
     let serving = earlier_peer_of(&a).await;
-    a.transport.set_own_format(dtkv_node_base::disk_format::RULES_IN_ENTRY);
+    a.transport.set_own_format(dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY);
     let is_refused = |failure: Failure| failure.message.contains("does not know data format 4");
     let end = clock::now() + PATIENCE;
     while !a.transport.call(NodeId(2), pb::Lane::Append, vote(7)).await.is_err_and(is_refused) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// Why a replica stopped without being asked to.
 #[derive(Clone, Debug)]
-pub struct Breakdown {
+pub struct FatalError {
     /// The error of openraft, or that it panicked.
     pub cause: String,
     /// How long the replica had been running.
@@ -19,17 +19,17 @@ pub struct Breakdown {
 
 impl Group {
     /// Why the replica stopped by itself; None while it runs and after a regular shutdown.
-    pub fn breakdown(&self) -> Option<&Breakdown> {
-        self.0.breakdown.get()
+    pub fn fatal_error(&self) -> Option<&FatalError> {
+        self.0.fatal_error.get()
     }
 
     /// Follows the changes of the Raft core that has just been started, and waits for its end, on a task of its own.
-    pub(in crate::group) fn watch_core(&self) {
+    pub(in crate::group) fn watch_raft(&self) {
         let (group, began, raft) = (Arc::downgrade(&self.0), clock::now(), self.raft());
-        let (mut core, last) = (raft.server_metrics(), raft.metrics());
+        let (mut changes, last) = (raft.server_metrics(), raft.metrics());
         drop(raft);
         tokio::spawn(async move {
-            while core.changed().await.is_ok() {
+            while changes.changed().await.is_ok() {
                 let Some(inner) = group.upgrade() else { return };
                 inner.raft.note_report();
                 Group(inner).note_roles();
@@ -48,13 +48,13 @@ impl Group {
             Ok(()) => "its Raft core panicked".to_owned(),
         };
         tracing::error!(group = %self.id(), cause, "the replica has stopped by itself and serves no more requests");
-        let _ = self.0.breakdown.set(Breakdown { cause, ran: began.elapsed() });
-        self.0.nodes.note_role();
+        let _ = self.0.fatal_error.set(FatalError { cause, ran: began.elapsed() });
+        self.0.peers.note_role();
     }
 
     /// Makes the Raft core panic.
     #[cfg(test)]
-    pub async fn break_down(&self) {
+    pub async fn panic_in_raft(&self) {
         let _: Result<(), _> = self.raft().with_raft_state(|_| panic!("a test wants it")).await;
     }
 }

@@ -1,13 +1,13 @@
 //! The answering half of a group's network: passes the requests of peers to openraft.
 
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::types::{
     Entry, LogId, TypeConfig, Vote, entry_from_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
-use crate::group::integrity::rollback_guard::Standing;
-use crate::group::leader::leader_view::Heard;
+use crate::group::integrity::rollback_guard::RollbackGuard;
+use crate::group::leader::leader_view::LeaderView;
 use crate::group::leader::quorum_clock::QuorumClock;
-use crate::group::leader::vote_hold::Promise;
+use crate::group::leader::vote_hold::VoteHold;
 use crate::group::storage::snapshot::SnapshotHandle;
 use bytes::Bytes;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -56,11 +56,11 @@ where
 {
     group: GroupId,
     generation: u64,
-    raft: Arc<Core<SM>>,
-    promise: Arc<Promise>,
-    heard: Arc<Heard>,
+    raft: Arc<RaftHandle<SM>>,
+    vote_hold: Arc<VoteHold>,
+    leader_view: Arc<LeaderView>,
     quorum: Arc<QuorumClock>,
-    standing: Arc<Standing>,
+    rollback_guard: Arc<RollbackGuard>,
     queue: Mutex<Queue>,
 }
 
@@ -103,19 +103,19 @@ impl<SM> GroupInbound<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
-    /// Receives messages for `raft`, the replica of this generation of the group, and notes in `heard` what
-    /// its leader reports. Candidates get no vote that `promise` forbids, and none while the group has a leader.
+    /// Receives messages for `raft`, the replica of this generation of the group, and notes in `leader_view` what
+    /// its leader reports. Candidates get no vote that `vote_hold` forbids, and none while the group has a leader.
     pub fn new(
-        raft: Arc<Core<SM>>,
+        raft: Arc<RaftHandle<SM>>,
         group: GroupId,
         generation: u64,
-        promise: Arc<Promise>,
-        heard: Arc<Heard>,
+        vote_hold: Arc<VoteHold>,
+        leader_view: Arc<LeaderView>,
         quorum: Arc<QuorumClock>,
-        standing: Arc<Standing>,
+        rollback_guard: Arc<RollbackGuard>,
     ) -> Self {
         let queue = Mutex::default();
-        let inner = Inner { group, generation, raft, promise, heard, quorum, standing, queue };
+        let inner = Inner { group, generation, raft, vote_hold, leader_view, quorum, rollback_guard, queue };
         GroupInbound { inner: Arc::new(inner) }
     }
 
@@ -205,11 +205,11 @@ where
 
 /// A request inside openraft. Its answer is sent after the answers of all requests before it.
 enum Step {
-    Asked(BoxFuture<'static, Answer>),
-    Answered(Answer),
+    Asked(BoxFuture<'static, ReadyReply>),
+    Answered(ReadyReply),
 }
 
-struct Answer {
+struct ReadyReply {
     message: pb::Message,
     reply: ReplySender,
 }
@@ -246,7 +246,7 @@ where
     fn feed(&mut self, cx: &mut Context<'_>) -> bool {
         while self.pipeline.len() < PIPELINE {
             let Some(request) = self.next(cx) else { break };
-            let mut asked: BoxFuture<'static, Answer> = Box::pin(self.inner.clone().serve(request));
+            let mut asked: BoxFuture<'static, ReadyReply> = Box::pin(self.inner.clone().serve(request));
             self.pipeline.push_back(match asked.as_mut().poll(cx) {
                 Poll::Ready(answer) => Step::Answered(answer),
                 Poll::Pending => Step::Asked(asked),
@@ -275,11 +275,11 @@ where
         pb::Message { group_id: self.group.0, generation: self.generation, call, body: Some(body) }
     }
 
-    async fn serve(self: Arc<Self>, request: Request) -> Answer {
+    async fn serve(self: Arc<Self>, request: Request) -> ReadyReply {
         let Request { append, call, reply, .. } = request;
         let answer = self.append(append).await;
         let body = answer.map_or_else(|refusal| Body::Refused(refusal.0), Body::AppendReply);
-        Answer { message: self.message(call, body), reply }
+        ReadyReply { message: self.message(call, body), reply }
     }
 
     async fn append(&self, append: pb::AppendRequest) -> Result<pb::AppendReply, Refusal> {
@@ -287,20 +287,20 @@ where
         let rpc = append_from_pb(append)?;
         let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
         let leader = rpc.vote.leader_id.voted_for;
-        let answer = self.promise.keep(lease, self.raft.get().append_entries(rpc)).await?;
+        let answer = self.vote_hold.keep(lease, self.raft.get().append_entries(rpc)).await?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.heard.note_leader(leader);
+            self.leader_view.note_leader(leader);
         }
-        Ok(pb::AppendReply { gone_back: self.standing.has_gone_back(), ..append_reply(&answer, last) })
+        Ok(pb::AppendReply { gone_back: self.rollback_guard.has_gone_back(), ..append_reply(&answer, last) })
     }
 
     async fn heartbeat(self: Arc<Self>, append: pb::AppendRequest) -> Result<Body, Refusal> {
         let progress = append.progress;
         let reply = self.append(append).await?;
         if let Some(progress) = progress {
-            self.heard.note_progress(progress);
+            self.leader_view.note_progress(progress);
         }
-        Ok(Body::AppendReply(pb::AppendReply { clock_ms: Some(self.heard.clock_ms()), ..reply }))
+        Ok(Body::AppendReply(pb::AppendReply { clock_ms: Some(self.leader_view.clock_ms()), ..reply }))
     }
 
     /// The leader of the group, if it is not the one who asks for votes.
@@ -310,7 +310,7 @@ where
         let leader = metrics.current_leader.filter(|leader| *leader != candidate)?;
         let leads = match leader == metrics.id {
             true => self.quorum.allows_lease(metrics.vote.leader_id.term),
-            false => self.heard.leader() == Some(leader),
+            false => self.leader_view.leader() == Some(leader),
         };
         leads.then_some(leader)
     }
@@ -345,7 +345,7 @@ where
             }
             // The promise replaces openraft's own rule, which this flag switches off.
             rpc.leadership_transfer = true;
-            self.promise.vote(self.raft.get().vote(rpc)).await?
+            self.vote_hold.vote(self.raft.get().vote(rpc)).await?
         };
         Ok(vote_reply(&answer.vote, answer.last_log_id.as_ref(), answer.vote_granted))
     }

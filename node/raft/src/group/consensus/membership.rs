@@ -222,7 +222,7 @@ impl Group {
     async fn offer_leadership(&self, target: NodeId, deadline: Instant) -> Result<(NodeId, u64), Failure> {
         self.raft().trigger().transfer_leader(target).await.map_err(|_| Failure::stopping(self.id()))?;
         // From now on, this replica does not lead any more, whatever becomes of the offer.
-        self.0.nodes.note_role();
+        self.0.peers.note_role();
         self.wait_for_successor(target, deadline).await
     }
 

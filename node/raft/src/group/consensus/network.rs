@@ -3,9 +3,9 @@
 mod appends;
 
 use crate::group::consensus::types::{
-    self, SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
+    SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
-use crate::group::leader::leader_view::Heard;
+use crate::group::leader::leader_view::LeaderView;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::snapshot::SnapshotHandle;
@@ -41,25 +41,25 @@ pub struct GroupNetwork {
     generation: u64,
     me: NodeId,
     quorum: Arc<QuorumClock>,
-    heard: Arc<Heard>,
+    leader_view: Arc<LeaderView>,
     catch_up: Arc<CatchUp>,
     lease_ms: u32,
 }
 
 impl GroupNetwork {
     /// The network of this generation of `group` on this node. It notes in `quorum` which replicas accepted
-    /// requests, and sends followers the progress in `heard` and how long its leases are.
+    /// requests, and sends followers the progress in `leader_view` and how long its leases are.
     pub fn new(
         transport: Transport,
         group: GroupId,
         generation: u64,
         quorum: Arc<QuorumClock>,
-        heard: Arc<Heard>,
+        leader_view: Arc<LeaderView>,
         catch_up: Arc<CatchUp>,
         lease: Duration,
     ) -> GroupNetwork {
         let (me, lease_ms) = (transport.identity().node, lease.as_millis() as u32);
-        GroupNetwork { transport, group, generation, me, quorum, heard, catch_up, lease_ms }
+        GroupNetwork { transport, group, generation, me, quorum, leader_view, catch_up, lease_ms }
     }
 
     fn client(&self, target: NodeId, appends: Appends) -> NetworkClient {
@@ -146,7 +146,7 @@ impl NetworkClient {
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
         let sent = Sent::of(&rpc, false);
         let shown = *self.shown.lock();
-        let progress = shown.and_then(|(clock_ms, at)| self.network.heard.progress_for(clock_ms, at));
+        let progress = shown.and_then(|(clock_ms, at)| self.network.leader_view.progress_for(clock_ms, at));
         let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, self.network.lease_ms) });
         match self.ask(RPCTypes::AppendEntries, body, option.soft_ttl()).await? {
             Body::AppendReply(reply) => {
@@ -287,7 +287,7 @@ pub(in crate::group) fn snapshot_header(
         group_id: group.0,
         generation,
         last_log_id: meta.last_log_id.as_ref().map(log_id_to_pb),
-        last_membership: Some(raft::stored_membership_to_pb(&meta.last_membership)),
+        last_membership: Some(super::types::stored_membership_to_pb(&meta.last_membership)),
         ..pb::SnapshotHeader::default()
     }
 }

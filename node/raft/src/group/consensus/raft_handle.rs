@@ -29,7 +29,7 @@ pub type Started<SM> = (Raft<TypeConfig, SM>, LetGo);
 pub type Starter<SM> = Box<dyn Fn() -> BoxFuture<'static, io::Result<Started<SM>>> + Send + Sync>;
 
 /// openraft of one replica.
-pub struct Core<SM>
+pub struct RaftHandle<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
@@ -98,15 +98,15 @@ where
     }
 }
 
-impl<SM> Core<SM>
+impl<SM> RaftHandle<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
     /// What has been started, and how to start it again. Without that, it never rests.
-    pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> Core<SM> {
+    pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> RaftHandle<SM> {
         let node_id = *raft.node_id();
         let state = State { raft, let_go, phase: Phase::Awake, seen: None };
-        Core { node_id, start, state: RwLock::new(state) }
+        RaftHandle { node_id, start, state: RwLock::new(state) }
     }
 
     /// This node.

@@ -174,8 +174,8 @@ impl Group {
         let (meta, received) = blocking(move || store(&replica)).await?;
         let replaced = self.replace_state(&meta, received).await;
         if self.0.replica.epoch() != received.epoch {
-            let delete = received.place.delete_op(self.id(), received.epoch);
-            received.place.write(&self.0.integrity.engine, vec![delete]).await.map_err(internal)?;
+            let delete = received.database.delete_op(self.id(), received.epoch);
+            received.database.write(&self.0.integrity.engine, vec![delete]).await.map_err(internal)?;
         }
         replaced
     }
@@ -212,7 +212,7 @@ impl Group {
                 Some(damage) if damage.remedy == Remedy::Memory => {
                     self.repair_from(Replica::store_machine).await
                 }
-                _ => self.repair_from(Replica::store_base).await,
+                _ => self.repair_from(Replica::copy_stored_state).await,
             };
         }
         if !self.member_nodes().contains(&source) {

@@ -35,7 +35,7 @@ const TERMS_SKIPPED: u64 = 1_000;
 
 /// Whether a replica counts in quorums.
 #[derive(Debug, Default)]
-pub struct Standing {
+pub struct RollbackGuard {
     disks: Arc<Disks>,
     /// The replica counts while its disk is in this era.
     counted_in: AtomicU64,
@@ -69,16 +69,21 @@ pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> Write
     WriteOp::put(Family::Meta, key, disk_format::encode_record(&Counted { era, leads_from }))
 }
 
-impl Standing {
+impl RollbackGuard {
     /// Reads the standing of a replica.
     ///
     /// # Errors
     /// When the engine fails or the record is damaged.
-    pub fn load(engine: &Engine, id: GroupId, disks: Arc<Disks>) -> io::Result<Standing> {
+    pub fn load(engine: &Engine, id: GroupId, disks: Arc<Disks>) -> io::Result<RollbackGuard> {
         let record = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Counted).encode())?;
         let counted: Option<Counted> = record.map(|bytes| disk_format::decode_record(&bytes)).transpose()?;
         let Counted { era, leads_from } = counted.unwrap_or_default();
-        Ok(Standing { disks, counted_in: era.into(), leads_from: leads_from.into(), ..Standing::default() })
+        Ok(RollbackGuard {
+            disks,
+            counted_in: era.into(),
+            leads_from: leads_from.into(),
+            ..RollbackGuard::default()
+        })
     }
 
     /// Whether the disk has gone back since the replica last caught up.
@@ -99,19 +104,19 @@ impl Standing {
 impl Group {
     /// Whether the disk has gone back in time, and the replica has not caught up since.
     pub fn has_gone_back(&self) -> bool {
-        self.0.standing.has_gone_back()
+        self.0.rollback_guard.has_gone_back()
     }
 
     /// Whether the replica has gone back and committed other entries than its group. It must be replaced.
     pub fn is_contradicted(&self) -> bool {
-        self.0.standing.is_contradicted.load(Ordering::SeqCst)
+        self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst)
     }
 
     /// Whether the replica may try to lead. After an accepted loss, its configuration may be so old that it would
     /// need no vote of those who have more.
     pub(in crate::group) fn may_campaign(&self) -> bool {
         let has_gone_back = self.has_gone_back();
-        let leads_from = self.0.standing.leads_from.lock().as_ref().map(log_id_from_pb);
+        let leads_from = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb);
         !has_gone_back && self.0.raft.data_metrics().borrow_watched().last_log >= leads_from
     }
 
@@ -124,8 +129,9 @@ impl Group {
 
     /// Why the replica refuses a message. `leader` is the sender's vote if it sends entries or a snapshot.
     pub fn refusal(&self, leader: Option<&pb::Vote>) -> Option<String> {
-        let standing = &self.0.standing;
-        let is_source = || standing.source(standing.disks.era()).is_some_and(|s| Some(&s.vote) == leader);
+        let rollback_guard = &self.0.rollback_guard;
+        let is_source =
+            || rollback_guard.source(rollback_guard.disks.era()).is_some_and(|s| Some(&s.vote) == leader);
         (self.has_gone_back() && !is_source()).then(|| {
             format!(
                 "its disk went back in time, and {} needs a leader that is confirmed without it",
@@ -140,10 +146,10 @@ impl Group {
     /// # Errors
     /// When the engine fails, or the replica stops or must be replaced.
     pub async fn accept_loss(&self, newest: pb::LogId) -> io::Result<bool> {
-        let era = self.0.standing.disks.era();
+        let era = self.0.rollback_guard.disks.era();
         if !self.has_gone_back() {
             // The log that an earlier decision waited for may have been given up since.
-            let awaited = self.0.standing.leads_from.lock().as_ref().map(log_id_from_pb);
+            let awaited = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb);
             if awaited > Some(log_id_from_pb(&newest)) {
                 self.count_again(era, Some(newest)).await?;
             }
@@ -163,8 +169,8 @@ impl Group {
         if !self.has_gone_back() || self.is_contradicted() {
             return;
         }
-        let era = self.0.standing.disks.era();
-        let mut recovery = self.0.standing.recovery.lock();
+        let era = self.0.rollback_guard.disks.era();
+        let mut recovery = self.0.rollback_guard.recovery.lock();
         recovery.take_if(|recovery| recovery.era != era);
         let recovery = recovery.get_or_insert_with(|| {
             // Until then, a candidate may still count a vote that this replica has forgotten.
@@ -188,7 +194,7 @@ impl Group {
         if has_caught_up && self.count_again(era, None).await.is_ok() {
             tracing::info!(group = %self.id(), "the replica has caught up and votes again");
         }
-        self.0.standing.in_era(era, |recovery| {
+        self.0.rollback_guard.in_era(era, |recovery| {
             recovery.due = Some(clock::now() + recovery.pause);
             recovery.pause = (recovery.pause * 2).min(PAUSE_MAX);
         });
@@ -202,8 +208,8 @@ impl Group {
             let known = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
             found = self.leader_among(known.map(|entry| entry.node)).await;
         }
-        let (found, standing) = (found?, &self.0.standing);
-        if let Some(source) = standing.source(era).filter(|source| source.vote == found.vote) {
+        let (found, rollback_guard) = (found?, &self.0.rollback_guard);
+        if let Some(source) = rollback_guard.source(era).filter(|source| source.vote == found.vote) {
             return Some(source);
         }
         let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
@@ -211,15 +217,16 @@ impl Group {
         if !self.fits_log_of(leader, own).await? {
             // So that its own last writes are among those that are set aside.
             self.0.replica.checkpoint_now().await.ok()?;
-            standing.is_contradicted.store(true, Ordering::SeqCst);
-            standing.in_era(era, |recovery| recovery.source = None);
+            rollback_guard.is_contradicted.store(true, Ordering::SeqCst);
+            rollback_guard.in_era(era, |recovery| recovery.source = None);
             // It serves no stale reads or watches either, also after a restart.
             self.condemn(self.contradiction(), None).await.ok()?;
             return None;
         }
         // Not only what is committed: the leader may still count what this replica acknowledged and lost.
         let source = Source { index: found.index.max(committed), ..found };
-        standing.in_era(era, |recovery| (recovery.source, recovery.pause) = (Some(source), PAUSE_MIN))?;
+        rollback_guard
+            .in_era(era, |recovery| (recovery.source, recovery.pause) = (Some(source), PAUSE_MIN))?;
         Some(source)
     }
 
@@ -238,8 +245,8 @@ impl Group {
     /// The write is behind the entries in the engine's queue, so it never reaches the disk without them.
     async fn count_again(&self, era: u64, leads_from: Option<pb::LogId>) -> io::Result<()> {
         self.0.log.engine().write(vec![counted_op(self.id(), era, leads_from)]).await?;
-        *self.0.standing.leads_from.lock() = leads_from;
-        self.0.standing.counted_in.fetch_max(era, Ordering::SeqCst);
+        *self.0.rollback_guard.leads_from.lock() = leads_from;
+        self.0.rollback_guard.counted_in.fetch_max(era, Ordering::SeqCst);
         self.want_comparison();
         Ok(())
     }

@@ -4,11 +4,11 @@
 //! message of this leader, and a leader must have been confirmed by a quorum. From then on, the messages between the
 //! nodes count, whatever group they are for: a group may be silent for long.
 
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::Membership;
-use crate::group::leader::leader_view::{Heard, Mark};
-use crate::group::leader::peer_liveness::Nodes;
+use crate::group::leader::leader_view::{CommitMark, LeaderView};
+use crate::group::leader::peer_liveness::PeerLiveness;
 use crate::group::leader::quorum_clock::{QuorumClock, reached_by_quorum};
 use crate::group::storage::replica::Replica;
 use dtkv_node_base::clock;
@@ -22,10 +22,10 @@ use std::time::{Duration, Instant};
 /// Contact of a replica with its leader, or of a leader with a quorum.
 pub struct Contact {
     node_id: NodeId,
-    raft: Arc<Core<StateMachine>>,
-    nodes: Arc<Nodes>,
+    raft: Arc<RaftHandle<StateMachine>>,
+    peers: Arc<PeerLiveness>,
     quorum: Arc<QuorumClock>,
-    heard: Arc<Heard>,
+    leader_view: Arc<LeaderView>,
     replica: Arc<Replica>,
     began: Instant,
 }
@@ -33,14 +33,14 @@ pub struct Contact {
 impl Contact {
     /// Without any contact yet.
     pub fn new(
-        raft: Arc<Core<StateMachine>>,
-        nodes: Arc<Nodes>,
+        raft: Arc<RaftHandle<StateMachine>>,
+        peers: Arc<PeerLiveness>,
         quorum: Arc<QuorumClock>,
-        heard: Arc<Heard>,
+        leader_view: Arc<LeaderView>,
         replica: Arc<Replica>,
     ) -> Contact {
         let (node_id, began) = (raft.node_id(), clock::now());
-        Contact { node_id, raft, nodes, quorum, heard, replica, began }
+        Contact { node_id, raft, peers, quorum, leader_view, replica, began }
     }
 
     /// The leader of the group: this replica, or the one that it follows.
@@ -50,7 +50,7 @@ impl Contact {
         let leader = metrics.current_leader?;
         let leads = match leader == self.node_id {
             true => self.quorum.allows_lease(metrics.vote.leader_id.term),
-            false => self.heard.leader() == Some(leader),
+            false => self.leader_view.leader() == Some(leader),
         };
         leads.then_some(leader)
     }
@@ -66,12 +66,12 @@ impl Contact {
 
     /// Whether the nodes of a majority, including this one, can be reached.
     pub fn reaches_quorum(&self) -> bool {
-        if !self.nodes.is_any_lost() {
+        if !self.peers.is_any_lost() {
             return true;
         }
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let is_there = |node| (node == self.node_id || !self.nodes.is_lost(node)).then_some(());
+        let is_there = |node| (node == self.node_id || !self.peers.is_lost(node)).then_some(());
         reached_by_quorum(metrics.membership_config.membership(), is_there).is_some()
     }
 
@@ -86,7 +86,7 @@ impl Contact {
 
     /// Notes up to when the replica has applied everything, for its own stale reads and, on a leader, for its
     /// followers.
-    pub fn note_progress(&self) -> Option<Mark> {
+    pub fn note_progress(&self) -> Option<CommitMark> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         // A leader knows everything that earlier leaders committed once it has applied an entry of its own
@@ -96,9 +96,9 @@ impl Contact {
         // Read last, so that everything acknowledged before the confirmation has been applied at this index.
         let index = self.replica.applied_index();
         if let Some(at) = confirmed {
-            self.heard.reach(Mark { index, at });
+            self.leader_view.reach(CommitMark { index, at });
         }
-        self.heard.reached(index)
+        self.leader_view.reached(index)
     }
 
     /// Time since the node of the leader was heard or, on the leader, the nodes of a quorum. Without a leader, time
@@ -111,8 +111,8 @@ impl Contact {
                 self.quorum.confirmed_at(&metrics)?;
                 self.silence_of_majorities(metrics.membership_config.membership())
             }
-            Some(leader) => self.nodes.silence(leader),
-            None => self.heard.last().map(|at| at.elapsed()),
+            Some(leader) => self.peers.silence(leader),
+            None => self.leader_view.last().map(|at| at.elapsed()),
         }
     }
 
@@ -145,7 +145,7 @@ impl Contact {
         let mut others = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
         others.all(|node| {
             node == self.node_id
-                || self.nodes.is_lost(node)
+                || self.peers.is_lost(node)
                 || self.quorum.told(node, metrics.current_term) >= committed
         })
     }
@@ -154,7 +154,7 @@ impl Contact {
     fn silence_of_majorities(&self, members: &Membership) -> Option<Duration> {
         let silence_of = |node| match node == self.node_id {
             true => Some(Duration::ZERO),
-            false => self.nodes.silence(node),
+            false => self.peers.silence(node),
         };
         reached_by_quorum(members, |node| silence_of(node).map(Reverse)).map(|Reverse(silence)| silence)
     }

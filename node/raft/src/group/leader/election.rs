@@ -57,7 +57,7 @@ impl Group {
 
     /// The leader on that node is gone, or does not lead any more. Looks for another one if this replica followed it.
     pub fn lose_leader(&self, leader: NodeId) {
-        if self.0.heard.forget_leader(leader) {
+        if self.0.leader_view.forget_leader(leader) {
             self.find_leader();
         }
     }
@@ -74,7 +74,7 @@ impl Group {
 
     /// The leader that this replica follows, and its term.
     pub fn follows(&self) -> Option<(NodeId, u64)> {
-        let leader = self.0.heard.leader()?;
+        let leader = self.0.leader_view.leader()?;
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         (metrics.current_leader == Some(leader)).then_some((leader, metrics.vote.leader_id.term))
@@ -101,17 +101,17 @@ impl Group {
             let metrics = self.0.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
-            members.filter(|node| *node != self.node_id()).for_each(|node| drop(self.0.nodes.watch(node)));
+            members.filter(|node| *node != self.node_id()).for_each(|node| drop(self.0.peers.watch(node)));
             (metrics.vote, metrics.current_leader.is_some())
         };
-        self.0.nodes.note_role();
+        self.0.peers.note_role();
         let mut last = self.0.search.last_vote.lock();
         if last.is_none_or(|(known, _)| known != vote) {
             *last = Some((vote, clock::now()));
         }
         drop(last);
         // A vote from before the start may name a leader that is long gone.
-        if !is_led || self.0.heard.last().is_none() {
+        if !is_led || self.0.leader_view.last().is_none() {
             self.find_leader();
         }
     }
@@ -131,7 +131,7 @@ impl Group {
                 let _ = self.raft().trigger().elect(false).await;
             }
         };
-        self.0.promise.vote(elect).await;
+        self.0.vote_hold.vote(elect).await;
     }
 
     fn members(&self) -> Membership {
@@ -203,7 +203,7 @@ impl Group {
         let voters: BTreeSet<NodeId> = members.voter_ids().collect();
         // Groups in use come first: there may be thousands to wake.
         let later = if self.is_parked() { TURN_OF_PARKED } else { Duration::ZERO };
-        let is_ahead = |node: &&NodeId| !self.0.nodes.is_lost(**node) && precedence(self.id(), **node) < own;
+        let is_ahead = |node: &&NodeId| !self.0.peers.is_lost(**node) && precedence(self.id(), **node) < own;
         later + TURN * voters.iter().filter(is_ahead).count() as u32
     }
 
@@ -213,7 +213,7 @@ impl Group {
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
         let later =
             Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
-        self.0.promise.until().max(voted.unwrap_or_else(clock::now)).max(clock::now())
+        self.0.vote_hold.until().max(voted.unwrap_or_else(clock::now)).max(clock::now())
             + self.turn(attempt)
             + later
     }
@@ -234,7 +234,7 @@ impl Group {
     }
 
     fn is_stopped(&self) -> bool {
-        self.breakdown().is_some() || self.0.raft.metrics().borrow_watched().running_state.is_err()
+        self.fatal_error().is_some() || self.0.raft.metrics().borrow_watched().running_state.is_err()
     }
 }
 
@@ -248,7 +248,7 @@ async fn search(group: Weak<Inner>) {
             if group.is_found() {
                 return;
             }
-            if attempt == 0 && group.0.heard.last().is_none() {
+            if attempt == 0 && group.0.leader_view.last().is_none() {
                 // It has just been started. If there is a leader, it answers.
                 group.ask_for_votes().await;
             }

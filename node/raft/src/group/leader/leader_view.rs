@@ -6,7 +6,7 @@
 //! neither a delayed heartbeat nor one of a replaced leader makes old data look new. Between heartbeats, a replica
 //! that serves stale reads asks its leader.
 
-use crate::group::leader::peer_liveness::Nodes;
+use crate::group::leader::peer_liveness::PeerLiveness;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// Everything that was committed by the time `at` has an index of at most `index`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Mark {
+pub struct CommitMark {
     /// The highest index that may have been committed.
     pub index: u64,
     /// The time, on this replica's monotonic clock.
@@ -25,12 +25,12 @@ pub struct Mark {
 
 /// Shared by the receiver of the leader's messages and the parts that report how old the data is.
 #[derive(Debug)]
-pub struct Heard {
+pub struct LeaderView {
     began: Instant,
     /// The clock's reading at `began`. It is random, so that times from an earlier run do not count in this
     /// one.
     base_ms: u64,
-    nodes: Arc<Nodes>,
+    peers: Arc<PeerLiveness>,
     state: Mutex<State>,
 }
 
@@ -39,45 +39,45 @@ struct State {
     /// The leader that the replica follows; None once it has turned out to be gone.
     leader: Option<NodeId>,
     /// When a leader was last heard.
-    heard: Option<Instant>,
+    last_heard: Option<Instant>,
     /// The latest mark up to which the replica has applied everything.
-    reached: Option<Mark>,
+    reached: Option<CommitMark>,
     /// The next mark, which the replica may not have reached yet. Later marks are ignored until it has.
-    next: Option<Mark>,
+    next: Option<CommitMark>,
 }
 
 impl State {
-    fn reach(&mut self, mark: Mark) {
+    fn reach(&mut self, mark: CommitMark) {
         if self.reached.is_none_or(|reached| reached.at < mark.at) {
             self.reached = Some(mark);
         }
     }
 }
 
-impl Default for Heard {
-    fn default() -> Heard {
-        Heard::new(Arc::default())
+impl Default for LeaderView {
+    fn default() -> LeaderView {
+        LeaderView::new(Arc::default())
     }
 }
 
-impl Heard {
-    /// Nothing was heard yet. Changes of the leader are noted in `nodes`.
-    pub fn new(nodes: Arc<Nodes>) -> Heard {
-        Heard { began: clock::now(), base_ms: rand::random(), nodes, state: Mutex::default() }
+impl LeaderView {
+    /// Nothing was heard yet. Changes of the leader are noted in `peers`.
+    pub fn new(peers: Arc<PeerLiveness>) -> LeaderView {
+        LeaderView { began: clock::now(), base_ms: rand::random(), peers, state: Mutex::default() }
     }
 
     /// The replica accepted a message of this leader.
     pub fn note_leader(&self, leader: NodeId) {
         let mut state = self.state.lock();
-        state.heard = Some(clock::now());
-        if self.nodes.is_lost(leader) {
+        state.last_heard = Some(clock::now());
+        if self.peers.is_lost(leader) {
             // The message arrived before the node was lost, and the search for another leader has begun.
             return;
         }
         if state.leader.replace(leader) != Some(leader) {
             // A replica that is new or behind may not know it as a member.
-            self.nodes.watch(leader);
-            self.nodes.note_role();
+            self.peers.watch(leader);
+            self.peers.note_role();
         }
     }
 
@@ -85,7 +85,7 @@ impl Heard {
     pub fn forget_leader(&self, leader: NodeId) -> bool {
         let followed = self.state.lock().leader.take_if(|followed| *followed == leader).is_some();
         if followed {
-            self.nodes.note_role();
+            self.peers.note_role();
         }
         followed
     }
@@ -97,7 +97,7 @@ impl Heard {
 
     /// When a leader was last heard.
     pub fn last(&self) -> Option<Instant> {
-        self.state.lock().heard
+        self.state.lock().last_heard
     }
 
     /// The reading of this replica's clock, which has a meaning for this replica only.
@@ -110,22 +110,22 @@ impl Heard {
         let after_ms = progress.clock_ms.wrapping_sub(self.base_ms);
         if u128::from(after_ms) <= self.began.elapsed().as_millis() {
             let at = self.began + Duration::from_millis(after_ms);
-            self.expect(Mark { index: progress.index, at });
+            self.expect(CommitMark { index: progress.index, at });
         }
     }
 
     /// The next mark, unless there is one that the replica has not reached yet.
-    pub fn expect(&self, mark: Mark) {
+    pub fn expect(&self, mark: CommitMark) {
         self.state.lock().next.get_or_insert(mark);
     }
 
     /// The replica has applied everything up to this mark.
-    pub fn reach(&self, mark: Mark) {
+    pub fn reach(&self, mark: CommitMark) {
         self.state.lock().reach(mark);
     }
 
     /// The latest mark that a replica has reached when it has applied everything up to `applied`.
-    pub fn reached(&self, applied: u64) -> Option<Mark> {
+    pub fn reached(&self, applied: u64) -> Option<CommitMark> {
         let mut state = self.state.lock();
         if let Some(mark) = state.next.take_if(|next| next.index <= applied) {
             state.reach(mark);
@@ -147,26 +147,29 @@ mod tests {
 
     #[test]
     fn a_mark_counts_once_it_is_applied_and_the_latest_stays() {
-        let heard = Heard::default();
-        let clock_ms = heard.clock_ms();
-        assert_eq!(heard.reached(9), None, "there is no mark yet");
-        heard.note_progress(pb::Progress { index: 7, clock_ms });
-        assert_eq!(heard.reached(6), None);
-        let first = heard.reached(7).expect("it is applied");
+        let view = LeaderView::default();
+        let clock_ms = view.clock_ms();
+        assert_eq!(view.reached(9), None, "there is no mark yet");
+        view.note_progress(pb::Progress { index: 7, clock_ms });
+        assert_eq!(view.reached(6), None);
+        let first = view.reached(7).expect("it is applied");
         assert_eq!(
             first,
-            Mark { index: 7, at: heard.began + Duration::from_millis(clock_ms.wrapping_sub(heard.base_ms)) }
+            CommitMark {
+                index: 7,
+                at: view.began + Duration::from_millis(clock_ms.wrapping_sub(view.base_ms))
+            }
         );
-        heard.reach(Mark { index: 3, at: heard.began - Duration::from_secs(1) });
-        assert_eq!(heard.reached(7), Some(first), "an older one changes nothing");
+        view.reach(CommitMark { index: 3, at: view.began - Duration::from_secs(1) });
+        assert_eq!(view.reached(7), Some(first), "an older one changes nothing");
     }
 
     #[test]
     fn times_of_an_earlier_run_and_of_the_future_are_ignored() {
-        let heard = Heard::default();
-        for clock_ms in [Heard::default().clock_ms(), heard.clock_ms().wrapping_add(60_000)] {
-            heard.note_progress(pb::Progress { index: 1, clock_ms });
-            assert_eq!(heard.reached(1), None);
+        let view = LeaderView::default();
+        for clock_ms in [LeaderView::default().clock_ms(), view.clock_ms().wrapping_add(60_000)] {
+            view.note_progress(pb::Progress { index: 1, clock_ms });
+            assert_eq!(view.reached(1), None);
         }
     }
 
@@ -174,13 +177,13 @@ mod tests {
     /// never later than the leader's.
     #[test]
     fn a_follower_never_takes_a_mark_for_later_than_it_is() {
-        let (leader, follower) = (Heard::default(), Heard::default());
+        let (leader, follower) = (LeaderView::default(), LeaderView::default());
         let clock_ms = follower.clock_ms();
         let shown = clock::now();
         for (confirmed_ms, answered_ms) in [(0, 0), (0, 30), (30, 0), (10, 70)] {
             let at = shown + Duration::from_millis(confirmed_ms);
             *leader.state.lock() = State::default();
-            leader.reach(Mark { index: 1, at });
+            leader.reach(CommitMark { index: 1, at });
             let received = shown + Duration::from_millis(answered_ms);
             let progress = leader.progress_for(clock_ms, received).expect("a mark");
             let after_ms = progress.clock_ms.wrapping_sub(follower.base_ms) as i64;
@@ -191,17 +194,17 @@ mod tests {
 
     #[test]
     fn a_message_that_is_answered_after_the_loss_of_its_node_brings_no_leader_back() {
-        let nodes = Arc::new(Nodes::default());
-        let (heard, leader) = (Heard::new(nodes.clone()), NodeId(1));
-        nodes.watch(leader);
-        heard.note_leader(leader);
-        assert_eq!(heard.leader(), Some(leader));
-        nodes.note_lost(leader);
-        assert!(heard.forget_leader(leader));
-        heard.note_leader(leader);
-        assert_eq!(heard.leader(), None);
-        nodes.note_heard(leader);
-        heard.note_leader(leader);
-        assert_eq!(heard.leader(), Some(leader));
+        let peers = Arc::new(PeerLiveness::default());
+        let (view, leader) = (LeaderView::new(peers.clone()), NodeId(1));
+        peers.watch(leader);
+        view.note_leader(leader);
+        assert_eq!(view.leader(), Some(leader));
+        peers.note_lost(leader);
+        assert!(view.forget_leader(leader));
+        view.note_leader(leader);
+        assert_eq!(view.leader(), None);
+        peers.note_heard(leader);
+        view.note_leader(leader);
+        assert_eq!(view.leader(), Some(leader));
     }
 }

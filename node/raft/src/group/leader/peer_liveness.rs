@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// Another node.
 #[derive(Debug)]
-pub struct OtherNode {
+pub struct Peer {
     began: Instant,
     /// Milliseconds from `began` to the time when the node was last heard, plus one. 0: never.
     heard_ms: AtomicU64,
@@ -22,9 +22,9 @@ pub struct OtherNode {
     leads: Mutex<Option<u32>>,
 }
 
-impl OtherNode {
-    fn new() -> OtherNode {
-        OtherNode {
+impl Peer {
+    fn new() -> Peer {
+        Peer {
             began: clock::now(),
             heard_ms: AtomicU64::new(0),
             is_lost: AtomicBool::new(false),
@@ -34,28 +34,28 @@ impl OtherNode {
     }
 
     fn silence(&self) -> Option<Duration> {
-        let heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed).checked_sub(1)?);
-        Some(self.began.elapsed().saturating_sub(heard))
+        let last_heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed).checked_sub(1)?);
+        Some(self.began.elapsed().saturating_sub(last_heard))
     }
 }
 
 /// The other nodes of this node's groups.
 #[derive(Debug, Default)]
-pub struct Nodes {
-    all: RwLock<FxHashMap<NodeId, Arc<OtherNode>>>,
+pub struct PeerLiveness {
+    all: RwLock<FxHashMap<NodeId, Arc<Peer>>>,
     /// Number of lost nodes, so that nobody needs to ask about each of them while there are none.
     lost: AtomicUsize,
     /// Counts the changes of roles: which groups this node leads, and whom its other replicas follow.
     roles: AtomicU64,
 }
 
-impl Nodes {
+impl PeerLiveness {
     /// The node. From now on, it is watched.
-    pub fn watch(&self, node: NodeId) -> Arc<OtherNode> {
+    pub fn watch(&self, node: NodeId) -> Arc<Peer> {
         if let Some(known) = self.all.read().get(&node) {
             return known.clone();
         }
-        self.all.write().entry(node).or_insert_with(|| Arc::new(OtherNode::new())).clone()
+        self.all.write().entry(node).or_insert_with(|| Arc::new(Peer::new())).clone()
     }
 
     /// A replica of this node leads now or does not any more, or follows another leader.
@@ -75,9 +75,9 @@ impl Nodes {
 
     /// Forgets the nodes that are no longer members of any group here.
     pub fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
-        self.all.write().retain(|node, other| {
+        self.all.write().retain(|node, peer| {
             let stays = is_member(*node);
-            if !stays && other.is_lost.swap(false, Ordering::AcqRel) {
+            if !stays && peer.is_lost.swap(false, Ordering::AcqRel) {
                 self.lost.fetch_sub(1, Ordering::AcqRel);
             }
             stays
@@ -86,10 +86,10 @@ impl Nodes {
 
     /// A message of the node has arrived. Returns whether it was lost until now.
     pub fn note_heard(&self, node: NodeId) -> bool {
-        let Some(other) = self.all.read().get(&node).cloned() else { return false };
-        let now_ms = other.began.elapsed().as_millis() as u64 + 1;
-        other.heard_ms.store(now_ms, Ordering::Relaxed);
-        let is_back = other.is_lost.load(Ordering::Relaxed) && other.is_lost.swap(false, Ordering::AcqRel);
+        let Some(peer) = self.all.read().get(&node).cloned() else { return false };
+        let now_ms = peer.began.elapsed().as_millis() as u64 + 1;
+        peer.heard_ms.store(now_ms, Ordering::Relaxed);
+        let is_back = peer.is_lost.load(Ordering::Relaxed) && peer.is_lost.swap(false, Ordering::AcqRel);
         if is_back {
             self.lost.fetch_sub(1, Ordering::AcqRel);
         }
@@ -98,8 +98,8 @@ impl Nodes {
 
     /// The node cannot be reached, or has been silent for too long. Returns whether this is new.
     pub fn note_lost(&self, node: NodeId) -> bool {
-        let Some(other) = self.all.read().get(&node).cloned() else { return false };
-        let is_new = !other.is_lost.swap(true, Ordering::AcqRel);
+        let Some(peer) = self.all.read().get(&node).cloned() else { return false };
+        let is_new = !peer.is_lost.swap(true, Ordering::AcqRel);
         if is_new {
             self.lost.fetch_add(1, Ordering::AcqRel);
         }
@@ -119,24 +119,24 @@ impl Nodes {
     /// The nodes that would lead more groups, with the number that they lead.
     pub fn takers(&self) -> Vec<(u32, NodeId)> {
         let all = self.all.read();
-        let takers = all.iter().filter(|(_, other)| !other.is_lost.load(Ordering::Relaxed));
-        takers.filter_map(|(node, other)| Some(((*other.leads.lock())?, *node))).collect()
+        let takers = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
+        takers.filter_map(|(node, peer)| Some(((*peer.leads.lock())?, *node))).collect()
     }
 
     /// Counts the silence of all nodes from now on, because this process itself was paused.
     pub fn excuse(&self) {
-        for other in self.all.read().values().filter(|other| other.heard_ms.load(Ordering::Relaxed) > 0) {
-            other.heard_ms.store(other.began.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);
+        for peer in self.all.read().values().filter(|peer| peer.heard_ms.load(Ordering::Relaxed) > 0) {
+            peer.heard_ms.store(peer.began.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);
         }
     }
 
     /// Nodes that have been silent for longer than this and do not count as lost yet.
     pub fn silent_for(&self, silence_max: Duration) -> Vec<NodeId> {
-        let is_silent = |other: &OtherNode| {
-            let silence = other.silence().unwrap_or_else(|| other.began.elapsed());
-            silence > silence_max && !other.is_lost.load(Ordering::Relaxed)
+        let is_silent = |peer: &Peer| {
+            let silence = peer.silence().unwrap_or_else(|| peer.began.elapsed());
+            silence > silence_max && !peer.is_lost.load(Ordering::Relaxed)
         };
-        self.all.read().iter().filter(|(_, other)| is_silent(other)).map(|(node, _)| *node).collect()
+        self.all.read().iter().filter(|(_, peer)| is_silent(peer)).map(|(node, _)| *node).collect()
     }
 
     /// Time since the node was last heard; None if it never was.
@@ -147,7 +147,7 @@ impl Nodes {
     /// Whether the node is lost.
     pub fn is_lost(&self, node: NodeId) -> bool {
         self.is_any_lost()
-            && self.all.read().get(&node).is_some_and(|other| other.is_lost.load(Ordering::Relaxed))
+            && self.all.read().get(&node).is_some_and(|peer| peer.is_lost.load(Ordering::Relaxed))
     }
 
     /// Whether any node is lost.
@@ -157,7 +157,7 @@ impl Nodes {
 
     /// Whether the replicas of the node start elections unless they get heartbeats.
     pub fn needs_heartbeats(&self, node: NodeId) -> bool {
-        self.all.read().get(&node).is_some_and(|other| other.needs_heartbeats.load(Ordering::Relaxed))
+        self.all.read().get(&node).is_some_and(|peer| peer.needs_heartbeats.load(Ordering::Relaxed))
     }
 }
 
@@ -169,37 +169,37 @@ mod tests {
 
     #[test]
     fn a_node_is_lost_once_and_back_once() {
-        let nodes = Nodes::default();
-        assert!(!nodes.note_heard(N2) && nodes.silence(N2).is_none(), "nobody watches it");
-        nodes.watch(N2);
-        assert_eq!(nodes.silence(N2), None, "it was never heard");
-        assert!(!nodes.note_heard(N2) && nodes.silence(N2).is_some());
-        assert!(nodes.note_lost(N2) && !nodes.note_lost(N2));
-        assert!(nodes.is_lost(N2) && nodes.is_any_lost());
-        assert!(nodes.note_heard(N2) && !nodes.note_heard(N2));
-        assert!(!nodes.is_lost(N2) && !nodes.is_any_lost());
+        let peers = PeerLiveness::default();
+        assert!(!peers.note_heard(N2) && peers.silence(N2).is_none(), "nobody watches it");
+        peers.watch(N2);
+        assert_eq!(peers.silence(N2), None, "it was never heard");
+        assert!(!peers.note_heard(N2) && peers.silence(N2).is_some());
+        assert!(peers.note_lost(N2) && !peers.note_lost(N2));
+        assert!(peers.is_lost(N2) && peers.is_any_lost());
+        assert!(peers.note_heard(N2) && !peers.note_heard(N2));
+        assert!(!peers.is_lost(N2) && !peers.is_any_lost());
     }
 
     #[test]
     fn a_lost_node_that_leaves_does_not_count_any_more() {
-        let nodes = Nodes::default();
-        nodes.watch(N2);
-        nodes.note_lost(N2);
-        nodes.retain(|_| false);
-        assert!(!nodes.is_any_lost() && nodes.watched().is_empty());
+        let peers = PeerLiveness::default();
+        peers.watch(N2);
+        peers.note_lost(N2);
+        peers.retain(|_| false);
+        assert!(!peers.is_any_lost() && peers.watched().is_empty());
     }
 
     #[test]
     fn silence_counts_from_the_first_look_and_from_a_pause_of_this_process() {
-        let nodes = Nodes::default();
-        nodes.watch(N2);
+        let peers = PeerLiveness::default();
+        peers.watch(N2);
         std::thread::sleep(Duration::from_millis(5));
-        assert_eq!(nodes.silent_for(Duration::from_millis(2)), [N2]);
-        nodes.note_heard(N2);
+        assert_eq!(peers.silent_for(Duration::from_millis(2)), [N2]);
+        peers.note_heard(N2);
         std::thread::sleep(Duration::from_millis(5));
-        nodes.excuse();
-        assert!(nodes.silence(N2).is_some_and(|silence| silence < Duration::from_millis(5)));
-        nodes.note_lost(N2);
-        assert!(nodes.silent_for(Duration::ZERO).is_empty(), "it is lost already");
+        peers.excuse();
+        assert!(peers.silence(N2).is_some_and(|silence| silence < Duration::from_millis(5)));
+        peers.note_lost(N2);
+        assert!(peers.silent_for(Duration::ZERO).is_empty(), "it is lost already");
     }
 }

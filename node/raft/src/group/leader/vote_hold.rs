@@ -18,17 +18,17 @@ const MARGIN: f64 = 1.25;
 
 /// Until when a replica elects nobody.
 #[derive(Debug)]
-pub struct Promise {
+pub struct VoteHold {
     /// For leaders of earlier releases, which do not say how long their lease is.
     lasts: Duration,
     until: Mutex<Instant>,
 }
 
-impl Promise {
+impl VoteHold {
     /// A promise that was made before the start and lasts until then. Later ones last for `lasts` if the leader does not
     /// say how long its lease is.
-    pub fn new(until: Instant, lasts: Duration) -> Promise {
-        Promise { lasts, until: Mutex::new(until) }
+    pub fn new(until: Instant, lasts: Duration) -> VoteHold {
+        VoteHold { lasts, until: Mutex::new(until) }
     }
 
     /// Until when the replica elects nobody.
@@ -58,7 +58,7 @@ impl Promise {
         loop {
             let first = poll_fn(|cx| {
                 let until = self.until.lock();
-                let is_allowed = clock::now() >= *until || planted::has(Mistake::PromiseBroken);
+                let is_allowed = clock::now() >= *until || planted::has(Mistake::VoteHoldIgnored);
                 Poll::Ready(if is_allowed { Ok(vote.as_mut().poll(cx)) } else { Err(*until) })
             });
             match first.await {
@@ -79,17 +79,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_vote_waits_for_the_end_of_the_last_promise() {
-        let promise = Arc::new(Promise::new(clock::now(), LASTS));
+        let vote_hold = Arc::new(VoteHold::new(clock::now(), LASTS));
         let began = clock::now();
-        promise.vote(async {}).await;
-        promise.keep(None, async {}).await;
-        let (other, renewed) = (promise.clone(), Arc::new(Mutex::new(None)));
+        vote_hold.vote(async {}).await;
+        vote_hold.keep(None, async {}).await;
+        let (other, renewed) = (vote_hold.clone(), Arc::new(Mutex::new(None)));
         let at = renewed.clone();
         let renewal = tokio::spawn(async move {
             tokio::time::sleep(LASTS / 2).await;
             other.keep(Some(LASTS.div_f64(MARGIN)), async { *at.lock() = Some(clock::now()) }).await;
         });
-        promise.vote(async {}).await;
+        vote_hold.vote(async {}).await;
         renewal.await.expect("it ends");
         let renewed = renewed.lock().expect("it was renewed before the vote");
         assert!(
@@ -103,9 +103,9 @@ mod tests {
     #[tokio::test]
     async fn an_earlier_promise_is_kept_after_a_shorter_one() {
         let until = clock::now() + LASTS * 2;
-        let promise = Promise::new(until, LASTS / 2);
-        promise.keep(None, async {}).await;
-        promise.vote(async {}).await;
+        let vote_hold = VoteHold::new(until, LASTS / 2);
+        vote_hold.keep(None, async {}).await;
+        vote_hold.vote(async {}).await;
         assert!(clock::now() >= until);
     }
 }

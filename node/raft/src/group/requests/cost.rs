@@ -5,7 +5,7 @@ use crate::group::consensus::types::Entry;
 use crate::group::storage::replica::Replica;
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::CREATED_BYTES_MAX;
-use dtkv_node_base::disk_format::RULES_IN_ENTRY;
+use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::memory::{MemoryState, MemoryWatch};
 use openraft::EntryPayload;
@@ -37,7 +37,9 @@ pub(in crate::group) fn check_memory(
     memory: &MemoryWatch,
 ) -> io::Result<()> {
     let EntryPayload::Normal(commands) = &entry.payload else { return Ok(()) };
-    if commands.format >= RULES_IN_ENTRY || Cost::of_all(&commands.ops).created_bytes <= CREATED_BYTES_MAX {
+    if commands.format >= FORMAT_RULES_IN_ENTRY
+        || Cost::of_all(&commands.ops).created_bytes <= CREATED_BYTES_MAX
+    {
         return Ok(());
     }
     let bytes = replica.state().map_or(0, |state| state.machine.tree.bytes_of_missing_parents(&commands.ops));

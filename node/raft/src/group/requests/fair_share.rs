@@ -12,9 +12,9 @@ const REMEMBERED: Duration = Duration::from_secs(10);
 
 /// The last two groups of a node that were written to, the latest first.
 #[derive(Debug, Default)]
-pub struct Neighbours(Mutex<[Option<(GroupId, Instant)>; 2]>);
+pub struct FairShare(Mutex<[Option<(GroupId, Instant)>; 2]>);
 
-impl Neighbours {
+impl FairShare {
     /// Notes that a group was written to, and returns whether another one was lately.
     pub fn note(&self, group: GroupId, now: Instant) -> bool {
         let [latest, other] = &mut *self.0.lock();
@@ -31,11 +31,11 @@ mod tests {
 
     #[test]
     fn a_group_has_neighbours_until_they_have_been_quiet_for_a_while() {
-        let (neighbours, start) = (Neighbours::default(), dtkv_node_base::clock::now());
+        let (fair_share, start) = (FairShare::default(), dtkv_node_base::clock::now());
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {
             assert_eq!(
-                neighbours.note(GroupId(group), start + Duration::from_secs(second)),
+                fair_share.note(GroupId(group), start + Duration::from_secs(second)),
                 expected,
                 "at {second} s"
             );

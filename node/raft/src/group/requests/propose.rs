@@ -3,16 +3,16 @@
 //! A large frame is proposed at once, as an entry of its own. Small frames of a group are merged: they wait while two
 //! proposals of the group are in flight, and are then proposed together. There is no timer; a batch is what
 //! arrived while the previous proposals were in flight. While other groups are written to, large frames wait as well; see
-//! `neighbours`.
+//! `fair_share`.
 //!
 //! Frames that may not share an index (`dtkv_contract::sharing`) become several entries of one proposal. These go to Raft
 //! together, so many writers of one key do not wait for each other's replication.
 
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::{Applied, Commands, Responder, TypeConfig};
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::requests::reply::{Answer, Deadlines, Reply, ReplySlot};
+use crate::group::requests::reply::{Deadlines, FrameResult, Reply, ReplySlot};
 use crate::group::storage::replica::Replica;
 use bytes::{Bytes, BytesMut};
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_TARGET};
@@ -79,7 +79,7 @@ struct Queue {
     is_submitting: bool,
     in_flight: u32,
     in_flight_bytes: usize,
-    has_neighbours: bool,
+    is_contended: bool,
     /// How many callers are waking the group. Frames wait for them.
     paused: u32,
     closed: bool,
@@ -101,14 +101,14 @@ impl Queue {
     }
 
     fn is_held(&self) -> bool {
-        self.paused > 0 || self.has_neighbours && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
+        self.paused > 0 || self.is_contended && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
     }
 }
 
 /// The proposals of one replica.
 pub struct Proposals {
     group: GroupId,
-    raft: Arc<Core<StateMachine>>,
+    raft: Arc<RaftHandle<StateMachine>>,
     replica: Arc<Replica>,
     queue: Mutex<Queue>,
     deadlines: Deadlines,
@@ -119,7 +119,7 @@ impl Proposals {
     /// The proposals of this replica.
     pub fn new(
         group: GroupId,
-        raft: Arc<Core<StateMachine>>,
+        raft: Arc<RaftHandle<StateMachine>>,
         replica: Arc<Replica>,
         metrics: ReplicaMetrics,
     ) -> Proposals {
@@ -141,8 +141,8 @@ impl Proposals {
     }
 
     /// Sets whether other groups of the node are being written to.
-    pub fn set_neighbours(&self, has_neighbours: bool) {
-        self.queue.lock().has_neighbours = has_neighbours;
+    pub fn set_contended(&self, is_contended: bool) {
+        self.queue.lock().is_contended = is_contended;
     }
 
     /// Holds frames back until `resume` has been called as many times.
@@ -359,7 +359,7 @@ fn answer_frames(frames: Vec<Waiting>, Applied { index, outcome }: Applied) {
                 .ok_or_else(|| "the entry has fewer results than operations".to_owned()),
         };
         offset += frame.ops.len();
-        let answer = answer.map(|(index, results)| Answer { index, results, lag_ms: None });
+        let answer = answer.map(|(index, results)| FrameResult { index, results, lag_ms: None });
         frame.reply.send(answer.map_err(|message| Failure::internal(message).unknown()));
     }
 }

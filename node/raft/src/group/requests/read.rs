@@ -1,12 +1,12 @@
 //! Reads: linearizable (all waiting reads share one confirmation by a quorum), by lease, or stale.
 
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::TypeConfig;
 use crate::group::leader::contact::Contact;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::requests::reply::{Answer, Reply};
+use crate::group::requests::reply::{FrameResult, Reply};
 use crate::group::storage::replica::Replica;
 use bytes::Bytes;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
@@ -62,7 +62,7 @@ pub struct Patience {
 /// The reads of one replica.
 pub struct Reads {
     group: GroupId,
-    raft: Arc<Core<StateMachine>>,
+    raft: Arc<RaftHandle<StateMachine>>,
     replica: Arc<Replica>,
     contact: Arc<Contact>,
     quorum: Arc<QuorumClock>,
@@ -78,7 +78,7 @@ impl Reads {
     /// The reads of this replica.
     pub fn new(
         group: GroupId,
-        raft: Arc<Core<StateMachine>>,
+        raft: Arc<RaftHandle<StateMachine>>,
         replica: Arc<Replica>,
         contact: Arc<Contact>,
         quorum: Arc<QuorumClock>,
@@ -95,7 +95,7 @@ impl Reads {
             Consistency::Stale => {
                 let lag_ms = self.lag_ms();
                 let answer = answer_gets(&self.replica, &frame.ops);
-                (frame.reply)(answer.map(|answer| Answer { lag_ms, ..answer }));
+                (frame.reply)(answer.map(|answer| FrameResult { lag_ms, ..answer }));
             }
             Consistency::Lease => match self.by_lease(|| answer_gets(&self.replica, &frame.ops)) {
                 Some(answer) => (frame.reply)(answer),
@@ -259,7 +259,7 @@ impl Reads {
 
 /// Answers packed gets from the tree. The size of the answer is known only while it is built, so the limit is
 /// checked after each key.
-fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<Answer, Failure> {
+fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<FrameResult, Failure> {
     let clock_ms = replica.clock_ms();
     let state = replica.state()?;
     let mut results = Vec::with_capacity((ops.len() * 4).min(ANSWER_BYTES_MAX));
@@ -273,7 +273,7 @@ fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<Answer, Failure> {
             )));
         }
     }
-    Ok(Answer { index: state.applied_index(), results: results.into(), lag_ms: None })
+    Ok(FrameResult { index: state.applied_index(), results: results.into(), lag_ms: None })
 }
 
 /// Answers as many keys as fit into a page, which is at least one, and returns their number.
@@ -281,7 +281,7 @@ pub(in crate::group) fn answer_page(
     replica: &Replica,
     keys: &[Bytes],
     lag_ms: Option<u64>,
-) -> Result<(usize, Answer), Failure> {
+) -> Result<(usize, FrameResult), Failure> {
     /// What the message of a node may take beyond its key and its packed form.
     const ENVELOPE_BYTES: usize = 32;
     let clock_ms = replica.clock_ms();
@@ -297,5 +297,5 @@ pub(in crate::group) fn answer_page(
         }
         count += 1;
     }
-    Ok((count, Answer { index: state.applied_index(), results: results.into(), lag_ms }))
+    Ok((count, FrameResult { index: state.applied_index(), results: results.into(), lag_ms }))
 }

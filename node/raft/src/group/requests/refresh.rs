@@ -1,7 +1,7 @@
 //! Keeps stale reads recent: a replica that serves them asks the leader from time to time what is committed.
 
 use crate::group::Group;
-use crate::group::leader::leader_view::Mark;
+use crate::group::leader::leader_view::CommitMark;
 use dtkv_node_base::clock;
 use std::time::{Duration, Instant};
 
@@ -35,8 +35,8 @@ impl Group {
     async fn catch_up(&self) {
         let at = clock::now();
         let Ok(index) = self.committed_index().await else { return };
-        self.0.heard.expect(Mark { index, at });
-        while self.0.heard.reached(self.0.replica.applied_index()).is_none_or(|mark| mark.at < at) {
+        self.0.leader_view.expect(CommitMark { index, at });
+        while self.0.leader_view.reached(self.0.replica.applied_index()).is_none_or(|mark| mark.at < at) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }

@@ -8,12 +8,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
+pub use self::FrameResult as Answer;
+
 /// Called once with the answer, on the task that has it. It must be cheap and must not block.
-pub type Reply = Box<dyn FnOnce(Result<Answer, Failure>) + Send + 'static>;
+pub type Reply = Box<dyn FnOnce(Result<FrameResult, Failure>) + Send + 'static>;
 
 /// The answer to a frame.
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
+pub struct FrameResult {
     /// The index at which the writes were applied, or the applied index that the reads saw.
     pub index: u64,
     /// Packed results, one for each operation.
@@ -33,7 +35,7 @@ impl ReplySlot {
     }
 
     /// Sends the answer, unless one has been sent.
-    pub fn send(&self, answer: Result<Answer, Failure>) {
+    pub fn send(&self, answer: Result<FrameResult, Failure>) {
         let reply = self.0.lock().take();
         if let Some(reply) = reply {
             reply(answer);
@@ -95,9 +97,9 @@ mod tests {
     use dtkv_node_base::ids::GroupId;
     use std::time::Duration;
 
-    type Answers = Arc<Mutex<Vec<Result<Answer, Failure>>>>;
+    type Results = Arc<Mutex<Vec<Result<FrameResult, Failure>>>>;
 
-    fn slot() -> (ReplySlot, Answers) {
+    fn slot() -> (ReplySlot, Results) {
         let answers = Arc::new(Mutex::new(Vec::new()));
         let into = answers.clone();
         (ReplySlot::new(Box::new(move |answer| into.lock().push(answer))), answers)
@@ -106,7 +108,7 @@ mod tests {
     #[test]
     fn a_reply_is_given_once() {
         let (slot, answers) = slot();
-        slot.send(Ok(Answer::default()));
+        slot.send(Ok(FrameResult::default()));
         slot.send(Err(Failure::internal("late")));
         assert_eq!(answers.lock().len(), 1);
     }

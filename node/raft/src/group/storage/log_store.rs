@@ -109,13 +109,13 @@ impl LogStore {
         Ok(LogStore(Arc::new(Shared { group, engine, log: Arc::new(RwLock::new(log)) })))
     }
 
-    /// Makes sure that the log continues the base, which contains everything up to `base`. Blocks the thread.
+    /// Makes sure that the log continues the base, which contains everything up to `stored`. Blocks the thread.
     ///
     /// # Errors
     /// When the engine fails, or the disk has lost the base or a part of it.
-    pub fn fit_to_base(&self, base: Option<LogId>) -> io::Result<()> {
+    pub fn fit_to_stored_state(&self, stored: Option<LogId>) -> io::Result<()> {
         let (group, mut log) = (self.0.group, self.0.log.write());
-        let [purged, index] = [log.window.purged(), base].map(|id| id.map_or(0, |id| id.index()));
+        let [purged, index] = [log.window.purged(), stored].map(|id| id.map_or(0, |id| id.index()));
         if purged > index {
             return Err(broken(format!(
                 "{group}: the disk has lost state: it ends at entry {index}, but the log before entry {purged} was purged \
@@ -124,13 +124,13 @@ impl LogStore {
         }
         // The base contains whatever such a log has that was committed. The rest is of an earlier term, and never will be.
         let is_overtaken =
-            |base: &LogId| log.window.last() < Some(*base) && !planted::has(Mistake::StateAheadOfLog);
-        let Some(base) = base.filter(is_overtaken) else { return Ok(()) };
+            |stored: &LogId| log.window.last() < Some(*stored) && !planted::has(Mistake::StateAheadOfLog);
+        let Some(stored) = stored.filter(is_overtaken) else { return Ok(()) };
         log.window.truncate(0);
-        log.window.purge(base);
+        log.window.purge(stored);
         log.count();
         drop(log);
-        let record = pb::LogMeta { purged: Some(log_id_to_pb(&base)) };
+        let record = pb::LogMeta { purged: Some(log_id_to_pb(&stored)) };
         self.0.engine.write_blocking(vec![
             self.0.meta_op(GroupKind::LogMeta, &record),
             WriteOp::delete_range(Family::Log, disk_format::group_log_range(group)),

@@ -7,7 +7,7 @@ use crate::group::consensus::types::{
 use crate::group::parking::InUse;
 use crate::group::storage::replica::read_back;
 use crate::group::storage::snapshot::{Received, SnapshotHandle};
-use crate::group::storage::stored_state::Place;
+use crate::group::storage::stored_state::Database;
 use bytes::Bytes;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
@@ -38,7 +38,7 @@ pub struct SnapshotReceiver {
     engine: Engine,
     header: pb::SnapshotHeader,
     epoch: u64,
-    place: Place,
+    database: Database,
     /// When the records are durable.
     mark: Mark,
 }
@@ -64,7 +64,7 @@ impl Group {
                 self.id()
             )));
         }
-        let (epoch, place) = (self.0.replica.allocate_epoch(), Place::of_new(&engine));
+        let (epoch, database) = (self.0.replica.allocate_epoch(), Database::of_new(&engine));
         tracing::info!(group = %self.id(), epoch, "receiving a snapshot");
         let mut receiver = Box::new(SnapshotReceiver {
             group: self.clone(),
@@ -74,12 +74,12 @@ impl Group {
             engine,
             header,
             epoch,
-            place,
+            database,
             mark: Mark::default(),
         });
         // Epochs count on from the valid one at every start, so this one may have been used before.
         if !planted::has(Mistake::EpochUsedTwice) {
-            receiver.write(vec![place.delete_op(self.id(), epoch)]).await?;
+            receiver.write(vec![database.delete_op(self.id(), epoch)]).await?;
         }
         Ok(receiver)
     }
@@ -87,17 +87,17 @@ impl Group {
 
 impl SnapshotReceiver {
     async fn write(&mut self, ops: Vec<WriteOp>) -> Result<(), Failure> {
-        self.mark = self.place.write(&self.engine, ops).await.map_err(internal)?;
+        self.mark = self.database.write(&self.engine, ops).await.map_err(internal)?;
         Ok(())
     }
 
     /// Makes the records durable, and then reads them from the disk.
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
         self.engine.settle(self.mark).await?;
-        let (engine, place, id, epoch) = (self.engine.clone(), self.place, self.group.id(), self.epoch);
+        let (engine, database, id, epoch) = (self.engine.clone(), self.database, self.group.id(), self.epoch);
         let read = tokio::task::spawn_blocking(move || {
             let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
-            for item in place.records(&engine, id, epoch) {
+            for item in database.records(&engine, id, epoch) {
                 let (key, record) = item?;
                 sum.add(&key, &record);
                 tally.add(&key, &record);
@@ -125,7 +125,7 @@ impl SnapshotReceiver {
             last_log_id: header.last_log_id.as_ref().map(log_id_from_pb),
             last_membership: membership,
         };
-        let received = Received { epoch: self.epoch, place: self.place, tally };
+        let received = Received { epoch: self.epoch, database: self.database, tally };
         if header.is_copy {
             return self.group.replace_state(&meta, received).await.map(|()| pb::SnapshotReply::default());
         }
@@ -152,7 +152,7 @@ impl SnapshotSink for SnapshotReceiver {
     fn records(&mut self, chunk: Bytes) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
-            let (family, id, epoch) = (self.place.family(), self.group.id(), self.epoch);
+            let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);
             let put = |(key, record): (Bytes, Bytes)| {
                 WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)
             };
@@ -183,9 +183,9 @@ impl Drop for SnapshotReceiver {
         if !is_offered && self.group.0.replica.epoch() != self.epoch {
             // Without a runtime, the node stops, and the next start deletes them.
             let Ok(runtime) = Handle::try_current() else { return };
-            let (place, engine) = (self.place, self.engine.clone());
-            let ops = vec![place.delete_op(self.group.id(), self.epoch)];
-            runtime.spawn(async move { place.write(&engine, ops).await });
+            let (database, engine) = (self.database, self.engine.clone());
+            let ops = vec![database.delete_op(self.group.id(), self.epoch)];
+            runtime.spawn(async move { database.write(&engine, ops).await });
         }
     }
 }

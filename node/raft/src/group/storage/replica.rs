@@ -18,7 +18,7 @@ use crate::group::consensus::types::{
 };
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::storage::snapshot::{Records, SnapshotHandle};
-use crate::group::storage::stored_state::{Base, Place, WrongRecords};
+use crate::group::storage::stored_state::{Database, StoredState, WrongRecords};
 use crate::group::ttl::expiry_pace::ExpiryPace;
 use crate::group::ttl::group_clock::GroupClock;
 use checkpoint::Frozen;
@@ -58,7 +58,7 @@ pub struct State {
     pub applied: Option<LogId>,
     membership: StoredMembership,
     epoch: u64,
-    place: Place,
+    database: Database,
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
     /// The last comparisons of this epoch.
@@ -134,7 +134,7 @@ pub struct Replica {
 
 impl State {
     /// The state that a base contains.
-    fn new(machine: Machine, place: Place, epoch: u64, checkpointed: Checkpointed) -> State {
+    fn new(machine: Machine, database: Database, epoch: u64, checkpointed: Checkpointed) -> State {
         let Position { log_id: applied, membership } = checkpointed.position.clone();
         State {
             machine,
@@ -142,7 +142,7 @@ impl State {
             applied,
             membership,
             epoch,
-            place,
+            database,
             checkpointed,
             frozen: None,
             compared: Vec::new(),
@@ -173,11 +173,11 @@ impl Replica {
         watch: &WatchOptions,
         metrics: ReplicaMetrics,
     ) -> io::Result<Replica> {
-        let base = Base::find(&engine, id, first_epoch)?;
-        let position = base.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
-        let (place, epoch, applied) = (base.place, base.epoch, position.log_id);
-        let loaded = place.load(&engine, id, epoch, Spares::default()).and_then(|machine| {
-            read_back::check(&metrics, machine.tally(), base.promised().unwrap_or(machine.tally()))?;
+        let stored = StoredState::find(&engine, id, first_epoch)?;
+        let position = stored.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
+        let (database, epoch, applied) = (stored.database, stored.epoch, position.log_id);
+        let loaded = database.load(&engine, id, epoch, Spares::default()).and_then(|machine| {
+            read_back::check(&metrics, machine.tally(), stored.expected_tally().unwrap_or(machine.tally()))?;
             Ok(machine)
         });
         let (mut machine, wrong) = match loaded {
@@ -186,9 +186,9 @@ impl Replica {
         };
         let (tally, written_index) = (machine.tally(), machine.tree.nearest(b"").meta().update_index);
         machine.tree.limit_events(watch.history_bytes_max);
-        base.delete_leftovers(&engine, id)?;
+        stored.delete_leftovers(&engine, id)?;
         let clock = GroupClock::new(machine.tree.counters().clock_ms, clock::now());
-        let state = State::new(machine, place, epoch, Checkpointed { position, tally });
+        let state = State::new(machine, database, epoch, Checkpointed { position, tally });
         let replica = Replica {
             id,
             engine,
@@ -436,7 +436,7 @@ impl Replica {
             true => None,
             false => Some(self.disk.lock().await),
         };
-        let (place, epoch) = self.base();
+        let (database, epoch) = self.location();
         let meta = self.checkpoint_meta();
         if meta.last_log_id.is_none() {
             return Ok(None);
@@ -446,7 +446,7 @@ impl Replica {
         }
         let (from, to) = disk_format::state_range(self.id, epoch);
         let prefix = from.len();
-        let scan = self.engine.snapshot_scan(place.family(), from, to)?;
+        let scan = self.engine.snapshot_scan(database.family(), from, to)?;
         let records: Records =
             Box::new(scan.map(move |item| item.map(|(key, value)| (Box::from(&key[prefix..]), value))));
         Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, self.viewed())))))
@@ -463,9 +463,9 @@ impl Replica {
     }
 
     /// Where its records are.
-    fn base(&self) -> (Place, u64) {
+    fn location(&self) -> (Database, u64) {
         let state = self.state.read();
-        (state.place, state.epoch)
+        (state.database, state.epoch)
     }
 }
 

@@ -1,6 +1,6 @@
 //! A snapshot of a group, as openraft passes it around: a handle on records, not bytes.
 
-use crate::group::storage::stored_state::Place;
+use crate::group::storage::stored_state::Database;
 use dtkv_node_base::tally::Tally;
 use std::fmt;
 
@@ -23,7 +23,7 @@ pub struct Received {
     /// The epoch of the records.
     pub epoch: u64,
     /// Where they are.
-    pub place: Place,
+    pub database: Database,
     /// Their tally.
     pub tally: Tally,
 }

@@ -5,7 +5,7 @@
 //! that it has now; then it moves with the next checkpoint.
 
 use bytes::Bytes;
-use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey, STATE_APART};
+use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1::Applied;
@@ -31,41 +31,41 @@ impl From<WrongRecords> for io::Error {
 
 /// Where a base is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Database {
     /// In the database of the log, where every write is durable at once and keeps the appends of all groups waiting.
-    BesideLog,
+    Log,
     /// In the database of the state.
-    Apart,
+    State,
 }
 
 /// What a replica finds when it starts.
-pub struct Base {
+pub struct StoredState {
     /// Where it is, or will be.
-    pub place: Place,
+    pub database: Database,
     /// The epoch of its records.
     pub epoch: u64,
     /// None before the first checkpoint.
     pub progress: Option<Applied>,
 }
 
-impl Place {
+impl Database {
     /// Where a new base belongs.
-    pub fn of_new(engine: &Engine) -> Place {
-        if engine.format() < STATE_APART { Place::BesideLog } else { Place::Apart }
+    pub fn of_new(engine: &Engine) -> Database {
+        if engine.format() < FORMAT_STATE_DATABASE { Database::Log } else { Database::State }
     }
 
     /// The family of its records.
     pub fn family(self) -> Family {
         match self {
-            Place::BesideLog => Family::State1,
-            Place::Apart => Family::State,
+            Database::Log => Family::State1,
+            Database::State => Family::State,
         }
     }
 
     fn progress_key(self, id: GroupId) -> (Family, Vec<u8>) {
         match self {
-            Place::BesideLog => (Family::Meta, MetaKey::Group(id, GroupKind::Applied).encode()),
-            Place::Apart => (Family::State, disk_format::progress_key(id).to_vec()),
+            Database::Log => (Family::Meta, MetaKey::Group(id, GroupKind::Applied).encode()),
+            Database::State => (Family::State, disk_format::progress_key(id).to_vec()),
         }
     }
 
@@ -90,30 +90,34 @@ impl Place {
     /// When the engine fails.
     pub async fn write(self, engine: &Engine, ops: Vec<WriteOp>) -> io::Result<Mark> {
         match self {
-            Place::BesideLog => engine.write(ops).await.map(|()| Mark::default()),
-            Place::Apart => engine.write_state(ops).await,
+            Database::Log => engine.write(ops).await.map(|()| Mark::default()),
+            Database::State => engine.write_state(ops).await,
         }
     }
 
-    /// Like [`Place::write`], for threads that may block.
+    /// Like [`Database::write`], for threads that may block.
     ///
     /// # Errors
     /// When the engine fails.
     pub fn write_blocking(self, engine: &Engine, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
         match self {
-            Place::BesideLog => engine.write_blocking(ops.into_iter().collect()).map(|()| Mark::default()),
-            Place::Apart => engine.write_state_blocking(ops),
+            Database::Log => engine.write_blocking(ops.into_iter().collect()).map(|()| Mark::default()),
+            Database::State => engine.write_state_blocking(ops),
         }
     }
 
-    /// Like [`Place::write_blocking`], for a write with a progress record. That must not reach the disk before the log
+    /// Like [`Database::write_blocking`], for a write with a progress record. That must not reach the disk before the log
     /// does: after a crash, the log could still have entries that the base contradicts.
     ///
     /// # Errors
     /// When the engine fails.
-    pub fn write_base(self, engine: &Engine, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
+    pub fn write_with_progress(
+        self,
+        engine: &Engine,
+        ops: impl IntoIterator<Item = WriteOp>,
+    ) -> io::Result<Mark> {
         match self {
-            Place::Apart if !planted::has(Mistake::StateAheadOfLog) => engine.write_state_after_log(ops),
+            Database::State if !planted::has(Mistake::StateAheadOfLog) => engine.write_state_after_log(ops),
             _ => self.write_blocking(engine, ops),
         }
     }
@@ -179,20 +183,20 @@ impl Place {
     }
 }
 
-impl Base {
+impl StoredState {
     /// Finds the base of a replica that uses no epochs before `first_epoch`: what is left of those belongs to an earlier
     /// replica.
     ///
     /// # Errors
     /// When the engine fails or a record is damaged.
-    pub fn find(engine: &Engine, id: GroupId, first_epoch: u64) -> io::Result<Base> {
-        for place in [Place::Apart, Place::BesideLog] {
-            let progress = place.progress(engine, id)?.filter(|progress| progress.epoch >= first_epoch);
+    pub fn find(engine: &Engine, id: GroupId, first_epoch: u64) -> io::Result<StoredState> {
+        for database in [Database::State, Database::Log] {
+            let progress = database.progress(engine, id)?.filter(|progress| progress.epoch >= first_epoch);
             if let Some(progress) = progress {
-                return Ok(Base { place, epoch: progress.epoch, progress: Some(progress) });
+                return Ok(StoredState { database, epoch: progress.epoch, progress: Some(progress) });
             }
         }
-        Ok(Base { place: Place::of_new(engine), epoch: first_epoch.max(1), progress: None })
+        Ok(StoredState { database: Database::of_new(engine), epoch: first_epoch.max(1), progress: None })
     }
 
     /// Deletes what replaced, interrupted or moved bases have left. Usually there is nothing, and then nothing is deleted:
@@ -202,36 +206,36 @@ impl Base {
     /// # Errors
     /// When the engine fails.
     pub fn delete_leftovers(&self, engine: &Engine, id: GroupId) -> io::Result<()> {
-        if self.place == Place::Apart && Place::BesideLog.progress(engine, id)?.is_some() {
+        if self.database == Database::State && Database::Log.progress(engine, id)?.is_some() {
             engine.write_blocking(leave_log_ops(id, self.epoch))?;
         }
         // A snapshot is received where new bases belong, which need not be the place of this one.
-        let elsewhere = if self.place == Place::Apart { Place::BesideLog } else { Place::Apart };
+        let elsewhere = if self.database == Database::State { Database::Log } else { Database::State };
         let leftovers = [
-            (self.place, disk_format::epochs_before(id, self.epoch)),
-            (self.place, disk_format::epochs_after(id, self.epoch)),
+            (self.database, disk_format::epochs_before(id, self.epoch)),
+            (self.database, disk_format::epochs_after(id, self.epoch)),
             (elsewhere, disk_format::epochs_after(id, 0)),
         ];
-        let is_kept = |place| place == elsewhere && planted::has(Mistake::EpochUsedTwice);
-        for (place, range) in leftovers.into_iter().filter(|(place, _)| !is_kept(*place)) {
-            if engine.scan(place.family(), &range.0, &range.1).next().transpose()?.is_some() {
-                place.write_blocking(engine, [WriteOp::delete_range(place.family(), range)])?;
+        let is_kept = |database| database == elsewhere && planted::has(Mistake::EpochUsedTwice);
+        for (database, range) in leftovers.into_iter().filter(|(database, _)| !is_kept(*database)) {
+            if engine.scan(database.family(), &range.0, &range.1).next().transpose()?.is_some() {
+                database.write_blocking(engine, [WriteOp::delete_range(database.family(), range)])?;
             }
         }
         Ok(())
     }
 
     /// The tally that the records must have; None if an earlier release wrote the base.
-    pub fn promised(&self) -> Option<Tally> {
+    pub fn expected_tally(&self) -> Option<Tally> {
         self.progress.as_ref().map_or(Some(Tally::default()), |progress| progress.tally.map(Tally::from))
     }
 }
 
 /// Deletes the base beside the log, once this epoch is durable in the other place.
 pub fn leave_log_ops(id: GroupId, epoch: u64) -> Vec<WriteOp> {
-    let (family, progress) = Place::BesideLog.progress_key(id);
+    let (family, progress) = Database::Log.progress_key(id);
     let first_kept = if planted::has(Mistake::MoveDeletesSnapshot) { u64::MAX } else { epoch + 1 };
-    vec![Place::BesideLog.delete_before_op(id, first_kept), WriteOp::delete(family, progress)]
+    vec![Database::Log.delete_before_op(id, first_kept), WriteOp::delete(family, progress)]
 }
 
 /// Writes records under an epoch, in place of what an interrupted attempt has left there. Returns their tally.
@@ -240,27 +244,27 @@ pub fn leave_log_ops(id: GroupId, epoch: u64) -> Vec<WriteOp> {
 /// When the engine fails, or a record cannot be read.
 pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
     engine: &Engine,
-    (id, place, epoch): (GroupId, Place, u64),
+    (id, database, epoch): (GroupId, Database, u64),
     records: impl Iterator<Item = io::Result<(K, R)>>,
 ) -> io::Result<Tally> {
-    let (mut ops, mut bytes, mut tally) = (vec![place.delete_op(id, epoch)], 0, Tally::default());
+    let (mut ops, mut bytes, mut tally) = (vec![database.delete_op(id, epoch)], 0, Tally::default());
     for item in records {
         let (key, record) = item?;
         tally.add(key.as_ref(), record.as_ref());
         bytes += key.as_ref().len() + record.as_ref().len();
-        ops.push(WriteOp::put(place.family(), disk_format::state_key(id, epoch, key.as_ref()), record));
+        ops.push(WriteOp::put(database.family(), disk_format::state_key(id, epoch, key.as_ref()), record));
         if bytes >= COPIED_AT_ONCE {
-            place.write_blocking(engine, std::mem::take(&mut ops))?;
+            database.write_blocking(engine, std::mem::take(&mut ops))?;
             bytes = 0;
         }
     }
-    place.write_blocking(engine, ops).map(|_| tally)
+    database.write_blocking(engine, ops).map(|_| tally)
 }
 
 /// Copies the records of an epoch that are beside the log to their new place, where its progress must follow.
 ///
 /// # Errors
 /// When the engine fails.
-pub fn copy_apart(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
-    store(engine, (id, Place::Apart, epoch), Place::BesideLog.records(engine, id, epoch)).map(drop)
+pub fn copy_to_state_database(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
+    store(engine, (id, Database::State, epoch), Database::Log.records(engine, id, epoch)).map(drop)
 }

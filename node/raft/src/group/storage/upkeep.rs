@@ -44,7 +44,7 @@ impl Group {
     pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
         let applied = self.0.replica.applied_index();
         if self.0.upkeep.applied.swap(applied, Ordering::Relaxed) != applied {
-            self.0.proposals.set_neighbours(self.0.options.neighbours.note(self.id(), now));
+            self.0.proposals.set_contended(self.0.options.fair_share.note(self.id(), now));
         }
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);

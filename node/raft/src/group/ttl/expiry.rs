@@ -16,7 +16,7 @@
 
 use crate::group::consensus::types::TypeConfig;
 use crate::group::requests::propose::WriteFrame;
-use crate::group::requests::reply::Answer;
+use crate::group::requests::reply::FrameResult;
 use crate::group::{Group, Inner};
 use bytes::Bytes;
 use dtkv_contract::packed::expiry::Expired;
@@ -195,5 +195,5 @@ impl Group {
 /// An entry that is on its way, and the nodes that it names.
 struct Proposed {
     due: Vec<Due>,
-    answer: oneshot::Receiver<Result<Answer, Failure>>,
+    answer: oneshot::Receiver<Result<FrameResult, Failure>>,
 }

@@ -4,7 +4,7 @@ use super::network::{Door, Network};
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::read::ReadFrame;
-use crate::group::requests::reply::Answer;
+use crate::group::requests::reply::FrameResult;
 use crate::group::{Group, GroupOptions};
 use crate::store::inbound::StoreInbound;
 use crate::store::roll_call::RollCallOptions;
@@ -83,7 +83,7 @@ impl Setup {
             small_checkpoint_interval: Duration::from_millis(80),
             log_bytes_max: 16 << 10,
             log_budget: Arc::default(),
-            neighbours: Arc::default(),
+            fair_share: Arc::default(),
             log_tail_bytes: 4 << 10,
             park_after: Some(Duration::from_millis(20)),
             compare_interval: Some(Duration::from_millis(300)),
@@ -363,7 +363,7 @@ impl Cluster {
     }
 
     /// Sends a write to a node. If the node crashes meanwhile, its answer does not count.
-    pub async fn write(&self, id: u64, op: Op<'_>, patience: Duration) -> Result<Answer, Failure> {
+    pub async fn write(&self, id: u64, op: Op<'_>, patience: Duration) -> Result<FrameResult, Failure> {
         self.write_scoped(id, None, op, patience).await
     }
 
@@ -374,7 +374,7 @@ impl Cluster {
         scope: Option<Scope>,
         op: Op<'_>,
         patience: Duration,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<FrameResult, Failure> {
         let mut ops = Vec::new();
         scope.iter().for_each(|scope| scope.pack(&mut ops));
         op.pack(&mut ops);
@@ -402,7 +402,7 @@ impl Cluster {
         &self,
         id: u64,
         send: impl FnOnce(&Group, crate::group::requests::reply::Reply),
-    ) -> Result<Answer, Failure> {
+    ) -> Result<FrameResult, Failure> {
         let Some((group, alive)) = self
             .nodes
             .lock()
@@ -443,7 +443,7 @@ impl Cluster {
         key: &str,
         consistency: Consistency,
         patience: Duration,
-    ) -> Result<(Answer, Option<Vec<u8>>), Failure> {
+    ) -> Result<(FrameResult, Option<Vec<u8>>), Failure> {
         let mut ops = Vec::new();
         Op::new(Kind::Get, key.as_bytes(), b"").pack(&mut ops);
         let (ops, count, deadline) = (Bytes::from(ops), 1, clock::now() + patience);

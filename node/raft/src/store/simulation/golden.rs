@@ -214,14 +214,14 @@ fn a_directory_that_exceeds_the_history_is_freed_after_its_removal_and_stays_rem
 fn the_backlog_of_an_import_waits_outside_the_queue_of_the_disk_if_other_groups_write() {
     const VALUE_BYTES: usize = 1 << 20;
     let setup = Setup::script();
-    let neighbours = setup.group.neighbours.clone();
+    let fair_share = setup.group.fair_share.clone();
     play_with(setup, async |cluster: Arc<Cluster>| {
         eventually("n1 is alone", || async { change_members(&cluster, &[1]).await.is_ok() }).await;
         let (group, engine) =
             (cluster.group(1).expect("it runs"), cluster.store(1).expect("it runs").0.engine.clone());
         let mut ops = Vec::new();
         Op::new(Kind::Put, b"key", &vec![1; VALUE_BYTES]).pack(&mut ops);
-        neighbours.note(GroupId(2), clock::now() + PATIENCE);
+        fair_share.note(GroupId(2), clock::now() + PATIENCE);
         // The upkeep that purges the log has seen the neighbour.
         cluster.outgrow_log(&[1]).await;
         let before = group.status_now().last_index;
@@ -398,7 +398,7 @@ fn a_replica_that_breaks_down_is_reported_and_comes_back_when_its_node_restarts(
         cluster.put(1, "key", "before").await.expect("it leads");
         let (store, group) = (cluster.store(3).expect("it runs"), cluster.group(3).expect("it runs"));
         eventually("n3 is ready", || async { store.is_ready() }).await;
-        group.break_down().await;
+        group.panic_in_raft().await;
         let why = store.broken_replica(Duration::ZERO).await;
         assert_eq!(why, "the replica of g1 stopped by itself: its Raft core panicked");
         // Its leader keeps sending messages to it.

@@ -51,7 +51,7 @@ impl Sent {
     }
 }
 
-type Answer = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
 /// Sends requests while there is room, and yields their answers in order.
 pub(super) struct AppendStream<'c, S> {
@@ -125,11 +125,11 @@ where
         Ok(())
     }
 
-    fn failed(&self, failure: &Failure) -> Answer {
+    fn failed(&self, failure: &Failure) -> AppendOutcome {
         Err(self.client.error(RPCTypes::AppendEntries, self.patience, failure))
     }
 
-    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Option<AppendOutcome>> {
         while self.input.is_some() || !self.sent.is_empty() {
             match self.session.poll_reply(cx) {
                 Poll::Ready(Ok(reply)) => {
@@ -151,7 +151,7 @@ where
     }
 
     /// One timer for the whole session. It is set again only when it fires too early.
-    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<AppendOutcome> {
         loop {
             let due = self.progress + self.patience;
             let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due.into())));
@@ -168,9 +168,9 @@ impl<S> Stream for AppendStream<'_, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
-    type Item = Answer;
+    type Item = AppendOutcome;
 
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<AppendOutcome>> {
         let this = &mut *self;
         if this.ended {
             return Poll::Ready(None);
@@ -197,7 +197,7 @@ pub(super) fn append_to_pb(rpc: &AppendEntriesRequest<TypeConfig>, lease_ms: u32
 }
 
 /// What openraft learns from an answer.
-pub(super) fn append_result(sent: &Sent, reply: &pb::AppendReply) -> Answer {
+pub(super) fn append_result(sent: &Sent, reply: &pb::AppendReply) -> AppendOutcome {
     match reply.kind() {
         pb::append_reply::Kind::Accepted => {
             let accepted = reply.log_id.as_ref().map(log_id_from_pb);

@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::group::consensus::inbound::GroupInbound;
-use crate::group::consensus::raft_handle::Core;
+use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::types::{
     Applied, Commands, Entry, LogId, Membership, StoredMembership, stored_membership_from_pb,
 };
-use crate::group::leader::leader_view::Heard;
-use crate::group::leader::vote_hold::Promise;
+use crate::group::leader::leader_view::LeaderView;
+use crate::group::leader::vote_hold::VoteHold;
 use crate::group::storage::snapshot::Received;
-use crate::group::storage::stored_state::Place;
+use crate::group::storage::stored_state::Database;
 use bytes::Bytes;
 use dtkv_node_net::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
@@ -256,7 +256,7 @@ impl SnapshotSink for Sink {
                 meta,
                 snapshot: SnapshotHandle::Received(Received {
                     epoch: 9,
-                    place: Place::Apart,
+                    database: Database::State,
                     tally: Default::default(),
                 }),
             };
@@ -296,26 +296,26 @@ impl Node {
             ..Default::default()
         };
         let quorum = Arc::new(QuorumClock::new(id));
-        let heard = Arc::new(Heard::default());
+        let leader_view = Arc::new(LeaderView::default());
         let network = GroupNetwork::new(
             transport.clone(),
             GroupId(1),
             5,
             quorum.clone(),
-            heard.clone(),
+            leader_view.clone(),
             Arc::default(),
             Duration::from_millis(400),
         );
         let state = State::default();
         let raft = Raft::new(id, Arc::new(config), network, Log::default(), state.clone()).await.unwrap();
-        let promise = Arc::new(Promise::new(clock::now(), Duration::from_secs(1)));
+        let vote_hold = Arc::new(VoteHold::new(clock::now(), Duration::from_secs(1)));
         let let_go = tokio::sync::oneshot::channel().1.shared();
         let inbound = GroupInbound::new(
-            Arc::new(Core::new((raft.clone(), let_go), None)),
+            Arc::new(RaftHandle::new((raft.clone(), let_go), None)),
             GroupId(1),
             5,
-            promise,
-            heard,
+            vote_hold,
+            leader_view,
             quorum,
             Arc::default(),
         );

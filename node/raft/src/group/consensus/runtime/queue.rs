@@ -93,7 +93,7 @@ impl<T: OptionalSend> MpscSender<Queues, T> for Sender<T> {
         let Senders(queue) = &*self.0;
         match queue.room.acquire().await {
             // The receiver gives it back.
-            Ok(place) => place.forget(),
+            Ok(database) => database.forget(),
             Err(_) => return Err(SendError(message)),
         }
         queue.push(message)

@@ -270,17 +270,21 @@ async fn a_tail_of_bytes_stays_behind_the_index_that_may_go() {
 /// A crash came after a snapshot had reached the disk, and before the truncation of the log did.
 #[tokio::test]
 async fn a_log_that_its_base_has_overtaken_is_dropped_and_any_other_stays() {
-    for (base, left) in [(log_id(1, 5), 9), (log_id(1, 9), 9), (log_id(2, 5), 5), (log_id(2, 12), 12)] {
+    for (stored, left) in [(log_id(1, 5), 9), (log_id(1, 9), 9), (log_id(2, 5), 5), (log_id(2, 12), 12)] {
         let dir = tempfile::tempdir().unwrap();
         let engine = engine(dir.path());
         let open = || LogStore::open(engine.clone(), GROUP, Arc::default()).unwrap();
         append(&mut open(), (0..10).map(|index| entry(1, index, 1))).await;
         let fitted = open();
-        fitted.fit_to_base(Some(base)).unwrap();
+        fitted.fit_to_stored_state(Some(stored)).unwrap();
         for mut store in [fitted, open()] {
-            let is_dropped = base.committed_leader_id().term == 2;
-            assert_eq!((store.last_index(), all(&mut store).await.is_empty()), (left, is_dropped), "{base}");
-            assert!(store.get_log_state().await.unwrap().last_log_id >= Some(base));
+            let is_dropped = stored.committed_leader_id().term == 2;
+            assert_eq!(
+                (store.last_index(), all(&mut store).await.is_empty()),
+                (left, is_dropped),
+                "{stored}"
+            );
+            assert!(store.get_log_state().await.unwrap().last_log_id >= Some(stored));
         }
     }
 }

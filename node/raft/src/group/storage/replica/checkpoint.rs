@@ -2,7 +2,7 @@
 
 use super::{Checkpointed, Position, Replica, State, progress_record};
 use crate::group::consensus::types::Membership;
-use crate::group::storage::stored_state::{self, Place};
+use crate::group::storage::stored_state::{self, Database};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::planted::{self, Mistake, Spot};
@@ -112,7 +112,7 @@ impl Replica {
         if self.state.read().frozen.is_none() || self.is_closed() {
             return Ok(false);
         }
-        self.move_base().await?;
+        self.move_stored_state().await?;
         let replica = self.clone();
         // A thread of its own, because clients would wait for all the work on one of the runtime.
         let written = tokio::task::spawn_blocking(move || replica.write_frozen());
@@ -124,27 +124,27 @@ impl Replica {
     }
 
     fn write_frozen(&self) -> io::Result<(Mark, Checkpointed)> {
-        let (place, epoch) = self.base();
+        let (database, epoch) = self.location();
         let drained = OnceCell::new();
-        let mut pieces = self.frozen_pieces(place, epoch, &drained);
+        let mut pieces = self.frozen_pieces(database, epoch, &drained);
         if planted::has(Mistake::CheckpointInPieces) || planted::has(Mistake::SnapshotBetweenPieces) {
-            pieces.try_for_each(|piece| place.write_blocking(&self.engine, piece).map(drop))?;
+            pieces.try_for_each(|piece| database.write_blocking(&self.engine, piece).map(drop))?;
         }
         let progress = std::iter::once_with(|| {
             let checkpointed = drained.get().filter(|_| !planted::has(Mistake::ProgressSkipped))?;
-            Some(place.progress_op(self.id, &progress_record(epoch, checkpointed)))
+            Some(database.progress_op(self.id, &progress_record(epoch, checkpointed)))
         });
         // Each piece goes into the batch as it is collected, so the changes are in memory only once more.
         let ops =
             pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Mistake::CheckpointSkipped));
-        let mark = place.write_base(&self.engine, ops)?;
+        let mark = database.write_with_progress(&self.engine, ops)?;
         Ok((mark, drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?))
     }
 
     /// The frozen changes, a few at a time, with rests in between. The last piece sets `drained`.
     fn frozen_pieces(
         &self,
-        place: Place,
+        database: Database,
         epoch: u64,
         drained: &OnceCell<Checkpointed>,
     ) -> impl Iterator<Item = Vec<WriteOp>> {
@@ -178,28 +178,28 @@ impl Replica {
             // The changes were collected under the lock; they are encoded without it.
             let (changed, removed) = changes.into_records();
             let key = |record: &[u8]| disk_format::state_key(self.id, epoch, record);
-            let puts = changed.map(|(record, value)| WriteOp::put(place.family(), key(&record), value));
-            Some(puts.chain(removed.map(|record| WriteOp::delete(place.family(), key(&record)))).collect())
+            let puts = changed.map(|(record, value)| WriteOp::put(database.family(), key(&record), value));
+            Some(puts.chain(removed.map(|record| WriteOp::delete(database.family(), key(&record)))).collect())
         })
     }
 
     /// Moves the base to where new ones are. Nothing else may change it meanwhile.
-    async fn move_base(&self) -> io::Result<()> {
-        let (place, epoch) = self.base();
-        if place == Place::of_new(&self.engine) {
+    async fn move_stored_state(&self) -> io::Result<()> {
+        let (database, epoch) = self.location();
+        if database == Database::of_new(&self.engine) {
             return Ok(());
         }
-        if let Some(progress) = place.progress(&self.engine, self.id)? {
+        if let Some(progress) = database.progress(&self.engine, self.id)? {
             tracing::debug!(group = %self.id, "moving the state to its own database");
             let (engine, id) = (self.engine.clone(), self.id);
             let copy = tokio::task::spawn_blocking(move || {
-                base::copy_apart(&engine, id, epoch)?;
-                engine.write_state_blocking([Place::Apart.progress_op(id, &progress)])
+                stored_state::copy_to_state_database(&engine, id, epoch)?;
+                engine.write_state_blocking([Database::State.progress_op(id, &progress)])
             });
             self.engine.settle(copy.await.map_err(io::Error::other)??).await?;
-            self.engine.write(base::leave_log_ops(self.id, epoch)).await?;
+            self.engine.write(stored_state::leave_log_ops(self.id, epoch)).await?;
         }
-        self.state.write().place = Place::Apart;
+        self.state.write().database = Database::State;
         Ok(())
     }
 }

@@ -7,7 +7,7 @@
 use super::{Position, Replica, State};
 use crate::group::consensus::types::SnapshotMeta;
 use crate::group::storage::snapshot::Received;
-use crate::group::storage::stored_state::{self, Place};
+use crate::group::storage::stored_state::{self, Database};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -122,22 +122,22 @@ impl Replica {
         let machine = std::mem::take(&mut state.machine);
         state.frozen = None;
         drop(state);
-        let (epoch, place) = (self.allocate_epoch(), Place::of_new(&self.engine));
-        let tally = base::store(&self.engine, (self.id, place, epoch), machine.records().map(Ok))?;
+        let (epoch, database) = (self.allocate_epoch(), Database::of_new(&self.engine));
+        let tally = stored_state::store(&self.engine, (self.id, database, epoch), machine.records().map(Ok))?;
         self.state.write().machine = machine;
-        Ok((meta, Received { epoch, place, tally }))
+        Ok((meta, Received { epoch, database, tally }))
     }
 
     /// Copies the records of the base to a new epoch, whatever their tally is. Blocks the thread.
     ///
     /// # Errors
     /// When the engine fails.
-    pub fn store_base(&self) -> io::Result<(SnapshotMeta, Received)> {
+    pub fn copy_stored_state(&self) -> io::Result<(SnapshotMeta, Received)> {
         let _disk = self.disk.blocking_lock();
-        let (old_place, old_epoch) = self.base();
-        let (epoch, place) = (self.allocate_epoch(), Place::of_new(&self.engine));
-        let records = old_place.records(&self.engine, self.id, old_epoch);
-        let tally = base::store(&self.engine, (self.id, place, epoch), records)?;
-        Ok((self.checkpoint_meta(), Received { epoch, place, tally }))
+        let (old_database, old_epoch) = self.location();
+        let (epoch, database) = (self.allocate_epoch(), Database::of_new(&self.engine));
+        let records = old_database.records(&self.engine, self.id, old_epoch);
+        let tally = stored_state::store(&self.engine, (self.id, database, epoch), records)?;
+        Ok((self.checkpoint_meta(), Received { epoch, database, tally }))
     }
 }

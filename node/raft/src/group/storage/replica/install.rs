@@ -9,7 +9,7 @@ use super::{
 use crate::group::consensus::types::SnapshotMeta;
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::snapshot::Received;
-use crate::group::storage::stored_state::{self, Place};
+use crate::group::storage::stored_state::{self, Database};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::planted::{self, Mistake, Spot};
@@ -31,7 +31,7 @@ impl Replica {
     /// replica must be opened again.
     pub async fn install(self: &Arc<Self>, meta: &SnapshotMeta, received: Received) -> io::Result<()> {
         let _disk = self.disk.lock().await;
-        let machine = self.switch_base(meta, received).await?;
+        let machine = self.switch_stored_state(meta, received).await?;
         let mut state = self.state.write();
         (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
         let term = term_of(meta.last_log_id);
@@ -60,7 +60,7 @@ impl Replica {
         if self.is_closed() || !self.is_damaged() || !fitting.contains(&from) {
             return Err(io::Error::other(format!("the replica cannot use a state at index {from} now")));
         }
-        let mut machine = self.switch_base(meta, received).await?;
+        let mut machine = self.switch_stored_state(meta, received).await?;
         let replica = self.clone();
         let replay = tokio::task::spawn_blocking(move || {
             let mut at = from;
@@ -92,9 +92,9 @@ impl Replica {
     }
 
     /// Drops the machine, loads the new one, and makes its records the base. The caller holds `disk`.
-    async fn switch_base(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Machine> {
-        let (engine, id, place) = (self.engine.clone(), self.id, Place::of_new(&self.engine));
-        let (epoch, metrics, (old_place, _)) = (received.epoch, self.metrics.clone(), self.base());
+    async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Machine> {
+        let (engine, id, database) = (self.engine.clone(), self.id, Database::of_new(&self.engine));
+        let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());
         let old = {
             let mut state = self.state.write();
             (state.is_dropped, state.frozen) = (true, None);
@@ -104,32 +104,32 @@ impl Replica {
         let position = Position { log_id: meta.last_log_id, membership: meta.last_membership.clone() };
         let checkpointed = Checkpointed { position, tally: received.tally };
         let mut switch = vec![
-            place.delete_before_op(id, epoch),
-            place.progress_op(id, &progress_record(epoch, &checkpointed)),
+            database.delete_before_op(id, epoch),
+            database.progress_op(id, &progress_record(epoch, &checkpointed)),
         ];
         if planted::has(Mistake::SecondSnapshotDeleted) {
-            switch.push(WriteOp::delete_range(place.family(), disk_format::epochs_after(id, epoch)));
+            switch.push(WriteOp::delete_range(database.family(), disk_format::epochs_after(id, epoch)));
         }
         let load = tokio::task::spawn_blocking(move || {
             planted::pause(Spot::Installation);
-            if received.place != place {
-                base::copy_apart(&engine, id, epoch)?;
+            if received.database != database {
+                stored_state::copy_to_state_database(&engine, id, epoch)?;
             }
-            let machine = place.load(&engine, id, epoch, place.spares(&engine, id, epoch, old)?)?;
+            let machine = database.load(&engine, id, epoch, database.spares(&engine, id, epoch, old)?)?;
             read_back::check(&metrics, machine.tally(), received.tally)?;
-            io::Result::Ok((machine, place.write_base(&engine, switch)?))
+            io::Result::Ok((machine, database.write_with_progress(&engine, switch)?))
         });
         let (mut machine, mark) = load.await.map_err(io::Error::other)??;
         machine.tree.limit_events(self.history_bytes_max);
         let index = checkpointed.position.index();
         {
             let mut state = self.state.write();
-            (state.place, state.epoch, state.checkpointed) = (place, epoch, checkpointed);
+            (state.database, state.epoch, state.checkpointed) = (database, epoch, checkpointed);
         }
         // The log is purged as soon as this returns.
         self.engine.settle(mark).await?;
-        if place != received.place || place != old_place {
-            self.engine.write(base::leave_log_ops(id, epoch)).await?;
+        if database != received.database || database != old_database {
+            self.engine.write(stored_state::leave_log_ops(id, epoch)).await?;
         }
         *self.settling.lock() = Settling { index, ..Settling::default() };
         self.unsaved_bytes.store(0, Ordering::Relaxed);

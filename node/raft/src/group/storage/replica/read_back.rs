@@ -69,8 +69,8 @@ impl Replica {
     /// The records of the base, however long the reading takes. Blocks the thread while the base changes.
     pub fn view(&self) -> (Viewed, impl Iterator<Item = io::Result<(Bytes, Bytes)>>) {
         let _disk = self.disk.blocking_lock();
-        let (place, epoch) = self.base();
-        (self.viewed(), place.records(&self.engine, self.id, epoch))
+        let (database, epoch) = self.location();
+        (self.viewed(), database.records(&self.engine, self.id, epoch))
     }
 
     /// To be called while the base cannot change.
@@ -108,11 +108,11 @@ impl Replica {
     ///
     /// # Errors
     /// When the engine fails, or the records are not those that were written.
-    pub fn digest_of_base(&self) -> io::Result<(u64, Walked)> {
+    pub fn digest_of_stored_state(&self) -> io::Result<(u64, Walked)> {
         let disk = self.disk.blocking_lock();
-        let ((place, epoch), viewed) = (self.base(), self.viewed());
+        let ((database, epoch), viewed) = (self.location(), self.viewed());
         let range = disk_format::state_range(self.id, epoch);
-        let cursor = self.engine.cursor(place.family(), &range);
+        let cursor = self.engine.cursor(database.family(), &range);
         drop(disk);
         let walked = machine::walk_records(&mut InEpoch { cursor, prefix: range.0.len(), key: range.0 })?;
         self.check_view(viewed, walked.tally)?;

@@ -2,7 +2,7 @@
 
 use super::{PATIENCE, Play, finds, play};
 use crate::group::Group;
-use crate::group::storage::stored_state::Place;
+use crate::group::storage::stored_state::Database;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::nemesis::change_members;
 use crate::store::simulation::network::Flow;
@@ -57,8 +57,8 @@ async fn upgrade_without(play: &Play, id: u64, key: &str) {
     let engine = cluster.store(id).expect("it runs").0.engine.clone();
     group(cluster, id).shutdown().await;
     delete_record(cluster, id, key).await;
-    let progress = Place::Apart.progress(&engine, GROUP).expect("a read").expect("a base");
-    cluster.damage(id, vec![Place::Apart.progress_op(GROUP, &Applied { tally: None, ..progress })]).await;
+    let progress = Database::State.progress(&engine, GROUP).expect("a read").expect("a base");
+    cluster.damage(id, vec![Database::State.progress_op(GROUP, &Applied { tally: None, ..progress })]).await;
     let verdict = MetaKey::Group(GROUP, GroupKind::Verdict).encode();
     engine.write(vec![WriteOp::delete(Family::Meta, verdict)]).await.expect("a write");
     drop(engine);

@@ -77,7 +77,7 @@ fn a_lease_that_is_forgotten_in_a_restart_is_found() {
 /// its vote.
 #[test]
 fn a_vote_while_a_leader_relies_on_its_lease_is_found() {
-    finds_with(&long_leases(), Mistake::PromiseBroken, async |play: Play| {
+    finds_with(&long_leases(), Mistake::VoteHoldIgnored, async |play: Play| {
         let (cluster, network) = (&play.cluster, &play.cluster.network);
         play.plant();
         cluster.put_somewhere("key", b"old").await;
@@ -86,7 +86,7 @@ fn a_vote_while_a_leader_relies_on_its_lease_is_found() {
         network.set_both(1, 3, Flow::Cut);
         let leader = NodeId(1);
         let (second, third) = (cluster.store(2).expect("it runs"), cluster.store(3).expect("it runs"));
-        eventually("n3 loses n1", || async { third.0.nodes.is_lost(leader) }).await;
+        eventually("n3 loses n1", || async { third.0.peers.is_lost(leader) }).await;
         let _ = cluster.get(1, "key", Consistency::Linearizable).await;
         network.set_both(1, 2, Flow::Cut);
         second.lose_node(leader);
@@ -105,7 +105,7 @@ fn a_leader_that_stopped_and_is_confirmed_by_its_node_is_found() {
         cluster.lead(1).await;
         cluster.put_somewhere("key", b"value").await;
         play.plant();
-        cluster.group(1).expect("it runs").break_down().await;
+        cluster.group(1).expect("it runs").panic_in_raft().await;
         let next = tokio::time::timeout(Duration::from_secs(20), cluster.leader_among(&[2, 3])).await;
         if next.is_err() {
             play.violation("nobody leads although two of three replicas could");

@@ -1,7 +1,7 @@
 //! Mistakes with the epochs of snapshots, and with the order in which the two databases reach the disk.
 
 use super::{PATIENCE, Play, finds, finds_with, reached};
-use crate::group::storage::stored_state::Place;
+use crate::group::storage::stored_state::Database;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
 use crate::store::simulation::network::Flow;
 use dtkv_contract::packed::{Kind, Op};
@@ -141,7 +141,7 @@ fn a_base_that_is_not_checked_at_the_start_is_found() {
     finds(Mistake::RecordsTrusted, async |play: Play| {
         let cluster = &play.cluster;
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
-        eventually("the newest format", || async { Place::of_new(&engine) == Place::Apart }).await;
+        eventually("the newest format", || async { Database::of_new(&engine) == Database::State }).await;
         drop(engine);
         cluster.put_somewhere("key", b"1").await;
         cluster.wait_checkpointed(&[1, 2, 3]).await;

@@ -94,13 +94,13 @@ async fn an_idle_queue_holds_no_memory() {
 }
 
 /// Sends a message when it is dropped, as an unanswered proposal does.
-struct Answer(Sender<Answer>, Arc<AtomicUsize>);
+struct WithSender(Sender<WithSender>, Arc<AtomicUsize>);
 
-impl Drop for Answer {
+impl Drop for WithSender {
     fn drop(&mut self) {
         self.1.fetch_add(1, Ordering::SeqCst);
         if self.1.load(Ordering::SeqCst) < 10 {
-            let again = Answer(self.0.clone(), self.1.clone());
+            let again = WithSender(self.0.clone(), self.1.clone());
             assert!(matches!(unconstrained(self.0.send(again)).now_or_never(), Some(Err(_))));
         }
     }
@@ -114,7 +114,7 @@ fn messages_that_nobody_takes_are_dropped_without_the_lock() {
         let (sender, receiver) = Queues::channel(4);
         let dropped = Arc::new(AtomicUsize::new(0));
         for _ in 0..2 {
-            let sent = sender.send(Answer(sender.clone(), dropped.clone())).now_or_never();
+            let sent = sender.send(WithSender(sender.clone(), dropped.clone())).now_or_never();
             assert!(matches!(sent, Some(Ok(()))));
         }
         drop(receiver);

@@ -5,7 +5,7 @@ use crate::group::consensus::state_machine::{CheckpointBuilder, StateMachine};
 use crate::group::consensus::types::{SnapshotMeta, StoredMembership};
 use crate::group::storage::replica::Replica;
 use crate::group::storage::snapshot::{Received, SnapshotHandle};
-use crate::group::storage::stored_state::Place;
+use crate::group::storage::stored_state::Database;
 use dtkv_node_base::tally::Tally;
 use dtkv_node_machine::watch::WatchOptions;
 use openraft::StorageError;
@@ -26,15 +26,15 @@ impl Receiving {
         let SnapshotHandle::Outgoing(records) = snapshot else {
             return Ok(snapshot);
         };
-        let (epoch, place) = (self.replica.allocate_epoch(), Place::of_new(&self.engine));
+        let (epoch, database) = (self.replica.allocate_epoch(), Database::of_new(&self.engine));
         let mut tally = Tally::default();
         for record in records {
             let (node, value) = record?;
             tally.add(&node, &value);
             let key = disk_format::state_key(GROUP, epoch, &node);
-            place.write(&self.engine, vec![WriteOp::put(place.family(), key, value)]).await?;
+            database.write(&self.engine, vec![WriteOp::put(database.family(), key, value)]).await?;
         }
-        Ok(SnapshotHandle::Received(Received { epoch, place, tally }))
+        Ok(SnapshotHandle::Received(Received { epoch, database, tally }))
     }
 }
 
