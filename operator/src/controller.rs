@@ -14,7 +14,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::utils::Backoff;
 use kube::runtime::{Config, Controller, controller, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
-use namespace_permission::Access;
+use namespace_permission::PermissionCheck;
 use serde::de::DeserializeOwned;
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,8 +39,11 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let namespace = namespace.as_deref();
-    let access =
-        Access::new(api(&context.client, namespace), namespace.unwrap_or_default(), &context.metrics);
+    let access = PermissionCheck::new(
+        api(&context.client, namespace),
+        namespace.unwrap_or_default(),
+        &context.metrics,
+    );
     loop {
         tokio::select! {
             () = watch(context.clone(), &access, namespace, concurrency, stop.clone()) => return,
@@ -52,7 +55,7 @@ pub async fn run(
 
 async fn watch(
     context: Arc<Context>,
-    access: &Access,
+    access: &PermissionCheck,
     namespace: Option<&str>,
     concurrency: u16,
     stop: CancellationToken,

@@ -14,8 +14,8 @@ fn main() -> ExitCode {
     let Command::Run(args) = Cli::read().command;
     let options = match args.check(&die_at()) {
         Ok(options) => options,
-        Err(faults) => {
-            eprintln!("{faults}");
+        Err(errors) => {
+            eprintln!("{errors}");
             return ExitCode::from(2);
         }
     };

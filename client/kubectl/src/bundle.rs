@@ -5,7 +5,7 @@ mod collect;
 mod redact;
 
 use crate::args::{BundleArgs, Global};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Report};
 use archive::Archive;
@@ -38,13 +38,13 @@ impl Report for Made {
     }
 }
 
-pub async fn run(kubernetes: &Kubernetes, global: &Global, args: BundleArgs) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, args: BundleArgs) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(args.cluster.name.as_deref()).await?;
     let now = Timestamp::now();
     let root = format!("dtkv-{}-{}", objects.name(), now.strftime("%Y%m%dT%H%M%SZ"));
     let file = args.file.unwrap_or_else(|| PathBuf::from(format!("{root}.tar.gz")));
     let archive = Archive::create(&file, root).map_err(|e| {
-        Fault::usage(format!("cannot create {}: {e}", file.display())).then("Use another file name.")
+        CommandError::usage(format!("cannot create {}: {e}", file.display())).then("Use another file name.")
     })?;
     let mut collector =
         Collector::new(kubernetes, global, &objects, archive, args.log_lines, args.operator_namespace);

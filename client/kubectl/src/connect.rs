@@ -1,7 +1,7 @@
 //! `connect`: forwards ports of this machine to the nodes of a cluster.
 
 use crate::credentials;
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output;
 use crate::store::{Tunnels, tunnels};
@@ -15,12 +15,14 @@ pub async fn run(
     name: Option<&str>,
     secret: Option<&str>,
     command: Vec<String>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(name).await?;
     let tunnels = tunnels(kubernetes, &objects).await?;
     if tunnels.is_empty() {
         let advice = format!("kubectl dtkv status {} shows why.", objects.name());
-        return Err(Fault::failed(format!("{} has no pods to connect to", objects.name())).then(advice));
+        return Err(
+            CommandError::failed(format!("{} has no pods to connect to", objects.name())).then(advice)
+        );
     }
     let mut variables = variables(&tunnels).to_vec();
     let directory =
@@ -33,7 +35,7 @@ pub async fn run(
     };
     let mut child = tokio::process::Command::new(program);
     child.args(arguments).envs(variables).kill_on_drop(true);
-    let mut child = child.spawn().map_err(|e| Fault::usage(format!("cannot run {program}: {e}")))?;
+    let mut child = child.spawn().map_err(|e| CommandError::usage(format!("cannot run {program}: {e}")))?;
     // An interrupt from the terminal also reaches the command, which decides what to do with it.
     let interrupted = async {
         while tokio::signal::ctrl_c().await.is_ok() {}

@@ -1,7 +1,7 @@
 //! `console`: runs the relay of `dtkv console` through forwarded ports.
 
 use crate::args::Global;
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::store::Store;
 use dtkv_cli::console::{Console, ConsoleArgs};
@@ -12,16 +12,18 @@ pub async fn run(
     name: Option<&str>,
     secret: Option<&str>,
     args: &ConsoleArgs,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(name).await?;
     let advice = format!("kubectl dtkv status {} shows the state of the cluster.", objects.name());
     if objects.pod_ids().is_empty() {
-        return Err(Fault::failed(format!("{} has no pods to connect to", objects.name())).then(advice));
+        return Err(
+            CommandError::failed(format!("{} has no pods to connect to", objects.name())).then(advice)
+        );
     }
     let store = Store::open_as(kubernetes, &objects, global, secret).await?;
     let console = Console::connect(store.client(), global.timeout).await;
-    let console =
-        console.map_err(|e| Fault { exit: Exit::from(&e), message: store.why(e.message()) }.then(advice))?;
-    console.run(args, global.output).await.map_err(|e| Fault::failed(e.to_string()))?;
+    let console = console
+        .map_err(|e| CommandError { exit: Exit::from(&e), message: store.why(e.message()) }.then(advice))?;
+    console.run(args, global.output).await.map_err(|e| CommandError::failed(e.to_string()))?;
     Ok(Exit::Done)
 }

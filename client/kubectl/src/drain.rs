@@ -1,7 +1,7 @@
 //! `drain` and `undrain`: have the operator move all groups away from a node, or allow them again.
 
 use crate::args::{DrainArgs, Global, NodeArg};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
 use crate::output::{self, Outcome};
 use dtkv_client::text::count;
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sets the annotation, and waits until the node is empty if the user wants that.
-pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) -> Result<Exit, Fault> {
+pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) -> Result<Exit, CommandError> {
     let (objects, id) = find(kubernetes, &args.node).await?;
     let name = names::node(objects.name(), id);
     let staying = objects.nodes.iter().filter(|node| node.spec.node_id != id && !is_leaving(node)).count();
     let replicas = objects.cluster.spec.groups.replicas as usize;
     if staying < replicas {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "{name} cannot be drained: {} would be left for {replicas} replicas of each group",
             count(staying, "node")
         ))
@@ -48,7 +48,7 @@ pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) ->
 }
 
 /// Removes the annotation.
-pub async fn undrain(kubernetes: &Kubernetes, global: &Global, node: &NodeArg) -> Result<Exit, Fault> {
+pub async fn undrain(kubernetes: &Kubernetes, global: &Global, node: &NodeArg) -> Result<Exit, CommandError> {
     let (objects, id) = find(kubernetes, node).await?;
     let name = names::node(objects.name(), id);
     let _: DtKvNode = kubernetes.patch(&name, &annotation(None)).await?;
@@ -63,7 +63,7 @@ pub async fn undrain(kubernetes: &Kubernetes, global: &Global, node: &NodeArg) -
     Ok(Exit::Done)
 }
 
-async fn find(kubernetes: &Kubernetes, node: &NodeArg) -> Result<(Objects, u64), Fault> {
+async fn find(kubernetes: &Kubernetes, node: &NodeArg) -> Result<(Objects, u64), CommandError> {
     let objects = kubernetes.objects(cluster_of(node.cluster.name.as_deref(), &[&node.name])).await?;
     let id = objects.node_id(&node.name)?;
     Ok((objects, id))
@@ -80,7 +80,7 @@ fn is_leaving(node: &DtKvNode) -> bool {
         || annotations.is_some_and(|all| all.contains_key(names::ANNOTATION_DRAIN))
 }
 
-async fn wait(kubernetes: &Kubernetes, name: &str, timeout: Duration) -> Result<(), Fault> {
+async fn wait(kubernetes: &Kubernetes, name: &str, timeout: Duration) -> Result<(), CommandError> {
     let deadline = Instant::now() + timeout;
     let mut shown = None;
     loop {
@@ -95,7 +95,7 @@ async fn wait(kubernetes: &Kubernetes, name: &str, timeout: Duration) -> Result<
             shown = Some(hosted);
         }
         if Instant::now() >= deadline {
-            return Err(Fault::failed(format!("{name} still has {} after {} s", count(hosted as usize, "replica"), timeout.as_secs()))
+            return Err(CommandError::failed(format!("{name} still has {} after {} s", count(hosted as usize, "replica"), timeout.as_secs()))
                 .then("The operator continues. kubectl dtkv status shows what it is waiting for; kubectl dtkv undrain stops it."));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

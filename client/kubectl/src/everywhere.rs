@@ -1,7 +1,7 @@
 //! `--all-namespaces`: shows the clusters of all namespaces.
 
 use crate::args::Global;
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::nodes::{HEADER, NUMBERS, columns};
 use crate::output::{self, Report};
@@ -20,10 +20,10 @@ const AT_ONCE: usize = 8;
 struct Found {
     namespace: String,
     name: String,
-    read: Result<(Objects, Answers), Fault>,
+    read: Result<(Objects, Answers), CommandError>,
 }
 
-async fn read(kubernetes: &Kubernetes, global: &Global) -> Result<Vec<Found>, Fault> {
+async fn read(kubernetes: &Kubernetes, global: &Global) -> Result<Vec<Found>, CommandError> {
     let read = |cluster: dtkv_crds::DtKvCluster| async move {
         let metadata = cluster.metadata;
         let (namespace, name) = (metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default());
@@ -41,14 +41,14 @@ pub struct Overview {
     is_complete: bool,
 }
 
-pub async fn overview(kubernetes: &Kubernetes, global: &Global) -> Result<Overview, Fault> {
+pub async fn overview(kubernetes: &Kubernetes, global: &Global) -> Result<Overview, CommandError> {
     let now = Timestamp::now();
     let mut overview = Overview { clusters: Vec::new(), is_complete: true };
     for Found { namespace, name, read } in read(kubernetes, global).await? {
         match read {
             Ok((objects, answers)) => overview.clusters.push(ClusterView::of(&objects, &answers, now)),
-            Err(fault) => {
-                eprintln!("kubectl dtkv: {namespace}/{name}: {fault}");
+            Err(error) => {
+                eprintln!("kubectl dtkv: {namespace}/{name}: {error}");
                 overview.is_complete = false;
             }
         }
@@ -129,7 +129,7 @@ impl Report for NodesPage {
     }
 }
 
-pub async fn nodes(kubernetes: &Kubernetes, global: &Global) -> Result<Exit, Fault> {
+pub async fn nodes(kubernetes: &Kubernetes, global: &Global) -> Result<Exit, CommandError> {
     let now = Timestamp::now();
     let (mut rows, mut exit) = (Vec::new(), Exit::Done);
     for Found { namespace, name, read } in read(kubernetes, global).await? {
@@ -143,9 +143,9 @@ pub async fn nodes(kubernetes: &Kubernetes, global: &Global) -> Result<Exit, Fau
                     );
                 }
             }
-            Err(fault) => {
-                eprintln!("kubectl dtkv: {namespace}/{name}: {fault}");
-                exit = fault.exit;
+            Err(error) => {
+                eprintln!("kubectl dtkv: {namespace}/{name}: {error}");
+                exit = error.exit;
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Forwards ports of this machine to ports of pods, through the API server.
 
-use crate::fault::deepest;
+use crate::error::deepest;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! `groups`: shows leader, members, zones and lag of each group.
 
 use crate::args::{Global, NodeName};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Report};
 use crate::status;
@@ -16,12 +16,14 @@ pub async fn run(
     name: Option<&str>,
     unhealthy: bool,
     on: Option<NodeName>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let cluster = cluster_of(name, &on.iter().collect::<Vec<_>>());
     let (objects, answers) = status::read(kubernetes, global, cluster).await?;
     if let Some(silence) = answers.silence {
         let advice = format!("kubectl dtkv status {} shows what the operator last saw.", objects.name());
-        return Err(Fault::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice));
+        return Err(
+            CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice)
+        );
     }
     let on = on.map(|node| objects.node_id(&node)).transpose()?;
     let wanted = |group: &GroupRow| {

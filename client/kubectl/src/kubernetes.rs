@@ -1,7 +1,7 @@
 //! Connects to the API server, and reads and changes the objects of a cluster.
 
 use crate::args::{Global, NodeName};
-use crate::fault::{Fault, deepest};
+use crate::error::{CommandError, deepest};
 use dtkv_client::input::{self, Unreadable};
 use dtkv_crds::{DtKvCluster, DtKvNode, names};
 use k8s_openapi::NamespaceResourceScope;
@@ -54,13 +54,13 @@ impl Objects {
     }
 
     /// The id of a node, if it belongs to this cluster.
-    pub fn node_id(&self, node: &NodeName) -> Result<u64, Fault> {
+    pub fn node_id(&self, node: &NodeName) -> Result<u64, CommandError> {
         let found =
             node.id_in(self.name()).filter(|id| self.nodes.iter().any(|node| node.spec.node_id == *id));
         found.ok_or_else(|| {
             let known: Vec<String> =
                 self.nodes.iter().map(|known| names::node(self.name(), known.spec.node_id)).collect();
-            Fault::usage(format!(
+            CommandError::usage(format!(
                 "{} has no node {node}; its nodes are {}",
                 self.name(),
                 listed(&known, "none yet")
@@ -72,10 +72,10 @@ impl Objects {
 impl Kubernetes {
     /// Connects to the API server that kubectl would use. Without a kubeconfig, uses the service account of
     /// the pod.
-    pub async fn connect(global: &Global) -> Result<Kubernetes, Fault> {
+    pub async fn connect(global: &Global) -> Result<Kubernetes, CommandError> {
         let options = KubeConfigOptions { context: global.context.clone(), ..KubeConfigOptions::default() };
         let unusable = |why: String| {
-            Fault::usage(format!("cannot use the kubeconfig: {why}")).then(
+            CommandError::usage(format!("cannot use the kubeconfig: {why}")).then(
                 "Use --kubeconfig or KUBECONFIG to select a file, and --context to select a context in it.",
             )
         };
@@ -118,20 +118,20 @@ impl Kubernetes {
     }
 
     /// The clusters of the namespace, or of all of them.
-    pub async fn clusters(&self, all_namespaces: bool) -> Result<Vec<DtKvCluster>, Fault> {
+    pub async fn clusters(&self, all_namespaces: bool) -> Result<Vec<DtKvCluster>, CommandError> {
         match self.api_of::<DtKvCluster>(all_namespaces).list(&ListParams::default()).await {
             Ok(list) => Ok(list.items),
-            Err(kube::Error::Api(status)) if status.code == 404 => Err(Fault::failed(NOT_INSTALLED)),
+            Err(kube::Error::Api(status)) if status.code == 404 => Err(CommandError::failed(NOT_INSTALLED)),
             Err(other) => Err(other.into()),
         }
     }
 
     /// The cluster with this name. Without a name, the only one of the namespace.
-    pub async fn cluster(&self, name: Option<&str>) -> Result<DtKvCluster, Fault> {
+    pub async fn cluster(&self, name: Option<&str>) -> Result<DtKvCluster, CommandError> {
         self.choose(name, self.clusters(false).await?)
     }
 
-    fn choose(&self, name: Option<&str>, mut known: Vec<DtKvCluster>) -> Result<DtKvCluster, Fault> {
+    fn choose(&self, name: Option<&str>, mut known: Vec<DtKvCluster>) -> Result<DtKvCluster, CommandError> {
         let here = &self.namespace;
         let names: Vec<String> = known.iter().filter_map(|known| known.metadata.name.clone()).collect();
         let at = match name {
@@ -142,14 +142,14 @@ impl Kubernetes {
         match (at, name) {
             (Some(at), _) => Ok(known.swap_remove(at)),
             (None, _) if names.is_empty() => {
-                Err(Fault::usage(format!("there is no DtKvCluster in the namespace {here}"))
+                Err(CommandError::usage(format!("there is no DtKvCluster in the namespace {here}"))
                     .then("Use -n to select another namespace. To list all clusters: kubectl get dtkv -A"))
             }
-            (None, Some(name)) => Err(Fault::usage(format!(
+            (None, Some(name)) => Err(CommandError::usage(format!(
                 "there is no DtKvCluster {name} in the namespace {here}; it has {}",
                 listed(&names, "none")
             ))),
-            (None, None) => Err(Fault::usage(format!(
+            (None, None) => Err(CommandError::usage(format!(
                 "there are several DtKvClusters in the namespace {here}; name one of them: {}",
                 listed(&names, "none")
             ))),
@@ -157,7 +157,7 @@ impl Kubernetes {
     }
 
     /// As [`Kubernetes::cluster`], with nodes and pods.
-    pub async fn objects(&self, name: Option<&str>) -> Result<Objects, Fault> {
+    pub async fn objects(&self, name: Option<&str>) -> Result<Objects, CommandError> {
         let cluster = self.cluster(name).await?;
         let selector =
             format!("{}={}", names::LABEL_CLUSTER, cluster.metadata.name.as_deref().unwrap_or_default());
@@ -174,7 +174,7 @@ impl Kubernetes {
     }
 
     /// Changes some fields of an object.
-    pub async fn patch<K>(&self, name: &str, change: &Value) -> Result<K, Fault>
+    pub async fn patch<K>(&self, name: &str, change: &Value) -> Result<K, CommandError>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
         K::DynamicType: Default,

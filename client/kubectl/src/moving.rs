@@ -3,7 +3,7 @@
 mod next;
 
 use crate::args::{Global, MoveArgs};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
 use crate::output::{self, Outcome};
 use crate::paused;
@@ -23,7 +23,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limit of steps; no move takes as many.
 const STEPS_MAX: u32 = 20;
 
-pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Result<Exit, CommandError> {
     let objects =
         kubernetes.objects(cluster_of(args.cluster.name.as_deref(), &[&args.from, &args.to])).await?;
     let plan = Move { group: args.group, from: objects.node_id(&args.from)?, to: objects.node_id(&args.to)? };
@@ -35,19 +35,19 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
     let name = objects.name();
     let paused_here = pause(kubernetes, &objects, &args).await?;
     if !args.no_operator
-        && let Err(fault) = paused::noticed(kubernetes, name).await
+        && let Err(error) = paused::noticed(kubernetes, name).await
     {
         if paused_here {
             paused::set(kubernetes, name, false).await?;
         }
-        return Err(fault.then("Nothing was moved."));
+        return Err(error.then("Nothing was moved."));
     }
     let admin = store.change(store.epoch(&objects).await);
     let moved = Mover { admin, ask: store.ask(), plan, to, catch_up: args.catch_up }.run().await;
-    if let Err(fault) = moved {
+    if let Err(error) = moved {
         let resume = format!("To let the operator continue instead: kubectl dtkv resume {name}");
         let advice = "The cluster stays paused. Repeat the command to continue the move.";
-        return Err(fault.then(advice).then(resume));
+        return Err(error.then(advice).then(resume));
     }
     let mut text = format!("group {}: replica moved from n{} to n{}", plan.group, plan.from, plan.to);
     if paused_here {
@@ -61,34 +61,38 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
 }
 
 /// The address of the node that gets the replica, if it accepts one.
-async fn target(store: &Store, objects: &Objects, plan: Move) -> Result<NodeAddress, Fault> {
+async fn target(store: &Store, objects: &Objects, plan: Move) -> Result<NodeAddress, CommandError> {
     let nodes = store.ask().nodes().await?;
     let name = names::node(objects.name(), plan.to);
     let Some(node) = nodes.into_iter().find(|node| node.address.node_id == plan.to) else {
-        return Err(Fault::refused(format!("the store does not know {name} yet; nothing was done")));
+        return Err(CommandError::refused(format!("the store does not know {name} yet; nothing was done")));
     };
     match &node.identity {
-        _ if node.tombstone => Err(Fault::refused(format!("{name} was removed for good; nothing was done"))),
-        Err(e) => Err(Fault::failed(format!("{name} does not answer: {}; nothing was done", e.message()))),
-        Ok(identity) if identity.draining => {
-            Err(Fault::refused(format!("{name} is draining and accepts no replicas; nothing was done"))
-                .then(format!("To allow replicas again: kubectl dtkv undrain {name}")))
+        _ if node.tombstone => {
+            Err(CommandError::refused(format!("{name} was removed for good; nothing was done")))
         }
+        Err(e) => {
+            Err(CommandError::failed(format!("{name} does not answer: {}; nothing was done", e.message())))
+        }
+        Ok(identity) if identity.draining => Err(CommandError::refused(format!(
+            "{name} is draining and accepts no replicas; nothing was done"
+        ))
+        .then(format!("To allow replicas again: kubectl dtkv undrain {name}"))),
         Ok(identity) if identity.disk_low => {
-            Err(Fault::refused(format!("the disk of {name} is nearly full; nothing was done")))
+            Err(CommandError::refused(format!("the disk of {name} is nearly full; nothing was done")))
         }
         Ok(_) => Ok(node.address),
     }
 }
 
 /// Pauses the cluster if the user allows it. Returns false if it was already paused.
-async fn pause(kubernetes: &Kubernetes, objects: &Objects, args: &MoveArgs) -> Result<bool, Fault> {
+async fn pause(kubernetes: &Kubernetes, objects: &Objects, args: &MoveArgs) -> Result<bool, CommandError> {
     let name = objects.name();
     if objects.cluster.spec.paused {
         return Ok(false);
     }
     if !args.pause {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "{name} must be paused while you move a replica, so that the operator does not interfere; nothing was done"
         ))
         .then(format!(
@@ -110,7 +114,7 @@ struct Mover {
 }
 
 impl Mover {
-    async fn run(&self) -> Result<(), Fault> {
+    async fn run(&self) -> Result<(), CommandError> {
         let (group, mut learning_since, mut waiting_since) = (self.plan.group, None, None);
         let mut steps = 0;
         while steps < STEPS_MAX {
@@ -119,7 +123,7 @@ impl Mover {
             match step {
                 Next::WaitForCommit => {
                     if waiting_since.get_or_insert_with(Instant::now).elapsed() > COMMIT_TIMEOUT {
-                        return Err(Fault::failed(format!(
+                        return Err(CommandError::failed(format!(
                             "the configuration of group {group} is not committed after {} s; check that a majority of \
                              its voters is running",
                             COMMIT_TIMEOUT.as_secs()
@@ -153,35 +157,36 @@ impl Mover {
             }
             steps += 1;
         }
-        Err(Fault::failed(format!(
+        Err(CommandError::failed(format!(
             "group {group} keeps changing; another command or an operator may be changing it"
         )))
     }
 
     /// Removes a learner that does not catch up.
-    async fn give_up(&self, config_index: u64, voters: Vec<u64>, mut learners: Vec<u64>) -> Fault {
+    async fn give_up(&self, config_index: u64, voters: Vec<u64>, mut learners: Vec<u64>) -> CommandError {
         let Move { group, to, .. } = self.plan;
-        let late = Fault::failed(format!("n{to} has not caught up after {} s", self.catch_up.as_secs()));
+        let late =
+            CommandError::failed(format!("n{to} has not caught up after {} s", self.catch_up.as_secs()));
         learners.retain(|node| *node != to);
         let removed = self.admin.change_membership(group, config_index, voters, learners).await;
         match removed {
             Ok(index) => match self.destroy(to, index).await {
                 Ok(()) => late.then("Its replica was removed again; the group is unchanged."),
-                Err(fault) => late.then(fault),
+                Err(error) => late.then(error),
             },
             Err(e) => late.then(format!("It is still a learner: {e}")),
         }
     }
 
     /// Removes a replica. Retries, because the node may learn of its removal later than the leader.
-    async fn destroy(&self, node: u64, config_index: u64) -> Result<(), Fault> {
+    async fn destroy(&self, node: u64, config_index: u64) -> Result<(), CommandError> {
         progress(format!("removing the replica on n{node}"));
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         loop {
             match self.admin.node(node).destroy_replica(self.plan.group, config_index).await {
                 Ok(_) => return Ok(()),
                 Err(e) if Instant::now() >= deadline => {
-                    return Err(Fault::from(e)
+                    return Err(CommandError::from(e)
                         .at(format!("n{node} is no longer a member, but still has its replica")));
                 }
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,

@@ -1,8 +1,8 @@
 //! `nodes`: shows the Kubernetes object, pod and process of each node.
 
 use crate::args::{Global, Scope};
+use crate::error::{CommandError, Exit};
 use crate::everywhere;
-use crate::fault::{Exit, Fault};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Report};
 use crate::status;
@@ -11,7 +11,7 @@ use dtkv_client::text::{age, size, table};
 use jiff::Timestamp;
 use serde::Serialize;
 
-pub async fn run(kubernetes: &Kubernetes, global: &Global, scope: &Scope) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, scope: &Scope) -> Result<Exit, CommandError> {
     if scope.all_namespaces {
         return everywhere::nodes(kubernetes, global).await;
     }

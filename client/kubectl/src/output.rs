@@ -1,6 +1,6 @@
 //! Prints answers as text or JSON.
 
-use crate::fault::Fault;
+use crate::error::CommandError;
 pub use dtkv_cli::report::{Layout, Report, render, write};
 use serde::Serialize;
 use serde_json::Value;
@@ -30,6 +30,6 @@ impl Report for Outcome {
 }
 
 /// Prints a report to standard output.
-pub fn print(report: &impl Report, layout: Layout) -> Result<(), Fault> {
+pub fn print(report: &impl Report, layout: Layout) -> Result<(), CommandError> {
     Ok(write(render(report, layout))?)
 }

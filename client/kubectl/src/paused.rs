@@ -1,7 +1,7 @@
 //! `pause` and `resume`: stop the operator from changing a cluster, and allow it again.
 
 use crate::args::Global;
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Outcome};
 use dtkv_crds::DtKvCluster;
@@ -18,7 +18,7 @@ pub async fn run(
     global: &Global,
     name: Option<&str>,
     paused: bool,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let cluster = kubernetes.cluster(name).await?;
     let was = cluster.spec.paused;
     let name = cluster.metadata.name.unwrap_or_default();
@@ -39,13 +39,13 @@ pub async fn run(
 }
 
 /// Writes `spec.paused`.
-pub async fn set(kubernetes: &Kubernetes, name: &str, paused: bool) -> Result<DtKvCluster, Fault> {
+pub async fn set(kubernetes: &Kubernetes, name: &str, paused: bool) -> Result<DtKvCluster, CommandError> {
     kubernetes.patch(name, &json!({ "spec": { "paused": paused } })).await
 }
 
 /// Waits until the operator has seen the current specification of the cluster. By then it has finished what
 /// it had begun before.
-pub async fn noticed(kubernetes: &Kubernetes, name: &str) -> Result<(), Fault> {
+pub async fn noticed(kubernetes: &Kubernetes, name: &str) -> Result<(), CommandError> {
     let deadline = Instant::now() + NOTICE_TIMEOUT;
     loop {
         let cluster = kubernetes.cluster(Some(name)).await?;
@@ -53,7 +53,7 @@ pub async fn noticed(kubernetes: &Kubernetes, name: &str) -> Result<(), Fault> {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            return Err(Fault::failed(format!(
+            return Err(CommandError::failed(format!(
                 "the operator has not noticed within {} s that {name} is paused",
                 NOTICE_TIMEOUT.as_secs()
             ))

@@ -3,7 +3,7 @@
 mod page;
 
 use crate::args::{ClusterOption, Global, Mode, NodeName, RebalanceCommand};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, MANAGER, cluster_of};
 use crate::output::{self, Outcome};
 use dtkv_crds::{
@@ -33,7 +33,11 @@ struct Wanted {
     wait: bool,
 }
 
-pub async fn run(kubernetes: &Kubernetes, global: &Global, command: RebalanceCommand) -> Result<Exit, Fault> {
+pub async fn run(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    command: RebalanceCommand,
+) -> Result<Exit, CommandError> {
     match command {
         RebalanceCommand::Create { name, cluster, mode, nodes, max_moves, yes, wait } => {
             let wanted = Wanted { name, cluster, mode, nodes, max_moves, yes, wait };
@@ -54,10 +58,10 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, command: RebalanceCom
     }
 }
 
-async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Result<Exit, Fault> {
+async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Result<Exit, CommandError> {
     let named: Vec<&NodeName> = wanted.nodes.iter().collect();
     let objects = kubernetes.objects(cluster_of(wanted.cluster.name.as_deref(), &named)).await?;
-    let nodes: Result<Vec<u64>, Fault> = named.iter().map(|node| objects.node_id(node)).collect();
+    let nodes: Result<Vec<u64>, CommandError> = named.iter().map(|node| objects.node_id(node)).collect();
     let nodes = nodes?;
     let needs_nodes = matches!(wanted.mode, Mode::AddNodes | Mode::RemoveNodes);
     if needs_nodes == nodes.is_empty() {
@@ -66,7 +70,7 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
         } else {
             "--nodes can only be used with add-nodes and remove-nodes"
         };
-        return Err(Fault::usage(format!("{advice}; nothing was done")));
+        return Err(CommandError::usage(format!("{advice}; nothing was done")));
     }
     let cluster = objects.name().to_owned();
     let metadata = match wanted.name {
@@ -97,7 +101,7 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
 }
 
 /// Waits until the operator has made a proposal, or failed to.
-async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, Fault> {
+async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, CommandError> {
     let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     loop {
         let object = get(kubernetes, name).await?;
@@ -107,7 +111,7 @@ async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, 
         }
         if Instant::now() >= deadline {
             let why = page::reason(&object).unwrap_or_else(|| "the operator has given no reason".to_owned());
-            return Err(Fault::failed(format!(
+            return Err(CommandError::failed(format!(
                 "{name} has no proposal after {} s: {why}",
                 PROPOSAL_TIMEOUT.as_secs()
             ))
@@ -117,13 +121,18 @@ async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, 
     }
 }
 
-async fn approve(kubernetes: &Kubernetes, global: &Global, name: &str, hash: &str) -> Result<Exit, Fault> {
+async fn approve(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    name: &str,
+    hash: &str,
+) -> Result<Exit, CommandError> {
     let object = get(kubernetes, name).await?;
     let proposal = approved(name, &object, hash)?;
     let text = format!("{name} is approved: {}", page::summary(&proposal));
     let written = kubernetes.patch(name, &json!({ "spec": { "approvedProposal": proposal.hash } })).await?;
     if let Some(current) = page::other_than(&noticed(kubernetes, name, written).await, &proposal.hash) {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "the proposal of {name} changed from {} to {current} while you approved it; nothing moves",
             proposal.hash
         ))
@@ -145,21 +154,25 @@ async fn noticed(kubernetes: &Kubernetes, name: &str, mut object: DtKvRebalance)
 }
 
 /// The current proposal, if it has this hash and can be approved.
-fn approved(name: &str, object: &DtKvRebalance, hash: &str) -> Result<Proposal, Fault> {
+fn approved(name: &str, object: &DtKvRebalance, hash: &str) -> Result<Proposal, CommandError> {
     let show = format!("To see the proposal: kubectl dtkv rebalance show {name}");
     if object.spec.stopped {
-        return Err(Fault::refused(format!("{name} was stopped, which cannot be undone"))
+        return Err(CommandError::refused(format!("{name} was stopped, which cannot be undone"))
             .then("Create another plan: kubectl dtkv rebalance create"));
     }
     let status = object.status.clone().unwrap_or_default();
     let Some(proposal) = status.proposal.filter(|proposal| !proposal.hash.is_empty()) else {
-        return Err(Fault::refused(format!("{name} has no proposal yet; nothing was approved")).then(show));
+        return Err(
+            CommandError::refused(format!("{name} has no proposal yet; nothing was approved")).then(show)
+        );
     };
     if hash.len() < HASH_CHARS_MIN && hash != proposal.hash {
-        return Err(Fault::usage(format!("use at least {HASH_CHARS_MIN} characters of the hash")).then(show));
+        return Err(
+            CommandError::usage(format!("use at least {HASH_CHARS_MIN} characters of the hash")).then(show)
+        );
     }
     if !proposal.hash.starts_with(hash) {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "the proposal of {name} is now {}, not {hash}; nothing was approved",
             proposal.hash
         ))
@@ -167,11 +180,14 @@ fn approved(name: &str, object: &DtKvRebalance, hash: &str) -> Result<Proposal, 
     }
     match status.phase {
         Some(RebalancePhase::ProposalReady) => Ok(proposal),
-        phase => Err(Fault::refused(format!("{name} cannot be approved: it is {}", page::phase_word(phase)))),
+        phase => Err(CommandError::refused(format!(
+            "{name} cannot be approved: it is {}",
+            page::phase_word(phase)
+        ))),
     }
 }
 
-async fn stop(kubernetes: &Kubernetes, global: &Global, name: &str) -> Result<Exit, Fault> {
+async fn stop(kubernetes: &Kubernetes, global: &Global, name: &str) -> Result<Exit, CommandError> {
     get(kubernetes, name).await?;
     let _: DtKvRebalance = kubernetes.patch(name, &json!({ "spec": { "stopped": true } })).await?;
     let text = format!("{name} stops after the moves that are already running");
@@ -179,11 +195,14 @@ async fn stop(kubernetes: &Kubernetes, global: &Global, name: &str) -> Result<Ex
     Ok(Exit::Done)
 }
 
-async fn get(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, Fault> {
+async fn get(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, CommandError> {
     let found = kubernetes.api::<DtKvRebalance>().get_opt(name).await?;
     found.ok_or_else(|| {
-        Fault::usage(format!("there is no DtKvRebalance {name} in the namespace {}", kubernetes.namespace))
-            .then("To list all: kubectl dtkv rebalance show")
+        CommandError::usage(format!(
+            "there is no DtKvRebalance {name} in the namespace {}",
+            kubernetes.namespace
+        ))
+        .then("To list all: kubectl dtkv rebalance show")
     })
 }
 

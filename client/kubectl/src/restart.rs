@@ -1,7 +1,7 @@
 //! `restart`: has the operator replace every pod of a cluster, one at a time.
 
 use crate::args::{Global, RestartArgs};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Outcome};
 use dtkv_client::text::count;
@@ -16,7 +16,7 @@ const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sets the annotation, and waits until all nodes have restarted if the user wants that.
-pub async fn run(kubernetes: &Kubernetes, global: &Global, args: RestartArgs) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, args: RestartArgs) -> Result<Exit, CommandError> {
     let cluster = kubernetes.cluster(args.cluster.name.as_deref()).await?;
     let name = cluster.metadata.name.clone().unwrap_or_default();
     check(&cluster, &name, args.wait)?;
@@ -46,9 +46,9 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: RestartArgs) ->
 }
 
 /// Refuses if the operator would not restart anything.
-fn check(cluster: &DtKvCluster, name: &str, wait: bool) -> Result<(), Fault> {
+fn check(cluster: &DtKvCluster, name: &str, wait: bool) -> Result<(), CommandError> {
     if cluster.spec.upgrade.strategy == UpgradeStrategy::OnDelete {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "the operator does not restart nodes of {name}: spec.upgrade.strategy is OnDelete"
         ))
         .then(format!("Delete the pods one at a time: kubectl delete pod {name}-1")));
@@ -56,11 +56,14 @@ fn check(cluster: &DtKvCluster, name: &str, wait: bool) -> Result<(), Fault> {
     let status = cluster.status.as_ref();
     let valid = status.and_then(|status| condition::get(&status.conditions, condition::VALID));
     if let Some(valid) = valid.filter(|valid| valid.status == "False") {
-        return Err(Fault::refused(format!("the specification of {name} is not valid: {}", valid.message))
-            .then("Correct it first: the operator restarts nothing until then."));
+        return Err(CommandError::refused(format!(
+            "the specification of {name} is not valid: {}",
+            valid.message
+        ))
+        .then("Correct it first: the operator restarts nothing until then."));
     }
     if cluster.spec.paused && wait {
-        return Err(Fault::refused(format!("{name} is paused, so nothing would restart"))
+        return Err(CommandError::refused(format!("{name} is paused, so nothing would restart"))
             .then(format!("Resume it first: kubectl dtkv resume {name}")));
     }
     Ok(())
@@ -77,7 +80,7 @@ async fn wait(
     name: &str,
     generation: Option<i64>,
     timeout: Duration,
-) -> Result<(), Fault> {
+) -> Result<(), CommandError> {
     let deadline = Instant::now() + timeout;
     let mut shown = None;
     loop {
@@ -93,9 +96,10 @@ async fn wait(
         }
         if Instant::now() >= deadline {
             let so_far = format!("{} of {}", done.unwrap_or(0), count(wanted, "node"));
-            return Err(Fault::failed(format!("{so_far} restarted within {} s", timeout.as_secs())).then(
-                format!("The operator continues. kubectl dtkv status {name} shows what it is waiting for."),
-            ));
+            return Err(CommandError::failed(format!("{so_far} restarted within {} s", timeout.as_secs()))
+                .then(format!(
+                    "The operator continues. kubectl dtkv status {name} shows what it is waiting for."
+                )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

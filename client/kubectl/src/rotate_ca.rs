@@ -1,7 +1,7 @@
 //! `rotate-ca`: has the operator replace the CA of a cluster.
 
 use crate::args::Global;
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Outcome};
 use dtkv_crds::{DtKvCluster, TlsMode, names};
@@ -9,11 +9,13 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::json;
 
-pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -> Result<Exit, CommandError> {
     let cluster = kubernetes.cluster(name).await?;
     let name = cluster.name_any();
     if let Some(advice) = instead(&cluster) {
-        return Err(Fault::usage(format!("{name} has no CA that the operator has created")).then(advice));
+        return Err(
+            CommandError::usage(format!("{name} has no CA that the operator has created")).then(advice)
+        );
     }
     let now = Timestamp::now().to_string();
     let change = json!({ "metadata": { "annotations": { names::ANNOTATION_ROTATE_CA: now } } });

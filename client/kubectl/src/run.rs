@@ -1,7 +1,7 @@
 //! Parses the command line, runs the command and returns its exit code.
 
 use crate::args::{Cli, Command, Global};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::{
     bundle, connect, console, drain, groups, moving, nodes, output, paused, rebalance, restart, rotate_ca,
@@ -11,13 +11,13 @@ use clap::{CommandFactory, Parser};
 
 pub fn main() -> Exit {
     let cli = Cli::parse();
-    run(cli).unwrap_or_else(|fault| {
-        eprintln!("kubectl dtkv: {fault}");
-        fault.exit
+    run(cli).unwrap_or_else(|error| {
+        eprintln!("kubectl dtkv: {error}");
+        error.exit
     })
 }
 
-fn run(cli: Cli) -> Result<Exit, Fault> {
+fn run(cli: Cli) -> Result<Exit, CommandError> {
     if let Command::Completions { shell } = cli.command {
         let mut script = Vec::new();
         clap_complete::generate(
@@ -39,7 +39,7 @@ fn run(cli: Cli) -> Result<Exit, Fault> {
     exit
 }
 
-async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) -> Result<Exit, Fault> {
+async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) -> Result<Exit, CommandError> {
     match command {
         Command::Status { scope, watch, every } => {
             status::run(kubernetes, global, &scope, watch.then_some(every)).await

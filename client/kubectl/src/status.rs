@@ -1,8 +1,8 @@
 //! `status`: shows the state of a cluster.
 
 use crate::args::{Global, Layout, Scope};
+use crate::error::{CommandError, Exit};
 use crate::everywhere;
-use crate::fault::{Exit, Fault};
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::nodes::nodes_table;
 use crate::output::{self, Report, render};
@@ -26,7 +26,7 @@ pub async fn read(
     kubernetes: &Kubernetes,
     global: &Global,
     name: Option<&str>,
-) -> Result<(Objects, Answers), Fault> {
+) -> Result<(Objects, Answers), CommandError> {
     let objects = kubernetes.objects(name).await?;
     let store = Store::open(kubernetes, &objects, global).await?;
     let answers = store.answers().await;
@@ -39,7 +39,7 @@ pub async fn run(
     global: &Global,
     scope: &Scope,
     watch: Option<Duration>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let Some(every) = watch else {
         let (page, is_healthy) = read_page(kubernetes, global, scope, false).await?;
         output::write(page)?;
@@ -48,9 +48,9 @@ pub async fn run(
     loop {
         let page = match read_page(kubernetes, global, scope, true).await {
             Ok((page, _)) => page,
-            // Failures may pass; other faults, such as an unknown name, do not.
-            Err(fault) if fault.exit == Exit::Failed => format!("{}\n{fault}\n", clock()),
-            Err(fault) => return Err(fault),
+            // A failure may be temporary; other errors, such as an unknown name, are not.
+            Err(error) if error.exit == Exit::Failed => format!("{}\n{error}\n", clock()),
+            Err(error) => return Err(error),
         };
         output::write(page)?;
         tokio::time::sleep(every).await;
@@ -63,7 +63,7 @@ async fn read_page(
     global: &Global,
     scope: &Scope,
     again: bool,
-) -> Result<(String, bool), Fault> {
+) -> Result<(String, bool), CommandError> {
     if scope.all_namespaces {
         let overview = everywhere::overview(kubernetes, global).await?;
         return Ok((page(&overview, global.output, again), overview.is_healthy()));

@@ -2,7 +2,7 @@
 
 use crate::args::Global;
 use crate::credentials;
-use crate::fault::Fault;
+use crate::error::CommandError;
 use crate::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_client::admin::{Admin, GroupView, NodeView};
@@ -39,19 +39,23 @@ pub struct Answers {
 pub type Tunnels = BTreeMap<u64, (String, Forward)>;
 
 /// Opens a port of this machine for each node that has a pod.
-pub async fn tunnels(kubernetes: &Kubernetes, objects: &Objects) -> Result<Tunnels, Fault> {
+pub async fn tunnels(kubernetes: &Kubernetes, objects: &Objects) -> Result<Tunnels, CommandError> {
     let opened = objects.pod_ids().into_iter().map(|id| async move {
         let pod = names::node(objects.name(), id);
         let forward = Forward::start(kubernetes.api(), pod, names::PORT_CLIENT).await?;
         let advertised = names::client_address(objects.name(), &kubernetes.namespace, id);
-        Ok::<_, Fault>((id, (advertised, forward)))
+        Ok::<_, CommandError>((id, (advertised, forward)))
     });
     Ok(try_join_all(opened).await?.into_iter().collect())
 }
 
 impl Store {
     /// Prepares a client. It connects when it is first used.
-    pub async fn open(kubernetes: &Kubernetes, objects: &Objects, global: &Global) -> Result<Store, Fault> {
+    pub async fn open(
+        kubernetes: &Kubernetes,
+        objects: &Objects,
+        global: &Global,
+    ) -> Result<Store, CommandError> {
         Store::open_as(kubernetes, objects, global, None).await
     }
 
@@ -61,12 +65,12 @@ impl Store {
         objects: &Objects,
         global: &Global,
         secret: Option<&str>,
-    ) -> Result<Store, Fault> {
+    ) -> Result<Store, CommandError> {
         let mut builder = Client::builder().connect_timeout(global.timeout).request_timeout(global.timeout);
         if let Some(files) = credentials::find(kubernetes, objects, secret).await? {
             let trust = names::trust(objects.name());
             let secret = secret.map(|name| format!(" and Secret {name}")).unwrap_or_default();
-            let unusable = |problem| Fault::failed(format!("ConfigMap {trust}{secret}: {problem}"));
+            let unusable = |problem| CommandError::failed(format!("ConfigMap {trust}{secret}: {problem}"));
             builder = builder.fixed_credentials(Credentials::new(files).map_err(unusable)?.into());
         }
         let status = objects.cluster.status.as_ref();

@@ -1,7 +1,7 @@
 //! `transfer`: transfers the leadership of a group.
 
 use crate::args::{Global, NodeName};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Outcome};
 use crate::store::Store;
@@ -15,13 +15,13 @@ pub async fn run(
     group: u32,
     to: &NodeName,
     cluster: Option<&str>,
-) -> Result<Exit, Fault> {
+) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(cluster_of(cluster, &[to])).await?;
     let id = objects.node_id(to)?;
     let store = Store::open(kubernetes, &objects, global).await?;
     let before = store.ask().group_status(group, true).await?;
     if !before.voters.contains(&id) {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "n{id} is not a voter of group {group}, whose voters are {}; nothing was done",
             nodes(&before.voters)
         )));
@@ -32,7 +32,7 @@ pub async fn run(
         admin.transfer_leader(group, Some(id)).await?;
         let after = store.ask().group_status(group, true).await?;
         if after.node_id != id {
-            return Err(Fault::failed(format!(
+            return Err(CommandError::failed(format!(
                 "n{id} led group {group}, but n{} leads it now in term {}",
                 after.node_id, after.term
             ))

@@ -5,7 +5,7 @@ mod delete;
 mod tests;
 
 use crate::args::{Global, VolumesArgs, VolumesCommand};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Report};
 use dtkv_client::text::{age, table};
@@ -19,7 +19,7 @@ use serde::Serialize;
 /// Selects the claims of all nodes, including those of deleted clusters.
 const SELECTOR: &str = "app.kubernetes.io/component=node,dtkv.dev/cluster";
 
-pub async fn run(kubernetes: &Kubernetes, global: &Global, args: VolumesArgs) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, args: VolumesArgs) -> Result<Exit, CommandError> {
     if let Some(VolumesCommand::Delete(args)) = args.command {
         return delete::run(kubernetes, global, args).await;
     }
@@ -67,7 +67,7 @@ struct Inventory {
 impl Inventory {
     /// Reads claims first, so that a cluster that is created meanwhile is seen and its claims count as in
     /// use.
-    async fn read(kubernetes: &Kubernetes, all_namespaces: bool) -> Result<Inventory, Fault> {
+    async fn read(kubernetes: &Kubernetes, all_namespaces: bool) -> Result<Inventory, CommandError> {
         let all = ListParams::default();
         let claims = kubernetes.api_of(all_namespaces).list(&all.clone().labels(SELECTOR)).await?.items;
         let (nodes, pods) = (kubernetes.api_of(all_namespaces), kubernetes.api_of(all_namespaces));

@@ -186,13 +186,13 @@ async fn run(mut command: Command) -> Result<Output> {
     Ok(Output { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) })
 }
 
-/// What it prints, as a table.
+/// The output of a command that succeeds.
 async fn said(managed: &Managed, arguments: &[&str]) -> Result<String> {
     let output = dtkv(managed, arguments).await?.success();
     output.with_context(|| arguments.join(" "))
 }
 
-/// What it prints with `-o json`.
+/// The output of a command with `-o json`.
 async fn json_of(managed: &Managed, arguments: &[&str]) -> Result<Value> {
     let said = said(managed, &[arguments, &["-o", "json"]].concat()).await?;
     let value = serde_json::from_str(&said).with_context(|| format!("{}: {said}", arguments.join(" ")))?;
@@ -205,7 +205,7 @@ async fn json_of(managed: &Managed, arguments: &[&str]) -> Result<Value> {
     Ok(value)
 }
 
-/// What it says when it ends with this exit code.
+/// Checks that the command exits with this code, and that its error contains these words.
 async fn refused(managed: &Managed, arguments: &[&str], code: i32, words: &[&str]) -> Result<()> {
     let output = dtkv(managed, arguments).await?;
     ensure!(output.code == Some(code), "{arguments:?}: {output:?}");

@@ -3,13 +3,13 @@
 mod intact;
 mod ready;
 
-use crate::decision::{Condition, GroupCounts, Operation, OperationKind, Problem, Truth};
+use crate::decision::{Condition, GroupCounts, Operation, OperationKind, ProblemKind, Truth};
 use crate::draft::{Draft, list, nodes};
 use crate::facts::Health;
 use crate::observed::NodeId;
 use crate::policy::RebalanceMode;
 
-/// Most characters of a message.
+/// Maximum length of a message, in characters.
 const MESSAGE_MAX: usize = 512;
 
 /// All of them, always in the same order.
@@ -47,7 +47,7 @@ fn is_silent(draft: &Draft) -> bool {
 
 fn available(draft: &Draft, counts: &GroupCounts) -> Condition {
     let says = |status, reason, message: String| condition("Available", status, reason, message);
-    if draft.problems.contains_key(&Problem::AllVolumesLost) {
+    if draft.problems.contains_key(&ProblemKind::AllVolumesLost) {
         return says(Truth::False, "AllVolumesLost", "every node has lost its volume".into());
     }
     if !draft.cluster().identity.bootstrapped {
@@ -79,7 +79,7 @@ fn available(draft: &Draft, counts: &GroupCounts) -> Condition {
 
 fn progressing(draft: &Draft, operation: Option<&Operation>) -> Condition {
     let says = |status, reason, message: String| condition("Progressing", status, reason, message);
-    if let Some(why) = draft.problems.get(&Problem::RolloutStalled) {
+    if let Some(why) = draft.problems.get(&ProblemKind::RolloutStalled) {
         return says(Truth::False, "RolloutStalled", why.clone());
     }
     match operation {
@@ -100,9 +100,9 @@ fn describe(operation: &Operation) -> String {
 
 fn degraded(draft: &Draft, counts: &GroupCounts) -> Condition {
     let says = |status, reason, message: String| condition("Degraded", status, reason, message);
-    let problem = |problem: Problem| draft.problems.get(&problem).cloned();
+    let problem = |problem: ProblemKind| draft.problems.get(&problem).cloned();
     let down: Vec<NodeId> = draft.facts.down().collect();
-    if let Some(conflict) = problem(Problem::ConflictingIdentities) {
+    if let Some(conflict) = problem(ProblemKind::ConflictingIdentities) {
         return says(Truth::True, "ConflictingIdentities", conflict);
     }
     if draft.cluster().identity.bootstrapped && is_silent(draft) {
@@ -113,16 +113,16 @@ fn degraded(draft: &Draft, counts: &GroupCounts) -> Condition {
     }
     let sick = counts.under_replicated + counts.without_quorum;
     let first = [
-        ("NodesNeverServed", problem(Problem::NodesNeverServed)),
-        ("ReplacementHeld", problem(Problem::ReplacementHeld)),
-        ("DrainStalled", problem(Problem::DrainStalled)),
+        ("NodesNeverServed", problem(ProblemKind::NodesNeverServed)),
+        ("ReplacementHeld", problem(ProblemKind::ReplacementHeld)),
+        ("DrainStalled", problem(ProblemKind::DrainStalled)),
         (
             "GroupsUnderReplicated",
             (sick > 0).then(|| format!("groups {} have unhealthy replicas", list(&counts.unhealthy))),
         ),
         ("NodeDown", (!down.is_empty()).then(|| format!("{} down", nodes(down)))),
-        ("RolloutStalled", problem(Problem::RolloutStalled)),
-        ("VolumeResizeFailed", problem(Problem::VolumeCannotGrow)),
+        ("RolloutStalled", problem(ProblemKind::RolloutStalled)),
+        ("VolumeResizeFailed", problem(ProblemKind::VolumeCannotGrow)),
     ];
     let found = first.into_iter().find_map(|(reason, message)| message.map(|message| (reason, message)));
     match found {
@@ -159,7 +159,7 @@ fn balanced(draft: &Draft, operation: Option<&Operation>) -> Condition {
 
 fn placement(draft: &Draft, counts: &GroupCounts) -> Condition {
     let says = |status, reason, message: String| condition("PlacementSatisfied", status, reason, message);
-    if let Some(why) = draft.problems.get(&Problem::CannotPlaceGroups) {
+    if let Some(why) = draft.problems.get(&ProblemKind::CannotPlaceGroups) {
         return says(Truth::False, "CannotPlaceGroups", why.clone());
     }
     if !draft.facts.all_confirmed() {
@@ -172,7 +172,7 @@ fn placement(draft: &Draft, counts: &GroupCounts) -> Condition {
 }
 
 fn scale_in_blocked(draft: &Draft) -> Condition {
-    match draft.problems.get(&Problem::ScaleInBlocked) {
+    match draft.problems.get(&ProblemKind::ScaleInBlocked) {
         Some(why) => condition("ScaleInBlocked", Truth::True, "Infeasible", why.clone()),
         None => condition("ScaleInBlocked", Truth::False, "NotBlocked", ""),
     }
@@ -180,7 +180,7 @@ fn scale_in_blocked(draft: &Draft) -> Condition {
 
 fn bootstrapped(draft: &Draft) -> Condition {
     let says = |status, reason, message: String| condition("Bootstrapped", status, reason, message);
-    match draft.problems.get(&Problem::ConflictingIdentities) {
+    match draft.problems.get(&ProblemKind::ConflictingIdentities) {
         Some(conflict) => says(Truth::False, "ConflictingIdentities", conflict.clone()),
         None if draft.cluster().identity.bootstrapped => says(Truth::True, "Done", String::new()),
         None => says(Truth::False, "Bootstrapping", "the groups have not been created yet".into()),

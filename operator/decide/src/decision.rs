@@ -43,14 +43,14 @@ pub struct Operation {
     pub step: String,
     /// What has to happen before the next step; empty if it does not wait.
     pub waiting_for: String,
-    /// Since when `step` and `waiting_for` have not changed.
+    /// When `step` or `waiting_for` last changed.
     pub since: Seconds,
 }
 
 /// The kinds of operations that the status shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperationKind {
-    /// Nothing is changed: the cluster is paused, a group has no confirmed leader, or a person is needed.
+    /// Nothing is changed: the cluster is paused, a group has no confirmed leader, or the user has to act.
     Frozen,
     /// The cluster is being created.
     Bootstrap,
@@ -99,9 +99,9 @@ impl OperationKind {
     }
 }
 
-/// What only a person can resolve.
+/// A kind of problem that only the user can resolve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Problem {
+pub enum ProblemKind {
     /// No node has its volume any more.
     AllVolumesLost,
     /// Groups cannot be placed on the existing nodes.
@@ -122,19 +122,19 @@ pub enum Problem {
     VolumeCannotGrow,
 }
 
-impl Problem {
+impl ProblemKind {
     /// The reason of its event.
     pub fn reason(self) -> &'static str {
         match self {
-            Problem::AllVolumesLost => "AllVolumesLost",
-            Problem::CannotPlaceGroups => "CannotPlaceGroups",
-            Problem::ConflictingIdentities => "ConflictingIdentities",
-            Problem::DrainStalled => "DrainStalled",
-            Problem::NodesNeverServed => "NodesNeverServed",
-            Problem::ReplacementHeld => "ReplacementHeld",
-            Problem::RolloutStalled => "RolloutStalled",
-            Problem::ScaleInBlocked => "ScaleInBlocked",
-            Problem::VolumeCannotGrow => "VolumeCannotGrow",
+            ProblemKind::AllVolumesLost => "AllVolumesLost",
+            ProblemKind::CannotPlaceGroups => "CannotPlaceGroups",
+            ProblemKind::ConflictingIdentities => "ConflictingIdentities",
+            ProblemKind::DrainStalled => "DrainStalled",
+            ProblemKind::NodesNeverServed => "NodesNeverServed",
+            ProblemKind::ReplacementHeld => "ReplacementHeld",
+            ProblemKind::RolloutStalled => "RolloutStalled",
+            ProblemKind::ScaleInBlocked => "ScaleInBlocked",
+            ProblemKind::VolumeCannotGrow => "VolumeCannotGrow",
         }
     }
 }

@@ -1,6 +1,6 @@
-//! A decision while the operations make it.
+//! A decision under construction: the operations add their steps to it.
 
-use crate::decision::{Event, Operation, OperationKind, Problem};
+use crate::decision::{Event, Operation, OperationKind, ProblemKind};
 use crate::facts::Facts;
 use crate::invariant::{self, Violation};
 use crate::memory::Memory;
@@ -23,8 +23,8 @@ pub struct Draft<'a> {
     pub refused: Vec<(Step, Violation)>,
     /// For the users of the cluster.
     pub events: Vec<Event>,
-    /// Problems that only a person can resolve, for the conditions.
-    pub problems: BTreeMap<Problem, String>,
+    /// Problems that only the user can resolve, for the conditions.
+    pub problems: BTreeMap<ProblemKind, String>,
     /// Moves that would balance the replicas, if that was computed.
     pub unbalanced: Option<u32>,
     /// New status of the rebalance objects.
@@ -86,8 +86,8 @@ impl<'a> Draft<'a> {
     pub fn record(&mut self, outcome: Outcome, holds: bool) {
         match outcome {
             Outcome::Idle => {}
-            // Of several operations that need a person for the same reason, the last one is named.
-            Outcome::Stuck(problem, text) => {
+            // Of several operations that need the user for the same reason, the last one is named.
+            Outcome::NeedsUser(problem, text) => {
                 self.warn(problem.reason(), text.clone());
                 self.problems.insert(problem, text);
             }
@@ -118,7 +118,7 @@ impl<'a> Draft<'a> {
         is_rested && !facts.is_faulty() && facts.ghosts.is_empty()
     }
 
-    /// Adds an event that is no warning.
+    /// Adds an event of type `Normal`.
     pub fn announce(&mut self, reason: &'static str, note: impl Into<String>) {
         self.events.push(Event { reason, note: note.into(), warning: false });
     }
@@ -128,8 +128,8 @@ impl<'a> Draft<'a> {
         self.events.push(Event { reason, note: note.into(), warning: true });
     }
 
-    /// Adds a warning that conditions repeat. Of several about the same problem they show the first.
-    pub fn raise(&mut self, problem: Problem, text: String) {
+    /// Adds a warning that also appears in the conditions. They show the first warning of each kind.
+    pub fn raise(&mut self, problem: ProblemKind, text: String) {
         self.warn(problem.reason(), text.clone());
         self.problems.entry(problem).or_insert(text);
     }
@@ -139,7 +139,7 @@ impl<'a> Draft<'a> {
         self.facts.board(&self.memory)
     }
 
-    /// The first activity, with the time since when it has been at the same point.
+    /// The first activity, and when it last made progress.
     pub fn operation(&mut self) -> Option<Operation> {
         let Some(Activity { kind, step, waiting_for }) = self.activity.take() else {
             self.memory.waiting = None;
@@ -154,7 +154,7 @@ impl<'a> Draft<'a> {
         Some(Operation { kind, step, waiting_for, since })
     }
 
-    /// Since when the last reconcile's operation has been at the same point, if it is of this kind.
+    /// When the last reconcile's operation last made progress, if it is of this kind.
     pub fn waiting_since(&self, kind: OperationKind) -> u64 {
         let same = |point: &&(String, u64)| point.0.starts_with(&format!("{kind:?}/"));
         self.memory.waiting.as_ref().filter(same).map_or(self.cluster().now, |point| point.1)

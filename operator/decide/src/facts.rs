@@ -19,7 +19,7 @@ pub struct Facts<'a> {
     pub nodes: BTreeMap<NodeId, NodeFacts>,
     /// Groups that exist.
     pub groups: BTreeMap<GroupId, GroupFacts<'a>>,
-    /// Members of groups that are no nodes of the cluster any more.
+    /// Group members that are no longer nodes of the cluster.
     pub ghosts: BTreeSet<NodeId>,
     /// Input of the planner, with the current voters.
     pub picture: Picture,

@@ -11,21 +11,21 @@ pub struct Memory {
     pub moves: BTreeMap<GroupId, MoveNote>,
     /// Nodes that a group failed to move to, and until when they are not tried again.
     pub back_off: BTreeMap<(GroupId, NodeId), Seconds>,
-    /// Since when a node is down.
+    /// When each node went down.
     pub down_since: BTreeMap<NodeId, Seconds>,
-    /// When a node was last asked to lead nothing.
+    /// When each node was last asked to hand over its leaderships.
     pub evictions: BTreeMap<NodeId, Seconds>,
-    /// Since when a node is to lead nothing.
+    /// When the eviction of each node's leaders began.
     pub evicting_since: BTreeMap<NodeId, Seconds>,
-    /// The number of replicas on a draining node, and since when it is the same.
+    /// The number of replicas on a draining node, and when it last changed.
     pub drains: BTreeMap<NodeId, (u32, Seconds)>,
-    /// The current operation with its step, and since when they are the same.
+    /// The current operation with its step, and when they last changed.
     pub waiting: Option<(String, Seconds)>,
     /// When a node or group was last unhealthy.
     pub last_fault: Option<Seconds>,
     /// How often the operator tried to record a node's zone, and when it last did.
     pub zones: BTreeMap<NodeId, (u32, Seconds)>,
-    /// Since when an empty node has a volume in a zone where its pod cannot run.
+    /// When each empty node got a volume in a zone where its pod cannot run.
     pub stranded: BTreeMap<NodeId, Seconds>,
     /// Zones that were tried for empty nodes whose pods find no machine.
     pub unplaced: BTreeMap<NodeId, Tries>,

@@ -24,7 +24,7 @@ pub const CAUGHT_UP_ENTRIES: u64 = 1_000;
 /// twice a second, which also counts for parked groups.
 pub const CONTACT_MS: u64 = 5_000;
 
-/// After so many nodes in a row that were created and removed without ever having served, no more are created.
+/// After this many consecutive nodes that were created and removed without ever having served, no more are created.
 pub const FAILED_NODES_MAX: usize = 3;
 
 /// One cluster.
@@ -46,8 +46,8 @@ pub struct Cluster {
     pub groups: BTreeMap<GroupId, Group>,
     /// Zones in which the cluster may have nodes; empty when machines have no zones.
     pub zones: BTreeSet<String>,
-    /// What else Kubernetes says of the places of nodes.
-    pub ground: Ground,
+    /// Other facts that decide where new nodes can run.
+    pub scheduling: Scheduling,
     /// The rebalance objects of this cluster, by name.
     pub rebalances: BTreeMap<String, Rebalance>,
     /// Notes of this operator's earlier reconciles. Losing them costs time, never safety.
@@ -58,7 +58,7 @@ pub struct Cluster {
 
 /// Facts about machines and storage, apart from the zones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ground {
+pub struct Scheduling {
     /// The operator's role does not permit it to read machines, so zones are not known.
     pub are_machines_forbidden: bool,
     /// New volumes are bound before their pods are scheduled, in a zone that the storage driver chooses.
@@ -99,7 +99,7 @@ pub struct LayoutRecord {
     pub rule: ZoneRule,
     /// The nodes that take them, with their zones and loads at that time.
     pub nodes: Vec<LayoutNode>,
-    /// Of the resulting layout. If a later result differs, nothing is created.
+    /// Hash of the resulting layout. If a later result differs, nothing is created.
     pub hash: String,
 }
 
@@ -119,7 +119,7 @@ pub struct LayoutNode {
 /// One store node, as far as it exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Node {
-    /// The `DtKvNode` object, whose spec says what is to happen with the node.
+    /// The `DtKvNode` object, whose spec holds the desired state of the node.
     pub object: Option<NodeObject>,
     /// Its pod.
     pub pod: Option<Pod>,
@@ -168,13 +168,13 @@ pub struct Recorded {
 pub struct Pod {
     /// Guard of every deletion.
     pub uid: String,
-    /// Names the template that it was made of.
+    /// Identifies the template that it was created from.
     pub revision: String,
     /// When it was created.
     pub created: Seconds,
     /// Since when it is ready.
     pub ready_since: Option<Seconds>,
-    /// Since when it is not ready, unless it is.
+    /// When it became unready; `None` while it is ready.
     pub unready_since: Option<Seconds>,
     /// Whether its process runs.
     pub process: Process,
@@ -190,7 +190,7 @@ pub struct Pod {
     pub zone: Option<String>,
     /// The only zone that it may run in.
     pub pinned_to: Option<String>,
-    /// Since when it waits for a machine. `None` for a pod that has one.
+    /// When it began to wait for a machine. `None` for a pod that has one.
     pub unplaced_since: Option<Seconds>,
 }
 
@@ -294,7 +294,7 @@ pub struct Store {
     pub memory_free: Option<u64>,
     /// Its memory is nearly full, so it refuses writes that need more.
     pub memory_low: bool,
-    /// States of replicas that it has replaced, and keeps until a person removes them.
+    /// States of replicas that it has replaced, and keeps until the user removes them.
     pub states_set_aside: u32,
     /// Other nodes whose addresses it knows.
     pub knows: BTreeSet<NodeId>,
@@ -404,12 +404,12 @@ pub struct Replica {
     pub bytes: u64,
 }
 
-/// What a check of a replica's state has found.
+/// The result of a check of a replica's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Doubt {
     /// It is wrong, for this reason. The replica votes, and copies the state of another by itself.
     Damaged(String),
-    /// The replicas differ, and only a person can say which one is right.
+    /// The replicas differ, and only the user can decide which one is right.
     Disputed,
 }
 

@@ -8,7 +8,7 @@ pub enum Mistake {
     RemovedWithoutProof,
     /// Node ids are reused.
     IdsReused,
-    /// A node restarts without a look at the other nodes and groups.
+    /// A node restarts regardless of the other nodes and groups.
     RestartedRegardless,
     /// The layout of new groups begins with the first group again.
     GroupsLaidOutAnew,
@@ -26,7 +26,7 @@ pub enum Mistake {
     JointChangeLeft,
     /// A node whose zone is unknown counts as one without a zone.
     PlacesGuessed,
-    /// Nodes are created however many have failed.
+    /// Nodes are created no matter how many have failed.
     FailuresIgnored,
     /// Nodes get a zone before their volume is bound, and keep it.
     VolumesIgnored,

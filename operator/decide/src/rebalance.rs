@@ -1,4 +1,4 @@
-//! Rebalance objects: plans that a person reviews and approves by their hash.
+//! Rebalance objects: plans that a user reviews and approves by their hash.
 
 use crate::observed::{GroupId, NodeId, Seconds};
 
@@ -49,7 +49,7 @@ pub enum Phase {
     ProposalReady,
     /// It is being carried out.
     Running,
-    /// It was stopped by a person.
+    /// The user has stopped it.
     Stopped,
     /// Nothing is left to move.
     Completed,
@@ -58,7 +58,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Whether nothing will follow any more.
+    /// Whether the rebalance has ended.
     pub fn is_final(self) -> bool {
         matches!(self, Phase::Stopped | Phase::Completed | Phase::Failed)
     }

@@ -44,7 +44,7 @@ pub struct Executor<'a> {
 
 /// The result of the steps.
 #[derive(Debug, Default)]
-pub struct Outcome {
+pub struct StepResults {
     /// Number of successful steps.
     pub done: usize,
     /// Failed steps.
@@ -74,8 +74,8 @@ impl<'a> Executor<'a> {
 
     /// Carries out the steps in order. After a failure, the remaining steps for the same subject are skipped; after a
     /// failure for the cluster, all of them. `cluster` is updated with every write.
-    pub async fn run(&self, steps: &[Step], cluster: &mut DtKvCluster) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub async fn run(&self, steps: &[Step], cluster: &mut DtKvCluster) -> StepResults {
+        let mut outcome = StepResults::default();
         for batch in batches(steps) {
             if let [step] = batch
                 && step.subject() == Subject::Cluster
@@ -89,15 +89,15 @@ impl<'a> Executor<'a> {
             let cluster = &*cluster;
             let chains: Vec<_> =
                 by_subject(batch).into_iter().map(|chain| self.chain(chain, cluster)).collect();
-            let done: Vec<Outcome> = stream::iter(chains).buffer_unordered(AT_ONCE).collect().await;
+            let done: Vec<StepResults> = stream::iter(chains).buffer_unordered(AT_ONCE).collect().await;
             done.into_iter().for_each(|chain| outcome.add(chain));
         }
         outcome
     }
 
     /// Carries out the steps for one subject.
-    async fn chain(&self, steps: Vec<&Step>, cluster: &DtKvCluster) -> Outcome {
-        let mut outcome = Outcome::default();
+    async fn chain(&self, steps: Vec<&Step>, cluster: &DtKvCluster) -> StepResults {
+        let mut outcome = StepResults::default();
         for step in steps {
             let answer = self.one(step, &mut cluster.clone()).await;
             if !outcome.take(step, answer) {
@@ -314,7 +314,7 @@ fn once(what: &str, known: Option<String>, new: Option<&str>) -> Result<Option<S
     }
 }
 
-impl Outcome {
+impl StepResults {
     /// Adds the result of a step. Returns whether to continue with the same subject.
     fn take(&mut self, step: &Step, answer: Result<(), Failure>) -> bool {
         match answer {
@@ -324,7 +324,7 @@ impl Outcome {
         self.failures.is_empty() || self.failures.last().is_none_or(|(last, _)| last != step)
     }
 
-    fn add(&mut self, other: Outcome) {
+    fn add(&mut self, other: StepResults) {
         self.done += other.done;
         self.failures.extend(other.failures);
     }
@@ -377,7 +377,7 @@ mod tests {
     #[test]
     fn a_failure_ends_its_chain() {
         let step = Step::CreatePod { node: 1 };
-        let mut outcome = Outcome::default();
+        let mut outcome = StepResults::default();
         assert!(outcome.take(&step, Ok(())));
         assert!(!outcome.take(&step, Err(Failure::Outdated("x".to_owned()))));
         assert_eq!((outcome.done, outcome.failures.len()), (1, 1));

@@ -11,7 +11,7 @@ mod services;
 pub use publish::publish;
 
 use super::objects::Objects;
-use super::problems::api_server::{Asked, Refusals};
+use super::problems::api_server::{ApiRequest, Refusals};
 use crate::api::Namespaced;
 use crate::machines::Machines;
 use address::Addresses;
@@ -63,7 +63,7 @@ impl External {
 pub async fn keep(api: &Namespaced, machines: &Machines, objects: &mut Objects, refusals: &mut Refusals) {
     let Some(wanted) = objects.cluster.spec.external.clone() else {
         if objects.external.is_there
-            && refusals.attempt(Asked::External, services::remove(api, objects)).await.is_ok()
+            && refusals.attempt(ApiRequest::External, services::remove(api, objects)).await.is_ok()
         {
             objects.external = External::default();
         }
@@ -75,7 +75,7 @@ pub async fn keep(api: &Namespaced, machines: &Machines, objects: &mut Objects, 
         found = Some(services);
         refused.map_or(Ok(()), Err)
     };
-    let outcome = refusals.attempt(Asked::External, ensured).await;
+    let outcome = refusals.attempt(ApiRequest::External, ensured).await;
     let addresses = Addresses { wanted: &wanted, objects, machine: &|name| machines.address(name) };
     let mut external = match &found {
         Some(found) => addresses.find(found),
@@ -87,7 +87,7 @@ pub async fn keep(api: &Namespaced, machines: &Machines, objects: &mut Objects, 
 
 /// Reports `spec.external` if the version is too old for it. If the image has its own tag, `spec.version` does not
 /// decide what runs, so it is not checked.
-pub fn faults(cluster: &DtKvCluster, repository: &str) -> Vec<String> {
+pub fn spec_errors(cluster: &DtKvCluster, repository: &str) -> Vec<String> {
     let version = &cluster.spec.version;
     let is_tag = cluster.spec.image(repository).ends_with(&format!(":{version}"));
     let mut parts = version.split('.').map(|part| part.parse::<u64>().ok());

@@ -35,7 +35,7 @@ pub async fn observe(
     context.stores.retain(objects.uid(), |node| addresses.contains_key(&node));
     let answers = ask(&context.stores, objects.uid(), &addresses, confirm).await;
     let volumes = volume::volumes(context, objects).await;
-    let (zones, ground) = schedulable_zones::survey(context, objects, &policy, &volumes).await;
+    let (zones, scheduling) = schedulable_zones::survey(context, objects, &policy, &volumes).await;
     let identity = identity::recorded(&objects.cluster);
     Cluster {
         name: objects.cluster.name_any(),
@@ -45,7 +45,7 @@ pub async fn observe(
         epoch: remembered.epoch.unwrap_or_default(),
         nodes: nodes(objects, volumes, answers.stores, &context.machines),
         zones,
-        ground,
+        scheduling,
         rebalances: objects
             .rebalances
             .iter()

@@ -1,5 +1,6 @@
-//! Problems that the decisions do not know: refusals of the API server, volumes that do not grow, pods that do not run.
-//! They are reported in the condition `Degraded` and as events.
+//! Problems that the decisions do not know: requests that the API server refuses (`api_server`), pods that do not run
+//! (`pod`, collected by `nodes`) and volumes that do not grow. This file adds them to the conditions of a finished
+//! decision, so that decisions stay pure.
 
 pub mod api_server;
 pub mod nodes;
@@ -7,32 +8,42 @@ pub mod pod;
 
 use super::apply::volume_requests::capacity;
 use super::objects::Objects;
-use api_server::{Asked, Refusals};
+use api_server::{ApiRequest, Refusals};
 use dtkv_crds::condition;
 use dtkv_operator_decide::decision::{Condition, Decision, Operation, OperationKind, Truth};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use nodes::Stuck;
+use nodes::NodeProblems;
 
-/// One problem.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hindrance {
-    /// Reason for conditions and events, as one word.
+/// A problem, as conditions and events report it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    /// Reason as one word, the same as in Kubernetes if possible.
     pub reason: &'static str,
-    /// Explanation for users.
+    /// Explanation for users, in one line.
     pub message: String,
 }
 
+impl Problem {
+    fn new(reason: &'static str, message: impl Into<String>) -> Problem {
+        Problem { reason, message: message.into() }
+    }
+}
+
 /// All problems of a cluster; `volume_bytes` is the specified size of volumes.
-pub fn all(objects: &Objects, refusals: &Refusals, stuck: &Stuck, volume_bytes: u64) -> Vec<Hindrance> {
-    let refused = refusals.lasting().map(|message| Hindrance { reason: "Refused", message });
+pub fn all(
+    objects: &Objects,
+    refusals: &Refusals,
+    of_nodes: &NodeProblems,
+    volume_bytes: u64,
+) -> Vec<Problem> {
+    let refused = refusals.lasting().map(|message| Problem { reason: "Refused", message });
     let small = objects.volumes.iter().filter_map(|(node, claim)| {
         // The error does not matter once the volume has the specified size.
         let why = resize_error(claim).filter(|_| capacity(claim).is_none_or(|has| has < volume_bytes))?;
         let message = format!("the volume of node {node} does not grow: {why}");
-        Some(Hindrance { reason: "VolumeResizeFailed", message })
+        Some(Problem { reason: "VolumeResizeFailed", message })
     });
-    let stuck = stuck.lasting().map(|trouble| Hindrance { reason: trouble.reason, message: trouble.message });
-    refused.chain(small).chain(stuck).collect()
+    refused.chain(small).chain(of_nodes.lasting()).collect()
 }
 
 /// The storage driver's error for a volume that it could not expand.
@@ -44,9 +55,9 @@ pub(super) fn resize_error(claim: &PersistentVolumeClaim) -> Option<String> {
 }
 
 /// Adds the problems to the condition `Degraded`.
-pub fn degrade(decision: &mut Decision, hindrances: &[Hindrance]) {
-    let Some(first) = hindrances.first() else { return };
-    let messages: Vec<&str> = hindrances.iter().map(|hindrance| hindrance.message.as_str()).collect();
+pub fn degrade(decision: &mut Decision, problems: &[Problem]) {
+    let Some(first) = problems.first() else { return };
+    let messages: Vec<&str> = problems.iter().map(|problem| problem.message.as_str()).collect();
     let said = messages.join("; ");
     for degraded in of_kind(decision, condition::DEGRADED) {
         if degraded.status == Truth::True {
@@ -60,8 +71,8 @@ pub fn degrade(decision: &mut Decision, hindrances: &[Hindrance]) {
 
 /// Adds the problems of pods to the operation that waits for them and to the condition `Ready`; only to the latter
 /// while the cluster is paused.
-pub fn explain(decision: &mut Decision, stuck: &Stuck, is_paused: bool) {
-    let Some(text) = stuck.text() else { return };
+pub fn explain(decision: &mut Decision, of_nodes: &NodeProblems, is_paused: bool) {
+    let Some(text) = of_nodes.text() else { return };
     let waits = |operation: &&mut Operation| !operation.waiting_for.is_empty() && !is_paused;
     let waiting = decision.operation.as_mut().filter(waits);
     if let Some(operation) = waiting {
@@ -75,11 +86,11 @@ pub fn explain(decision: &mut Decision, stuck: &Stuck, is_paused: bool) {
     }
 }
 
-/// Sets `Ready` to false while the specification is invalid (`fault`) or the API server refuses services and
+/// Sets `Ready` to false while the specification is invalid (`spec_error`) or the API server refuses services and
 /// configuration. If the cluster is not ready for another reason, these come first in the message.
-pub fn hold_ready(decision: &mut Decision, refusals: &Refusals, fault: Option<&str>) {
-    let refused = refusals.lasting_of(&Asked::Objects).map(|why| ("Refused", why));
-    let invalid = fault.map(|fault| ("InvalidSpecification", fault.to_owned()));
+pub fn hold_ready(decision: &mut Decision, refusals: &Refusals, spec_error: Option<&str>) {
+    let refused = refusals.lasting_of(&ApiRequest::Objects).map(|why| ("Refused", why));
+    let invalid = spec_error.map(|spec_error| ("InvalidSpecification", spec_error.to_owned()));
     for ready in of_kind(decision, condition::READY) {
         if ready.status == Truth::True {
             if let Some((reason, message)) = invalid.clone().or(refused.clone()) {
@@ -90,7 +101,7 @@ pub fn hold_ready(decision: &mut Decision, refusals: &Refusals, fault: Option<&s
         if let Some((reason, _)) = invalid.as_ref().filter(|_| ready.status == Truth::False) {
             ready.reason = reason;
         }
-        let all = fault.map(str::to_owned).into_iter().chain(refusals.lasting());
+        let all = spec_error.map(str::to_owned).into_iter().chain(refusals.lasting());
         ready.message = all.chain([ready.message.clone()]).collect::<Vec<_>>().join("; ");
     }
 }
@@ -127,7 +138,7 @@ mod tests {
 
     #[test]
     fn problems_are_added_to_existing_ones() {
-        let quota = Hindrance { reason: "Refused", message: "exceeded quota".to_owned() };
+        let quota = Problem { reason: "Refused", message: "exceeded quota".to_owned() };
         for (status, reason, message) in [
             (Truth::True, "NodeDown", "node 1 away; exceeded quota"),
             (Truth::False, "Refused", "exceeded quota"),

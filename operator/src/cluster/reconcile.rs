@@ -8,10 +8,10 @@ mod tests;
 
 use super::apply::{self, volume_requests};
 use super::build::Blueprint;
-use super::execute::{Executor, Outcome};
+use super::execute::{Executor, StepResults};
 use super::objects::Objects;
 use super::observe::observe;
-use super::problems::api_server::{Asked, Refusals};
+use super::problems::api_server::{ApiRequest, Refusals};
 use super::security::report::Report;
 use super::security::{self, Security};
 use super::specification::{Wanted, wanted};
@@ -82,7 +82,7 @@ pub fn after_failure(object: Arc<Guarded>, failure: &Failure, context: Arc<Conte
 }
 
 /// The observed state of a cluster, and the decision for it.
-struct Picture {
+struct Assessment {
     objects: Objects,
     wanted: Wanted,
     observed: Cluster,
@@ -113,7 +113,7 @@ impl Reconcile<'_> {
         }
         self.context.attend(&live.uid().unwrap_or_default(), self.namespace, self.name);
         match self.look(live.clone()).await {
-            Ok(picture) => self.act(picture).await,
+            Ok(assessment) => self.act(assessment).await,
             Err(failure) => {
                 self.unseen(&live, &failure).await;
                 Err(failure)
@@ -127,7 +127,7 @@ impl Reconcile<'_> {
     }
 
     /// Applies the objects that do not depend on the store, observes the cluster, and decides.
-    async fn look(&self, live: DtKvCluster) -> Result<Picture, Failure> {
+    async fn look(&self, live: DtKvCluster) -> Result<Assessment, Failure> {
         let mut wanted = wanted(&self.api, live, self.context).await?;
         let mut objects = Objects::read(&self.api, wanted.cluster.clone()).await?;
         self.check_owners(&objects)?;
@@ -146,9 +146,9 @@ impl Reconcile<'_> {
                 let machines = &self.context.machines;
                 apply::optional::keep(&self.api, &blueprint, machines, &mut objects, &mut refusals).await;
                 let lower = volume_requests::lower(&self.api, &mut objects, policy.volume_bytes);
-                let _ = refusals.attempt(Asked::LowerRequests, lower).await;
+                let _ = refusals.attempt(ApiRequest::LowerRequests, lower).await;
                 let applied = apply::apply(&self.api, &blueprint, &mut objects);
-                let kept = refusals.attempt(Asked::Objects, applied).await;
+                let kept = refusals.attempt(ApiRequest::Objects, applied).await;
                 external::keep(&self.api, &self.context.machines, &mut objects, &mut refusals).await;
                 // Saved now, because the next steps may fail and refused requests must keep their delay.
                 self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
@@ -171,32 +171,32 @@ impl Reconcile<'_> {
                 problems::hold_back(&mut decision, &format!("certificates: {why}"));
             }
         }
-        Ok(Picture { objects, wanted, observed, decision, epoch, refusals, security })
+        Ok(Assessment { objects, wanted, observed, decision, epoch, refusals, security })
     }
 
-    async fn act(&self, mut picture: Picture) -> Result<Action, Failure> {
-        let outcome = match picture.observed.policy.paused {
-            true => Outcome::default(),
-            false => self.carry_out(&mut picture).await,
+    async fn act(&self, mut assessment: Assessment) -> Result<Action, Failure> {
+        let outcome = match assessment.observed.policy.paused {
+            true => StepResults::default(),
+            false => self.carry_out(&mut assessment).await,
         };
         // Remembered first, because the report may fail and operations that have started must not be forgotten.
-        let next = self.remember(&picture, &outcome);
-        self.report(&mut picture, &outcome).await?;
-        if picture.refusals.is_empty() {
+        let next = self.remember(&assessment, &outcome);
+        self.report(&mut assessment, &outcome).await?;
+        if assessment.refusals.is_empty() {
             self.context.metrics.succeeded(self.namespace, self.name);
         }
         Ok(next)
     }
 
-    async fn carry_out(&self, picture: &mut Picture) -> Outcome {
-        let Picture { objects, wanted, observed, decision, epoch, refusals, .. } = picture;
+    async fn carry_out(&self, assessment: &mut Assessment) -> StepResults {
+        let Assessment { objects, wanted, observed, decision, epoch, refusals, .. } = assessment;
         let pod_users = *self.context.pod_users.lock();
         let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image)
             .with_ipv6(objects.is_ipv6())
             .with_assigned_users(pod_users.are_assigned(objects.have_fixed_user()));
         let budget = apply::disruption_budget(&self.api, &blueprint, objects, decision);
         // The steps do not depend on the budget; it only limits evictions.
-        let _ = refusals.attempt(Asked::Budget, budget).await;
+        let _ = refusals.attempt(ApiRequest::Budget, budget).await;
         let executor = Executor::new(self.context, &self.api, &blueprint, objects, epoch.clone());
         let outcome = executor.run(&decision.steps, &mut objects.cluster).await;
         for (step, failure) in &outcome.failures {
@@ -286,8 +286,8 @@ impl Reconcile<'_> {
         Ok(Ok(epoch))
     }
 
-    fn remember(&self, picture: &Picture, outcome: &Outcome) -> Action {
-        let Picture { objects, observed, decision, refusals, security, .. } = picture;
+    fn remember(&self, assessment: &Assessment, outcome: &StepResults) -> Action {
+        let Assessment { objects, observed, decision, refusals, security, .. } = assessment;
         let answers = observed.nodes.iter().filter_map(|(id, node)| Some((*id, node.store.answer()?)));
         let is_busy = decision.operation.is_some() || !decision.steps.is_empty();
         self.context.remember(objects.uid(), |remembered| {

@@ -21,7 +21,7 @@ pub(super) use cert_manager::Certificate;
 
 use super::identity::Kept;
 use super::objects::Objects;
-use super::problems::api_server::{Asked, Refusals};
+use super::problems::api_server::{ApiRequest, Refusals};
 use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -79,7 +79,7 @@ pub async fn keep(
         let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());
         let in_secrets = of_nodes.chain(security.rules.authorities.clone()).collect();
         context.remember(objects.uid(), |remembered| remembered.authorities = in_secrets);
-        let _ = refusals.attempt(Asked::Refresh, refresh(&keeper, &security)).await;
+        let _ = refusals.attempt(ApiRequest::Refresh, refresh(&keeper, &security)).await;
     } else {
         security.rules = access::without_tls(&keeper).await;
     }

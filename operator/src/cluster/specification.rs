@@ -21,7 +21,7 @@ pub struct Wanted {
     /// The policy for it.
     pub policy: Policy,
     /// What is wrong with the user's specification.
-    pub fault: Option<String>,
+    pub spec_error: Option<String>,
     /// Whether no valid specification is known, so that nothing can be changed.
     pub is_unknown: bool,
 }
@@ -39,33 +39,33 @@ pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> R
                 .await
                 .and(issuer)
                 .map(|()| policy)
-                .map_err(|fault| vec![fault])
+                .map_err(|spec_error| vec![spec_error])
         }
-        faults => faults,
+        spec_errors => spec_errors,
     };
-    let faults = match checked {
-        Ok(policy) => return Ok(Wanted { cluster: live, policy, fault: None, is_unknown: false }),
-        Err(faults) => faults.join("; "),
+    let spec_errors = match checked {
+        Ok(policy) => return Ok(Wanted { cluster: live, policy, spec_error: None, is_unknown: false }),
+        Err(spec_errors) => spec_errors.join("; "),
     };
     if let Some(cluster) = last_valid(api, &live).await?
         && let Ok(policy) = policy(&cluster, node_image)
     {
-        let fault = Some(format!("the last valid specification still applies: {faults}"));
-        return Ok(Wanted { cluster, policy, fault, is_unknown: false });
+        let spec_error = Some(format!("the last valid specification still applies: {spec_errors}"));
+        return Ok(Wanted { cluster, policy, spec_error, is_unknown: false });
     }
     let policy = Policy { paused: true, ..validate::unchecked(&live.spec, "") };
-    let fault = Some(format!("nothing is changed until this is corrected: {faults}"));
-    Ok(Wanted { cluster: live, policy, fault, is_unknown: true })
+    let spec_error = Some(format!("nothing is changed until this is corrected: {spec_errors}"));
+    Ok(Wanted { cluster: live, policy, spec_error, is_unknown: true })
 }
 
 fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>> {
     let mut others = validate::version(cluster, node_image).err().unwrap_or_default();
-    others.extend(external::faults(cluster, node_image));
-    others.extend(security::check::faults(cluster));
+    others.extend(external::spec_errors(cluster, node_image));
+    others.extend(security::check::spec_errors(cluster));
     match validate::policy(&cluster.spec, &Blueprint::new(cluster, node_image).revision()) {
         Ok(policy) if others.is_empty() => Ok(policy),
         Ok(_) => Err(others),
-        Err(faults) => Err(faults.into_iter().chain(others).collect()),
+        Err(spec_errors) => Err(spec_errors.into_iter().chain(others).collect()),
     }
 }
 

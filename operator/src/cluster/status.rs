@@ -7,8 +7,8 @@ pub use node::node_status;
 
 use super::convert;
 use super::objects::Objects;
-use super::problems::api_server::{Asked, Refusals};
-use super::problems::nodes::Stuck;
+use super::problems::api_server::{ApiRequest, Refusals};
+use super::problems::nodes::NodeProblems;
 use crate::api::Namespaced;
 use crate::failure::{Failure, is_not_found};
 use crate::metrics::Metrics;
@@ -40,9 +40,9 @@ const KEPT_OF_NODE: [&str; 2] = ["volumeUid", "incarnation"];
 /// Facts for the status that are not part of the decision.
 pub struct Findings<'a> {
     /// What is wrong with the user's specification.
-    pub fault: Option<&'a str>,
+    pub spec_error: Option<&'a str>,
     /// Nodes whose pods do not run.
-    pub stuck: &'a Stuck,
+    pub of_nodes: &'a NodeProblems,
 }
 
 /// Writes every status that has changed. `refusals` remembers fields that older definitions lack.
@@ -58,11 +58,11 @@ pub async fn write_all(
     refusals: &mut Refusals,
     now: Timestamp,
 ) -> Result<(), Failure> {
-    let mut status = cluster_status(&objects.cluster, observed, decision, findings.fault, now);
+    let mut status = cluster_status(&objects.cluster, observed, decision, findings.spec_error, now);
     status.external = objects.external.status();
     let mut outcome = write_cluster(api, &objects.cluster, &status, refusals).await;
     for (id, object) in &objects.nodes {
-        let mut status = node_status(object, *id, observed, decision, findings.stuck.get(*id), now);
+        let mut status = node_status(object, *id, observed, decision, findings.of_nodes.get(*id), now);
         status.external_address = objects.external.nodes.get(id).cloned();
         let live = object.status.as_ref().map(|status| without(status, &KEPT_OF_NODE));
         outcome = outcome.and(write::<DtKvNode>(api, &object.name_any(), live, &status).await);
@@ -88,20 +88,20 @@ pub async fn write_cluster(
 ) -> Result<(), Failure> {
     let (name, now) = (cluster.name_any(), Instant::now());
     let live = || cluster.status.as_ref().map(|status| without(status, &KEPT_OF_CLUSTER));
-    if refusals.held(&Asked::NewFields, now).is_none() {
+    if refusals.held(&ApiRequest::NewFields, now).is_none() {
         match write::<DtKvCluster>(api, &name, live(), status).await {
             Err(failure) if !undeclared(&failure.to_string()).is_empty() => {
                 tracing::info!(cluster = name, %failure, "the definitions are older than the operator");
-                refusals.note(Asked::NewFields, &failure, now);
+                refusals.note(ApiRequest::NewFields, &failure, now);
             }
             Ok(()) => {
-                refusals.granted(&Asked::NewFields);
+                refusals.granted(&ApiRequest::NewFields);
                 return Ok(());
             }
             outcome => return outcome,
         }
     }
-    let answer = refusals.held(&Asked::NewFields, now).unwrap_or_default();
+    let answer = refusals.held(&ApiRequest::NewFields, now).unwrap_or_default();
     write::<DtKvCluster>(api, &name, live(), &without(status, &undeclared(answer))).await
 }
 
@@ -141,7 +141,7 @@ pub fn cluster_status(
     object: &DtKvCluster,
     observed: &Cluster,
     decision: &Decision,
-    fault: Option<&str>,
+    spec_error: Option<&str>,
     now: Timestamp,
 ) -> DtKvClusterStatus {
     let live = object.status.clone().unwrap_or_default();
@@ -192,7 +192,7 @@ pub fn cluster_status(
         memory_free: memory_free.map(|free| quantity::steady(live.memory_free.as_deref(), free)),
         operation: decision.operation.as_ref().map(convert::operation_object),
         moves: bounded(decision.moves.iter().map(convert::move_object)),
-        conditions: conditions(live.conditions, decision, &valid(observed, fault), generation, now),
+        conditions: conditions(live.conditions, decision, &valid(observed, spec_error), generation, now),
         ..DtKvClusterStatus::default()
     }
 }
@@ -218,10 +218,10 @@ fn common_version(observed: &Cluster) -> Option<String> {
 
 /// The condition `Valid`. A specification with fewer groups than exist is valid but has no effect, so the message gives
 /// the real number.
-fn valid(observed: &Cluster, fault: Option<&str>) -> (Status, &'static str, String) {
+fn valid(observed: &Cluster, spec_error: Option<&str>) -> (Status, &'static str, String) {
     let (asked, made) = (observed.policy.groups, observed.identity.groups);
-    match fault {
-        Some(fault) => (Status::False, "InvalidSpecification", fault.to_owned()),
+    match spec_error {
+        Some(spec_error) => (Status::False, "InvalidSpecification", spec_error.to_owned()),
         None if asked < made => {
             let message = format!(
                 "the cluster has {made} groups, more than spec.groups.count ({asked}), and groups cannot be removed: set it to {made}"

@@ -13,8 +13,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between attempts while the API server refuses.
 const POLL: Duration = Duration::from_secs(3);
 
-/// Checks the access of one controller.
-pub struct Access {
+/// Checks whether one controller may read its clusters.
+pub struct PermissionCheck {
     clusters: Api<Guarded>,
     /// Empty for all namespaces.
     namespace: String,
@@ -23,18 +23,18 @@ pub struct Access {
 }
 
 /// The result of one attempt.
-enum Answer {
-    Readable,
+enum Permission {
+    Granted,
     Refused(String),
     Unknown,
 }
 
-impl Access {
+impl PermissionCheck {
     /// Starts with the assumption that clusters can be read.
-    pub fn new(clusters: Api<Guarded>, namespace: &str, metrics: &Metrics) -> Access {
+    pub fn new(clusters: Api<Guarded>, namespace: &str, metrics: &Metrics) -> PermissionCheck {
         metrics.refused_namespace(namespace, false);
         let (namespace, metrics) = (namespace.to_owned(), metrics.clone());
-        Access { clusters, namespace, metrics, doubts: Notify::new() }
+        PermissionCheck { clusters, namespace, metrics, doubts: Notify::new() }
     }
 
     /// Reports a failure that may have this cause.
@@ -46,7 +46,7 @@ impl Access {
     pub async fn regained(&self) {
         loop {
             self.doubts.notified().await;
-            let Answer::Refused(why) = self.ask().await else { continue };
+            let Permission::Refused(why) = self.ask().await else { continue };
             let namespace = &self.namespace;
             self.metrics.refused_namespace(namespace, true);
             tracing::warn!(
@@ -55,7 +55,7 @@ impl Access {
                 "cannot read clusters; if the namespace was deleted and created again, `helm upgrade` of the \
                  operator's chart restores the operator's role"
             );
-            while !matches!(self.ask().await, Answer::Readable) {
+            while !matches!(self.ask().await, Permission::Granted) {
                 tokio::time::sleep(POLL).await;
             }
             self.metrics.refused_namespace(namespace, false);
@@ -64,14 +64,14 @@ impl Access {
         }
     }
 
-    async fn ask(&self) -> Answer {
+    async fn ask(&self) -> Permission {
         let one = ListParams::default().limit(1);
         match tokio::time::timeout(TIMEOUT, self.clusters.list(&one)).await {
-            Ok(Ok(_)) => Answer::Readable,
+            Ok(Ok(_)) => Permission::Granted,
             Ok(Err(kube::Error::Api(status))) if matches!(status.code, 403 | 404) => {
-                Answer::Refused(status.message)
+                Permission::Refused(status.message)
             }
-            _ => Answer::Unknown,
+            _ => Permission::Unknown,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a storage class says of its volumes.
+//! The properties of a storage class's volumes.
 
 use k8s_openapi::api::core::v1::{
     NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, TopologySelectorTerm,

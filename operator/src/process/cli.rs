@@ -146,59 +146,59 @@ pub struct Options {
 
 /// All mistakes in the options.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Faults(Vec<String>);
+pub struct OptionErrors(Vec<String>);
 
-impl fmt::Display for Faults {
+impl fmt::Display for OptionErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let n = self.0.len();
         write!(f, "{n} invalid option{}:", if n == 1 { "" } else { "s" })?;
-        self.0.iter().try_for_each(|fault| write!(f, "\n  {fault}"))
+        self.0.iter().try_for_each(|error| write!(f, "\n  {error}"))
     }
 }
 
-impl std::error::Error for Faults {}
+impl std::error::Error for OptionErrors {}
 
 impl RunArgs {
     /// Checks the options; `die_at` is the value of [`failpoint::VARIABLE`].
     ///
     /// # Errors
     /// All mistakes together.
-    pub fn check(self, die_at: &str) -> Result<Options, Faults> {
-        let mut faults = Vec::new();
-        let namespaces = self.check_namespaces(&mut faults);
+    pub fn check(self, die_at: &str) -> Result<Options, OptionErrors> {
+        let mut errors = Vec::new();
+        let namespaces = self.check_namespaces(&mut errors);
         let lease_namespace = self.lease_namespace.clone().unwrap_or_default();
         if lease_namespace.is_empty() {
-            faults.push("--lease-namespace (POD_NAMESPACE) is required: the namespace of the Lease, usually the operator's own".to_owned());
+            errors.push("--lease-namespace (POD_NAMESPACE) is required: the namespace of the Lease, usually the operator's own".to_owned());
         } else {
-            name(&mut faults, "--lease-namespace", &lease_namespace);
+            name(&mut errors, "--lease-namespace", &lease_namespace);
         }
-        name(&mut faults, "--lease-name", &self.lease_name);
-        let http = value(&mut faults, "--http", &self.http, "IP:PORT, like 0.0.0.0:8080");
-        let concurrency = value(&mut faults, "--concurrency", &self.concurrency, "a number from 1 to 1000")
+        name(&mut errors, "--lease-name", &self.lease_name);
+        let http = value(&mut errors, "--http", &self.http, "IP:PORT, like 0.0.0.0:8080");
+        let concurrency = value(&mut errors, "--concurrency", &self.concurrency, "a number from 1 to 1000")
             .filter(|n: &u16| {
-                (1..=1_000).contains(n) || fault(&mut faults, "--concurrency must be 1 to 1000")
+                (1..=1_000).contains(n) || reject(&mut errors, "--concurrency must be 1 to 1000")
             });
-        let user_ids = value(&mut faults, "--user-ids", &self.user_ids, "auto, fixed or assigned");
-        let ca_overlap = value(&mut faults, "--ca-overlap", &self.ca_overlap, "a time like 90s, 30m or 24h")
+        let user_ids = value(&mut errors, "--user-ids", &self.user_ids, "auto, fixed or assigned");
+        let ca_overlap = value(&mut errors, "--ca-overlap", &self.ca_overlap, "a time like 90s, 30m or 24h")
             .filter(|time: &SignedDuration| {
-                !time.is_negative() || fault(&mut faults, "--ca-overlap must not be negative")
+                !time.is_negative() || reject(&mut errors, "--ca-overlap must not be negative")
             });
         if self.log_level.parse::<tracing_subscriber::EnvFilter>().is_err() {
-            faults.push(format!(
+            errors.push(format!(
                 "--log-level {:?}: expected a log filter, like info or info,kube=debug",
                 self.log_level
             ));
         }
         if !matches!(self.log_format.as_str(), "text" | "json") {
-            faults.push(format!("--log-format {:?}: expected text or json", self.log_format));
+            errors.push(format!("--log-format {:?}: expected text or json", self.log_format));
         }
-        if let Some(problem) = image_fault(&self.node_image) {
-            faults.push(format!("--node-image {:?}: {problem}", self.node_image));
+        if let Some(problem) = image_error(&self.node_image) {
+            errors.push(format!("--node-image {:?}: {problem}", self.node_image));
         }
         let failpoints =
-            Failpoints::parse(die_at).map_err(|problem| faults.push(problem)).unwrap_or_default();
+            Failpoints::parse(die_at).map_err(|problem| errors.push(problem)).unwrap_or_default();
         match (http, concurrency, user_ids) {
-            (Some(http), Some(concurrency), Some(user_ids)) if faults.is_empty() => Ok(Options {
+            (Some(http), Some(concurrency), Some(user_ids)) if errors.is_empty() => Ok(Options {
                 namespaces,
                 lease_namespace,
                 lease_name: self.lease_name,
@@ -212,59 +212,59 @@ impl RunArgs {
                 is_log_json: self.log_format == "json",
                 failpoints,
             }),
-            _ => Err(Faults(faults)),
+            _ => Err(OptionErrors(errors)),
         }
     }
 
-    fn check_namespaces(&self, faults: &mut Vec<String>) -> Namespaces {
+    fn check_namespaces(&self, errors: &mut Vec<String>) -> Namespaces {
         let mut named: Vec<String> = self.namespaces.iter().map(|ns| ns.trim().to_owned()).collect();
         named.retain(|namespace| !namespace.is_empty());
         named.sort();
         named.dedup();
         match (self.all_namespaces, named.is_empty()) {
-            (true, false) => faults.push("--all-namespaces and --namespace cannot be combined".to_owned()),
-            (false, true) => faults
+            (true, false) => errors.push("--all-namespaces and --namespace cannot be combined".to_owned()),
+            (false, true) => errors
                 .push("--namespace (DTKV_OPERATOR_NAMESPACES) or --all-namespaces is required".to_owned()),
             _ => {}
         }
         for namespace in &named {
-            name(faults, "--namespace", namespace);
+            name(errors, "--namespace", namespace);
         }
         if self.all_namespaces { Namespaces::All } else { Namespaces::Named(named) }
     }
 }
 
-fn fault(faults: &mut Vec<String>, text: &str) -> bool {
-    faults.push(text.to_owned());
+fn reject(errors: &mut Vec<String>, text: &str) -> bool {
+    errors.push(text.to_owned());
     false
 }
 
 fn value<T: std::str::FromStr>(
-    faults: &mut Vec<String>,
+    errors: &mut Vec<String>,
     option: &str,
     text: &str,
     expected: &str,
 ) -> Option<T> {
     let value = text.parse().ok();
     if value.is_none() {
-        faults.push(format!("{option} {text:?}: expected {expected}"));
+        errors.push(format!("{option} {text:?}: expected {expected}"));
     }
     value
 }
 
-fn name(faults: &mut Vec<String>, option: &str, text: &str) {
+fn name(errors: &mut Vec<String>, option: &str, text: &str) {
     let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
     let is_name =
         text.len() <= 63 && text.chars().all(fits) && ends(text.chars().next()) && ends(text.chars().last());
     if !is_name {
-        faults.push(format!(
+        errors.push(format!(
             "{option} {text:?}: expected at most 63 lower case letters, digits and '-', with a letter or digit at both ends"
         ));
     }
 }
 
-fn image_fault(image: &str) -> Option<&'static str> {
+fn image_error(image: &str) -> Option<&'static str> {
     let last = image.rsplit('/').next().unwrap_or_default();
     if image.is_empty() || last.is_empty() || image.contains(char::is_whitespace) {
         Some("expected an image without a tag, like registry.example/dtkv/node")
@@ -292,7 +292,7 @@ mod tests {
         }
     }
 
-    fn faults(args: &[&str], die_at: &str) -> String {
+    fn errors(args: &[&str], die_at: &str) -> String {
         parse(args).check(die_at).expect_err("must be refused").to_string()
     }
 
@@ -321,7 +321,7 @@ mod tests {
             "--user-ids=mine",
             "--ca-overlap=24",
         ];
-        let text = faults(&args, "x:0");
+        let text = errors(&args, "x:0");
         for expected in [
             "cannot be combined",
             "--namespace \"Shop\"",
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn no_namespace_at_all_is_refused() {
-        assert!(faults(&["--lease-namespace=a"], "").contains("--all-namespaces"));
+        assert!(errors(&["--lease-namespace=a"], "").contains("--all-namespaces"));
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub struct Signer<'a> {
     pub fingerprint: &'a str,
     /// When it expires, and with it all that it signs.
     pub expires: Seconds,
-    /// Whether everybody trusts it.
+    /// Whether all nodes and clients trust it.
     pub is_established: bool,
 }
 

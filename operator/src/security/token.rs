@@ -15,7 +15,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Takes the next step. `is_loaded` tells whether all nodes accept a hash.
+    /// Takes the next step. `is_loaded` returns whether all nodes accept a hash.
     pub fn advance(&mut self, is_loaded: impl Fn(&str) -> bool, now: Seconds, overlap: Seconds) {
         self.previous.take_if(|(_, until)| now >= *until);
         if let Some(next) = self.next.take_if(|next| is_loaded(&hash(next))) {

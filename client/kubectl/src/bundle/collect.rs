@@ -4,7 +4,7 @@
 use super::archive::Archive;
 use super::redact;
 use crate::args::Global;
-use crate::fault::Fault;
+use crate::error::CommandError;
 use crate::forward::http_get;
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::output::Report;
@@ -60,7 +60,7 @@ impl<'a> Collector<'a> {
         (self.archive, self.left_out)
     }
 
-    pub async fn collect(&mut self) -> Result<(), Fault> {
+    pub async fn collect(&mut self) -> Result<(), CommandError> {
         progress("objects and events");
         self.collect_objects().await?;
         progress("the store");
@@ -74,7 +74,7 @@ impl<'a> Collector<'a> {
         self.collect_operator().await
     }
 
-    async fn collect_objects(&mut self) -> Result<(), Fault> {
+    async fn collect_objects(&mut self) -> Result<(), CommandError> {
         let name = self.objects.name().to_owned();
         let kubernetes = self.kubernetes;
         let ours = ListParams::default().labels(&format!("{}={name}", names::LABEL_CLUSTER));
@@ -100,7 +100,7 @@ impl<'a> Collector<'a> {
         self.add_list("machines", Api::<Node>::all(kubernetes.client.clone()), &all, anything).await?;
         match kubernetes.client.apiserver_version().await {
             Ok(version) => self.add_json("objects/server-version.json", &version)?,
-            Err(e) => self.leave_out("the version of the API server", &Fault::from(e).message),
+            Err(e) => self.leave_out("the version of the API server", &CommandError::from(e).message),
         }
         Ok(())
     }
@@ -112,7 +112,7 @@ impl<'a> Collector<'a> {
         api: Api<K>,
         which: &ListParams,
         keep: impl Fn(&Value) -> bool,
-    ) -> Result<(), Fault>
+    ) -> Result<(), CommandError>
     where
         K: Resource + Clone + DeserializeOwned + Debug + Serialize,
         K::DynamicType: Default,
@@ -120,7 +120,7 @@ impl<'a> Collector<'a> {
         let list = match api.list(which).await {
             Ok(list) => list.items,
             Err(e) => {
-                self.leave_out(&format!("objects/{what}.json"), &Fault::from(e).message);
+                self.leave_out(&format!("objects/{what}.json"), &CommandError::from(e).message);
                 return Ok(());
             }
         };
@@ -135,7 +135,7 @@ impl<'a> Collector<'a> {
         self.add_json(&format!("objects/{what}.json"), &objects)
     }
 
-    async fn collect_store(&mut self) -> Result<(), Fault> {
+    async fn collect_store(&mut self) -> Result<(), CommandError> {
         let store = Store::open(self.kubernetes, self.objects, self.global).await?;
         let answers = store.answers().await;
         let view = ClusterView::of(self.objects, &answers, Timestamp::now());
@@ -162,7 +162,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Adds the logs of each container, including those from before its last restart.
-    async fn collect_logs(&mut self, pods: Api<Pod>, pod: &Pod) -> Result<(), Fault> {
+    async fn collect_logs(&mut self, pods: Api<Pod>, pod: &Pod) -> Result<(), CommandError> {
         let name = pod.name_any();
         let name_and_restarts =
             |container: &ContainerStatus| (container.name.clone(), container.restart_count > 0);
@@ -183,14 +183,14 @@ impl<'a> Collector<'a> {
                 let file = format!("logs/{name}.{container}{suffix}.log");
                 match pods.logs(&name, &which).await {
                     Ok(log) => self.archive.add(&file, log.as_bytes())?,
-                    Err(e) => self.leave_out(&file, &Fault::from(e).message),
+                    Err(e) => self.leave_out(&file, &CommandError::from(e).message),
                 }
             }
         }
         Ok(())
     }
 
-    async fn collect_metrics(&mut self, pods: Api<Pod>, pod: &Pod, port: u16) -> Result<(), Fault> {
+    async fn collect_metrics(&mut self, pods: Api<Pod>, pod: &Pod, port: u16) -> Result<(), CommandError> {
         let name = pod.name_any();
         let file = format!("metrics/{name}.prom");
         match http_get(&pods, &name, port, "/metrics", self.global.timeout).await {
@@ -200,7 +200,7 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    async fn collect_operator(&mut self) -> Result<(), Fault> {
+    async fn collect_operator(&mut self) -> Result<(), CommandError> {
         let client = self.kubernetes.client.clone();
         let which = ListParams::default().labels(OPERATOR_SELECTOR);
         let everywhere: Api<Pod> = match &self.operator_namespace {
@@ -215,7 +215,7 @@ impl<'a> Collector<'a> {
         let pods = match pods {
             Ok(pods) => pods.items,
             Err(e) => {
-                self.leave_out("the operator's logs", &Fault::from(e).message);
+                self.leave_out("the operator's logs", &CommandError::from(e).message);
                 return Ok(());
             }
         };
@@ -241,8 +241,9 @@ impl<'a> Collector<'a> {
         self.add_json("objects/operator-pods.json", &redacted(&pods))
     }
 
-    fn add_json(&mut self, path: &str, value: &impl Serialize) -> Result<(), Fault> {
-        let text = serde_json::to_string_pretty(value).map_err(|e| Fault::failed(format!("{path}: {e}")))?;
+    fn add_json(&mut self, path: &str, value: &impl Serialize) -> Result<(), CommandError> {
+        let text =
+            serde_json::to_string_pretty(value).map_err(|e| CommandError::failed(format!("{path}: {e}")))?;
         Ok(self.archive.add(path, text.as_bytes())?)
     }
 

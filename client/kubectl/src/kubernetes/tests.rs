@@ -1,7 +1,7 @@
 use super::fake::{Fake, orders, path, shop};
 use super::*;
 use crate::args::{ClusterArg, ClusterOption, DrainArgs, NodeArg, RestartArgs};
-use crate::fault::Exit;
+use crate::error::Exit;
 use crate::{drain, paused, restart, status};
 use serde_json::json;
 
@@ -11,8 +11,8 @@ async fn the_only_cluster_needs_no_name() {
     let objects = kubernetes.objects(None).await.expect("found");
     assert_eq!((objects.name(), objects.pod_ids()), ("orders", vec![1, 2, 3]));
     let node = "orders-9".parse().expect("a node");
-    let fault = objects.node_id(&node).expect_err("there is none");
-    assert!(fault.message.contains("its nodes are orders-1, orders-2, orders-3"), "{fault}");
+    let error = objects.node_id(&node).expect_err("there is none");
+    assert!(error.message.contains("its nodes are orders-1, orders-2, orders-3"), "{error}");
 }
 
 #[tokio::test]
@@ -20,18 +20,18 @@ async fn missing_and_wrong_names_are_answered_with_the_existing_ones() {
     let two = [orders(&json!({})), orders(&json!({ "metadata": { "name": "users" } }))];
     let kubernetes = Fake::default().with(&path("dtkvclusters"), &two).connect();
     for name in [None, Some("other")] {
-        let fault = kubernetes.cluster(name).await.expect_err("unclear");
-        assert!(fault.exit == Exit::Usage && fault.message.contains("orders, users"), "{fault}");
+        let error = kubernetes.cluster(name).await.expect_err("unclear");
+        assert!(error.exit == Exit::Usage && error.message.contains("orders, users"), "{error}");
     }
     let empty = Fake::default().with(&path("dtkvclusters"), &[]).connect();
-    let fault = empty.cluster(None).await.expect_err("none");
-    assert!(fault.message.contains("namespace shop") && fault.message.contains("-n"), "{fault}");
+    let error = empty.cluster(None).await.expect_err("none");
+    assert!(error.message.contains("namespace shop") && error.message.contains("-n"), "{error}");
 }
 
 #[tokio::test]
 async fn missing_definitions_are_reported_with_advice() {
-    let fault = Fake::default().connect().cluster(None).await.expect_err("not installed");
-    assert!(fault.message.contains("helm install"), "{fault}");
+    let error = Fake::default().connect().cluster(None).await.expect_err("not installed");
+    assert!(error.message.contains("helm install"), "{error}");
 }
 
 #[tokio::test]
@@ -84,9 +84,9 @@ async fn draining_sets_the_annotation_and_undraining_removes_it() {
 #[tokio::test]
 async fn a_node_that_the_groups_need_is_not_drained() {
     let fake = shop(&json!({}));
-    let fault = drain::drain(&fake.connect(), &fake::global(), draining("3")).await.expect_err("refused");
-    assert!(fault.message.contains("2 nodes would be left for 3 replicas"), "{fault}");
-    assert!(fault.message.contains("kubectl scale dtkv orders"), "{fault}");
+    let error = drain::drain(&fake.connect(), &fake::global(), draining("3")).await.expect_err("refused");
+    assert!(error.message.contains("2 nodes would be left for 3 replicas"), "{error}");
+    assert!(error.message.contains("kubectl scale dtkv orders"), "{error}");
     assert!(fake.changes.lock().is_empty());
 }
 
@@ -109,7 +109,7 @@ async fn restarting_sets_the_annotation_that_kubectl_sets_and_waits_for_the_oper
         assert!(annotations["kubectl.kubernetes.io/restartedAt"].is_string(), "{body}");
         match result {
             Ok(exit) => assert!(is_done && exit == Exit::Done),
-            Err(fault) => assert!(!is_done && fault.message.contains("2 of 3 nodes restarted"), "{fault}"),
+            Err(error) => assert!(!is_done && error.message.contains("2 of 3 nodes restarted"), "{error}"),
         }
     }
 }
@@ -125,9 +125,9 @@ async fn restarts_that_the_operator_would_not_do_are_refused() {
     ];
     for (cluster, word) in cases {
         let fake = shop(&cluster);
-        let fault =
+        let error =
             restart::run(&fake.connect(), &fake::global(), restarting(true)).await.expect_err("refused");
-        assert!(fault.exit == Exit::Refused && fault.message.contains(word), "{fault}");
+        assert!(error.exit == Exit::Refused && error.message.contains(word), "{error}");
         assert!(fake.changes.lock().is_empty());
     }
 }

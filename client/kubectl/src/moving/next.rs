@@ -1,7 +1,7 @@
 //! Decides the next step of a move from the status that a confirmed leader reports. It depends on nothing
 //! else, so that a repeated command continues an interrupted move.
 
-use crate::fault::Fault;
+use crate::error::CommandError;
 use dtkv_client::text::nodes;
 use dtkv_client::v1::{GroupStatus, Integrity};
 
@@ -31,14 +31,14 @@ pub enum Next {
 }
 
 /// The next step, or why the move is refused.
-pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, Fault> {
+pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, CommandError> {
     let Move { group, from, to } = plan;
     let (gives, takes) = (leader.voters.contains(&from), leader.voters.contains(&to));
     if from == to {
-        return Err(Fault::usage(format!("FROM and TO are both n{from}; nothing was done")));
+        return Err(CommandError::usage(format!("FROM and TO are both n{from}; nothing was done")));
     }
     if leader.integrity() == Integrity::Disputed {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "the replicas of group {group} differ, and a move could destroy the right one; choose a state with dtkv \
              group repair first"
         )));
@@ -56,14 +56,14 @@ pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, Fault> {
             format!("n{from} is not a voter")
         };
         let voters = nodes(&leader.voters);
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "{what} of group {group}, whose voters are {voters}; nothing was done"
         )));
     }
     let faulty: Vec<u64> =
         leader.voters.iter().copied().filter(|node| *node != from && !is_heard(leader, *node)).collect();
     if !faulty.is_empty() {
-        return Err(Fault::refused(format!(
+        return Err(CommandError::refused(format!(
             "the leader of group {group} does not hear from {}; a replica can only be moved while the others are healthy",
             nodes(&faulty)
         )));
@@ -175,8 +175,8 @@ mod tests {
             .iter_mut()
             .filter(|peer| peer.node_id == 3)
             .for_each(|peer| peer.last_contact_ms = 60_000);
-        let fault = next(PLAN, &status).expect_err("refused");
-        assert!(fault.message.contains("does not hear from n3"), "{fault}");
+        let error = next(PLAN, &status).expect_err("refused");
+        assert!(error.message.contains("does not hear from n3"), "{error}");
         // The replica that moves may itself be the missing one.
         let mut status = leader(2, &[1, 2, 3], &[]);
         status
@@ -197,10 +197,10 @@ mod tests {
     #[test]
     fn impossible_moves_are_refused_with_the_list_of_voters() {
         for voters in [&[2, 3, 5][..], &[1, 3, 4]] {
-            let fault = next(PLAN, &leader(3, voters, &[])).expect_err("refused");
+            let error = next(PLAN, &leader(3, voters, &[])).expect_err("refused");
             assert!(
-                fault.message.contains("whose voters are") && fault.message.contains("nothing was done"),
-                "{fault}"
+                error.message.contains("whose voters are") && error.message.contains("nothing was done"),
+                "{error}"
             );
         }
         assert!(next(Move { to: 1, ..PLAN }, &leader(3, &[1, 2, 3], &[])).is_err());

@@ -50,8 +50,8 @@ async fn another_or_a_short_hash_approves_nothing() {
         [("aaaaaaaa", "is now 4f1c2a9be07d3355, not aaaaaaaa"), ("4f1", "at least 6 characters")]
     {
         let fake = fake("ProposalReady");
-        let fault = approve(&fake.connect(), &global(), "spread", hash).await.expect_err("refused");
-        assert!(fault.message.contains(said) && fault.message.contains("rebalance show spread"), "{fault}");
+        let error = approve(&fake.connect(), &global(), "spread", hash).await.expect_err("refused");
+        assert!(error.message.contains(said) && error.message.contains("rebalance show spread"), "{error}");
         assert!(fake.changes.lock().is_empty());
     }
 }
@@ -88,8 +88,8 @@ fn an_approval_of_an_earlier_proposal_is_shown_as_outdated() {
 #[test]
 fn only_plans_that_wait_for_approval_can_be_approved() {
     for (phase, said) in [("Running", "running"), ("Completed", "completed"), ("Stopped", "stopped")] {
-        let fault = approved("spread", &object(phase), HASH).expect_err("refused");
-        assert!(fault.message.contains(said), "{fault}");
+        let error = approved("spread", &object(phase), HASH).expect_err("refused");
+        assert!(error.message.contains(said), "{error}");
     }
     let mut stopped = object("ProposalReady");
     stopped.spec.stopped = true;
@@ -112,8 +112,8 @@ async fn nodes_are_accepted_only_for_modes_that_need_them() {
         wait: false,
     };
     for wanted in [wanted(Mode::RemoveNodes, &[]), wanted(Mode::Full, &["3"])] {
-        let fault = create(&fake.connect(), &global(), wanted).await.expect_err("refused");
-        assert!(fault.message.contains("--nodes"), "{fault}");
+        let error = create(&fake.connect(), &global(), wanted).await.expect_err("refused");
+        assert!(error.message.contains("--nodes"), "{error}");
     }
     create(&fake.connect(), &global(), wanted(Mode::RemoveNodes, &["orders-3"])).await.expect("made");
     let changes = fake.changes.lock().clone();

@@ -87,7 +87,7 @@ fn warnings(pod: Option<&k8s_openapi::api::core::v1::Pod>, store: Option<&NodeVi
     match pod {
         None => warnings.push("has no pod".to_owned()),
         Some(pod) if !pod::is_ready(pod) => {
-            let why = pod::trouble(pod).map(|why| format!(": {why}")).unwrap_or_default();
+            let why = pod::problem(pod).map(|why| format!(": {why}")).unwrap_or_default();
             warnings.push(format!("its pod is not ready ({}){why}", pod::state(pod)));
         }
         Some(_) => {}

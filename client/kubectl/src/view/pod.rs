@@ -23,15 +23,15 @@ pub fn state(pod: &Pod) -> String {
 }
 
 /// Why the pod is not ready, as Kubernetes reports it.
-pub fn trouble(pod: &Pod) -> Option<String> {
+pub fn problem(pod: &Pod) -> Option<String> {
     let conditions = pod.status.as_ref()?.conditions.iter().flatten();
     let mut unscheduled =
         conditions.filter(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
     if let Some(condition) = unscheduled.next() {
         return condition.message.clone();
     }
-    if let Some(trouble) = container(pod).and_then(waits) {
-        return Some(trouble);
+    if let Some(problem) = container(pod).and_then(waits) {
+        return Some(problem);
     }
     let others = statuses(pod).filter(|container| container.name != names::CONTAINER_NODE);
     let mut waiting = others.filter_map(|container| Some((container, waits(container)?)));

@@ -2,7 +2,7 @@
 
 use super::{Inventory, State, VolumeRow};
 use crate::args::{DeleteArgs, Global};
-use crate::fault::{Exit, Fault};
+use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Outcome};
 use dtkv_client::text::count;
@@ -14,7 +14,7 @@ use serde_json::json;
 use std::io::{IsTerminal, Write};
 
 /// Deletes all named claims, or none if one of them must not be deleted.
-pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> Result<Exit, Fault> {
+pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> Result<Exit, CommandError> {
     let mut inventory = Inventory::read(kubernetes, false).await?;
     if !args.yes {
         confirm(&choose(&inventory, &args.names)?)?;
@@ -24,9 +24,9 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> 
     let chosen = choose(&inventory, &args.names)?;
     let mut deleted = Vec::new();
     for (row, claim) in &chosen {
-        delete(kubernetes, claim).await.map_err(|fault| {
+        delete(kubernetes, claim).await.map_err(|error| {
             let before = if deleted.is_empty() { "none".to_owned() } else { deleted.join(", ") };
-            fault.at(format!("{} was not deleted", row.name)).then(format!("Deleted before it: {before}."))
+            error.at(format!("{} was not deleted", row.name)).then(format!("Deleted before it: {before}."))
         })?;
         deleted.push(row.name.clone());
     }
@@ -37,16 +37,18 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> 
 
 type Chosen<'a> = Vec<(VolumeRow, &'a PersistentVolumeClaim)>;
 
-fn choose<'a>(inventory: &'a Inventory, names: &[String]) -> Result<Chosen<'a>, Fault> {
+fn choose<'a>(inventory: &'a Inventory, names: &[String]) -> Result<Chosen<'a>, CommandError> {
     let mut chosen = Chosen::new();
     for name in names {
         let Some(claim) = inventory.claims.iter().find(|claim| claim.name_any() == *name) else {
-            return Err(Fault::usage(format!("{name} is not a volume claim of a node; nothing was deleted"))
-                .then("To list all: kubectl dtkv volumes"));
+            return Err(CommandError::usage(format!(
+                "{name} is not a volume claim of a node; nothing was deleted"
+            ))
+            .then("To list all: kubectl dtkv volumes"));
         };
         let row = inventory.row(claim, Timestamp::now());
         if let Some(user) = &row.used_by {
-            return Err(Fault::refused(format!("{name} is used by the {user}; nothing was deleted"))
+            return Err(CommandError::refused(format!("{name} is used by the {user}; nothing was deleted"))
                 .then("Only volumes that are Retired or ClusterDeleted can be deleted."));
         }
         if chosen.iter().all(|(known, _)| known.name != *name) {
@@ -74,10 +76,10 @@ fn describe(row: &VolumeRow) -> String {
 }
 
 /// Asks for confirmation at a terminal. Without one, `--yes` is required.
-fn confirm(chosen: &Chosen<'_>) -> Result<(), Fault> {
+fn confirm(chosen: &Chosen<'_>) -> Result<(), CommandError> {
     let (what, list) = (count(chosen.len(), "volume claim"), listed(chosen));
     if !std::io::stdin().is_terminal() {
-        return Err(Fault::usage(format!("this would delete {what}, with all data on them:\n{list}"))
+        return Err(CommandError::usage(format!("this would delete {what}, with all data on them:\n{list}"))
             .then("Nothing was deleted. Add --yes to delete them."));
     }
     eprint!("This deletes {what}, with all data on them:\n{list}\nContinue? [y/N] ");
@@ -86,12 +88,12 @@ fn confirm(chosen: &Chosen<'_>) -> Result<(), Fault> {
     std::io::stdin().read_line(&mut answer)?;
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Fault::refused("nothing was deleted")),
+        _ => Err(CommandError::refused("nothing was deleted")),
     }
 }
 
 /// Deletes a claim only if it has not changed since it was read, because a cluster may have taken it over.
-async fn delete(kubernetes: &Kubernetes, claim: &PersistentVolumeClaim) -> Result<(), Fault> {
+async fn delete(kubernetes: &Kubernetes, claim: &PersistentVolumeClaim) -> Result<(), CommandError> {
     let seen = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
     let how = DeleteParams { preconditions: Some(seen), ..DeleteParams::default() };
     kubernetes.api::<PersistentVolumeClaim>().delete(&claim.name_any(), &how).await?;

@@ -87,9 +87,9 @@ async fn nothing_is_deleted_when_one_is_in_use_or_unknown() {
         (vec!["data-orders-4", "orders-1"], Exit::Usage, "orders-1 is not a volume claim of a node"),
     ];
     for (names, exit, words) in cases {
-        let fault =
+        let error =
             run(&fake.connect(), &global(), deleting(&names, true)).await.expect_err("not to be deleted");
-        assert!(fault.exit == exit && fault.message.contains(words), "{fault}");
+        assert!(error.exit == exit && error.message.contains(words), "{error}");
     }
     assert!(fake.changes.lock().is_empty());
 }

@@ -76,7 +76,7 @@ fn set_aside(draft: &Draft) -> Option<Found> {
     })
 }
 
-/// How a person runs `dtkv` against this cluster.
+/// The command that runs `dtkv` against this cluster.
 fn dtkv(draft: &Draft) -> String {
     format!("kubectl dtkv connect {} -- dtkv", draft.cluster().name)
 }

@@ -4,7 +4,7 @@
 //! otherwise the message names the pause as the cause.
 
 use super::condition;
-use crate::decision::{Condition, Problem, Truth};
+use crate::decision::{Condition, ProblemKind, Truth};
 use crate::draft::{Draft, list, nodes};
 use crate::observed::NodeId;
 
@@ -41,8 +41,8 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
     }
 }
 
-/// A problem as the reason why something does not happen.
-fn problem(draft: &Draft, problem: Problem) -> Option<Unfinished> {
+/// The problem that prevents a change, as the reason of the condition.
+fn problem(draft: &Draft, problem: ProblemKind) -> Option<Unfinished> {
     draft.problems.get(&problem).map(|text| (problem.reason(), text.clone()))
 }
 
@@ -61,7 +61,7 @@ fn is_silent(draft: &Draft, id: NodeId) -> bool {
 fn size(draft: &Draft) -> Option<Unfinished> {
     let (there, wanted) = (draft.facts.nodes.len(), draft.cluster().policy.nodes as usize);
     let blocked =
-        problem(draft, Problem::NodesNeverServed).or_else(|| problem(draft, Problem::ScaleInBlocked));
+        problem(draft, ProblemKind::NodesNeverServed).or_else(|| problem(draft, ProblemKind::ScaleInBlocked));
     let in_progress = || ("Scaling", format!("the cluster has {there} nodes, and {wanted} are specified"));
     (there != wanted || draft.facts.staying().count() != wanted).then(|| blocked.unwrap_or_else(in_progress))
 }
@@ -70,7 +70,7 @@ fn groups(draft: &Draft) -> Option<Unfinished> {
     let (made, policy) = (draft.cluster().identity.groups, &draft.cluster().policy);
     if made < policy.groups {
         let in_progress = || ("AddingGroups", format!("{made} of {} groups exist", policy.groups));
-        let blocked = problem(draft, Problem::CannotPlaceGroups);
+        let blocked = problem(draft, ProblemKind::CannotPlaceGroups);
         return Some(blocked.unwrap_or_else(in_progress));
     }
     let voters =
@@ -89,7 +89,7 @@ fn pods(draft: &Draft) -> Option<Unfinished> {
         draft.facts.staying().partition(|id| revision(id) == Some(&policy.revision));
     let most = policy.upgrade.max_nodes.map_or(usize::MAX, |most| most as usize);
     let is_due = policy.upgrade.automatic && !outdated.is_empty() && updated.len() < most;
-    let stalled = problem(draft, Problem::RolloutStalled);
+    let stalled = problem(draft, ProblemKind::RolloutStalled);
     let in_progress = || {
         ("RollingUpdate", format!("waiting for {} to restart with the latest specification", nodes(outdated)))
     };
@@ -105,7 +105,7 @@ fn volumes(draft: &Draft) -> Option<Unfinished> {
     let small: Vec<NodeId> = draft.facts.staying().filter(is_small).collect();
     let in_progress =
         || format!("volumes of {} are smaller than spec.storage.size", nodes(small.iter().copied()));
-    let text = || draft.problems.get(&Problem::VolumeCannotGrow).cloned().unwrap_or_else(in_progress);
+    let text = || draft.problems.get(&ProblemKind::VolumeCannotGrow).cloned().unwrap_or_else(in_progress);
     (!small.is_empty()).then(|| ("ResizingVolumes", text()))
 }
 

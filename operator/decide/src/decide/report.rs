@@ -1,4 +1,4 @@
-//! What follows from a finished draft: the status of the cluster, its nodes and groups, and the disruption budget.
+//! Derives from a finished draft the status of the cluster, its nodes and groups, and the disruption budget.
 
 use crate::conditions;
 use crate::decision::{Decision, GroupCounts, NodeState, NodeStatus};
@@ -9,7 +9,7 @@ use crate::ops::shared::moves;
 use crate::planted::{Mistake, has};
 use std::collections::BTreeMap;
 
-/// Most unhealthy groups that the status names.
+/// Maximum number of unhealthy groups that the status names.
 const NAMED: usize = 32;
 
 /// Makes the decision.
@@ -48,7 +48,7 @@ fn min_available(draft: &Draft) -> Option<u32> {
     if counted.len().max(draft.cluster().policy.nodes as usize) <= 1 {
         return None;
     }
-    // Two voters, on the way to three, cannot do without one.
+    // A group that grows from two voters to three needs both of them.
     let is_whole = |group: &GroupFacts| {
         let voters = group.leader.map_or(0, |leader| leader.config.voters.len());
         group.health == Health::Healthy && voters != 2

@@ -84,7 +84,7 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
     };
     let Some(node) = cluster.nodes.get(&id) else { return says(false, "there is no such node") };
     let retired = node.volume.as_ref().is_some_and(|volume| volume.retired);
-    // What is being deleted remains until its machine is back, and nothing waits for that.
+    // Terminating objects remain until their machine is back, so the removal does not wait for them.
     let has_pod = node.pod.as_ref().is_some_and(|pod| !pod.terminating);
     let has_volume = node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating);
     says(

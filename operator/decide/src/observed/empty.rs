@@ -28,7 +28,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             groups: BTreeMap::new(),
             zones: BTreeSet::new(),
-            ground: Default::default(),
+            scheduling: Default::default(),
             rebalances: BTreeMap::new(),
             memory: crate::memory::Memory::default(),
             now: 1,

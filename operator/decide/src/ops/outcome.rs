@@ -1,6 +1,6 @@
 //! The result of an operation.
 
-use crate::decision::{OperationKind, Problem};
+use crate::decision::{OperationKind, ProblemKind};
 
 /// The result of an operation in one reconcile.
 #[must_use]
@@ -12,8 +12,8 @@ pub enum Outcome {
     Working(Activity),
     /// It waits for something else. Less urgent operations run meanwhile.
     Blocked(Activity),
-    /// Only a person can help. Events and conditions say so, and less urgent operations run meanwhile.
-    Stuck(Problem, String),
+    /// Only the user can help. Events and conditions report that, and less urgent operations run meanwhile.
+    NeedsUser(ProblemKind, String),
 }
 
 /// The current work of an operation, as `status.operation` shows it.

@@ -9,7 +9,7 @@ const BYTES_MATTER: f64 = (256 << 20) as f64;
 /// How full a disk may be after it has taken a replica.
 const FULL: f64 = 0.8;
 
-/// A node as a place for replicas.
+/// A node, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Site {
     /// Its zone; nodes without one share the empty zone.
@@ -86,7 +86,7 @@ pub struct Board {
     pub(super) slots: Vec<Slot>,
     pub(super) cards: Vec<Card>,
     pub(super) zones: usize,
-    /// Most voters of one group in one zone.
+    /// Maximum number of voters of one group in one zone.
     pub(super) zone_cap: usize,
     pub(super) rule: ZoneRule,
     replicas: usize,
@@ -175,7 +175,7 @@ impl Board {
         self.mean_use = if by_bytes && bytes / keeping >= BYTES_MATTER { uses / keeping } else { 0.0 };
     }
 
-    /// The most voters of a group that one zone should have. For `Preferred` at least the largest minority, because
+    /// The maximum number of a group's voters that one zone should have. For `Preferred` at least the largest minority, because
     /// fewer gain nothing.
     fn cap_for(&self, replicas: usize) -> usize {
         if self.rule == ZoneRule::Required {
@@ -195,7 +195,7 @@ impl Board {
         self.cards[card].voters.iter().filter(|voter| self.slots[**voter].zone == zone).count()
     }
 
-    /// Voters beyond the most that their zones should have.
+    /// The number of voters that exceed the limit of their zone.
     pub(super) fn violations(&self, card: usize) -> usize {
         let voters = &self.cards[card].voters;
         let over = |voter: &&usize| {

@@ -1,13 +1,13 @@
 //! Carries out steps as the operator's executor does, and notes those that were wrong.
 
-use super::store::Answer;
+use super::store::StepResult;
 use super::world::World;
 use crate::observed::{Binding, NodeId, NodeObject, Pod, Process, Volume};
 use crate::step::{PodDeletion, Step, Subject};
 use std::collections::BTreeSet;
 
 impl World {
-    /// Carries out at most so many steps, as if the operator died after them. A failure skips the later steps with
+    /// Carries out at most this many steps, as if the operator died after them. A failure skips the later steps with
     /// the same subject.
     pub fn execute(&mut self, steps: &[Step], epoch: u64, most: usize) {
         let mut failed: BTreeSet<Subject> = BTreeSet::new();
@@ -21,7 +21,7 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, step: &Step, epoch: u64) -> Answer {
+    fn carry_out(&mut self, step: &Step, epoch: u64) -> StepResult {
         match step {
             Step::RecordClusterId { .. }
             | Step::RecordNextNodeId { .. }
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    fn record(&mut self, step: &Step) -> Answer {
+    fn record(&mut self, step: &Step) -> StepResult {
         let identity = &mut self.identity;
         match step {
             Step::RecordClusterId { adopt } if identity.cluster_id.is_none() => {
@@ -85,7 +85,7 @@ impl World {
         self.objects.get_mut(&node).ok_or_else(|| format!("no object of node {node}"))
     }
 
-    fn mark(&mut self, step: &Step) -> Answer {
+    fn mark(&mut self, step: &Step) -> StepResult {
         match step {
             Step::RecordVolume { node, uid } => {
                 self.object(*node)?.recorded.volume.get_or_insert(uid.clone());
@@ -101,7 +101,7 @@ impl World {
         Ok(())
     }
 
-    fn create_node(&mut self, node: NodeId, zone: Option<String>, replaces: Option<NodeId>) -> Answer {
+    fn create_node(&mut self, node: NodeId, zone: Option<String>, replaces: Option<NodeId>) -> StepResult {
         if self.identity.next_node_id != node {
             return Err("the next id is another one".into());
         }
@@ -112,12 +112,12 @@ impl World {
         Ok(())
     }
 
-    fn adopt(&mut self, node: NodeId, zone: Option<String>) -> Answer {
+    fn adopt(&mut self, node: NodeId, zone: Option<String>) -> StepResult {
         self.objects.entry(node).or_insert(NodeObject { zone, adopted: true, ..NodeObject::default() });
         Ok(())
     }
 
-    fn create_volume(&mut self, node: NodeId) -> Answer {
+    fn create_volume(&mut self, node: NodeId) -> StepResult {
         if self.volumes.contains_key(&node) {
             return Ok(());
         }
@@ -138,7 +138,7 @@ impl World {
         Ok(())
     }
 
-    fn create_pod(&mut self, node: NodeId) -> Answer {
+    fn create_pod(&mut self, node: NodeId) -> StepResult {
         if self.pods.contains_key(&node) || !self.objects.contains_key(&node) {
             return Ok(());
         }
@@ -157,7 +157,7 @@ impl World {
         Ok(())
     }
 
-    fn delete_pod(&mut self, node: NodeId, uid: &str, why: PodDeletion) -> Answer {
+    fn delete_pod(&mut self, node: NodeId, uid: &str, why: PodDeletion) -> StepResult {
         if self.pods.get(&node).is_none_or(|pod| pod.uid != uid) {
             return Err("another pod".into());
         }
@@ -194,7 +194,7 @@ impl World {
         self.history.gone(node);
     }
 
-    fn delete_volume(&mut self, node: NodeId, uid: &str, keep: bool) -> Answer {
+    fn delete_volume(&mut self, node: NodeId, uid: &str, keep: bool) -> StepResult {
         if self.volumes.get(&node).is_none_or(|volume| volume.uid != uid) {
             return Err("another volume".into());
         }
@@ -207,7 +207,7 @@ impl World {
         Ok(())
     }
 
-    fn delete_node(&mut self, node: NodeId) -> Answer {
+    fn delete_node(&mut self, node: NodeId) -> StepResult {
         self.judge_removal(node, "its object was deleted");
         self.objects.remove(&node);
         self.end_object(node);

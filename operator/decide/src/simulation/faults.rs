@@ -100,7 +100,7 @@ enum Loss {
     Told,
     /// An empty disk takes its place.
     Silent,
-    /// A person deletes the claim, which remains as long as its pod.
+    /// A user deletes the claim, which remains as long as its pod.
     Claim,
 }
 
@@ -114,7 +114,7 @@ impl World {
         pick(self.objects.keys().copied(), choice)
     }
 
-    /// Applies an event, unless only a person could repair its consequences.
+    /// Applies an event, unless only the user could repair its consequences.
     pub fn happen(&mut self, event: &Event) {
         self.budget.is_fresh &= matches!(event, Event::Evict(_));
         let until = |time: u8| self.now + u64::from(time);
@@ -225,7 +225,7 @@ impl World {
         stays && self.disk(node).is_some_and(|disk| self.history.is_first_disk(node, &disk.incarnation))
     }
 
-    /// A person deletes the object of a node. Its pod is deleted with it, its volume is not.
+    /// A user deletes the object of a node. Its pod is deleted with it, its volume is not.
     fn delete_object(&mut self, node: u8) {
         let Some(node) = self.some_node(node).filter(|node| self.volumes.get(node).is_some_and(|v| !v.lost))
         else {

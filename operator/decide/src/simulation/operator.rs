@@ -11,9 +11,9 @@ use crate::rebalance::Phase;
 use crate::step::Step;
 use std::collections::BTreeSet;
 
-/// Most reconciles from the last fault until everything is as specified.
+/// Maximum number of reconciles from the last fault until everything is as specified.
 const ROUNDS: usize = 3_000;
-/// Reconciles without a step that count as rest.
+/// After this many reconciles without a step, the cluster counts as stable.
 const QUIET: usize = 30;
 
 pub struct Operator {
@@ -108,7 +108,7 @@ fn is_renewal(step: &Step) -> bool {
     matches!(step, Step::EvictLeaders { .. })
 }
 
-/// Reconciles until there is rest. From then on conditions and events do not change, although clients write.
+/// Reconciles until the cluster is stable. From then on conditions and events do not change, although clients write.
 pub fn settle(world: &mut World, operator: &mut Operator) -> usize {
     let mut quiet = 0;
     let mut last = None;
@@ -194,7 +194,7 @@ pub fn run(policy: Policy, zones: usize, seed: u64, events: &[Event]) {
     assert_eq!(running, 0, "{:?}", world.rebalances);
 }
 
-/// A cluster that has come to rest.
+/// A cluster that is stable.
 pub fn settled(policy: Policy) -> (World, Operator) {
     let (mut world, mut operator) = (World::new(policy, 0, 7), Operator::new());
     settle(&mut world, &mut operator);
@@ -223,7 +223,7 @@ pub fn found_again(seed: u64) -> (World, Operator) {
     (world, operator)
 }
 
-/// A world with so many zones and this storage driver.
+/// A world with this many zones and this storage driver.
 pub fn with_zones(zones: usize, rule: ZoneRule, disks: Disks) -> (World, Operator) {
     let mut policy = policy(3, 4, 3);
     policy.zones = rule;

@@ -1,7 +1,7 @@
 //! The zones of machines, pods and volumes, and the room on machines.
 
 use super::world::World;
-use crate::observed::{Binding, Cluster, FAILED_NODES_MAX, Ground, NodeId, NodeObject, Seconds, Volume};
+use crate::observed::{Binding, Cluster, FAILED_NODES_MAX, NodeId, NodeObject, Scheduling, Seconds, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How the storage driver places volumes.
@@ -126,9 +126,9 @@ impl World {
     }
 
     /// What the operator knows, apart from zones.
-    pub fn ground(&self) -> Ground {
+    pub fn scheduling(&self) -> Scheduling {
         let is_free = |volume: &Volume| volume.binding == Binding::Bound && volume.zones.is_empty();
-        Ground {
+        Scheduling {
             are_machines_forbidden: false,
             do_volumes_choose: self.places.disks.are_bound_at_once() && !self.volumes.values().any(is_free),
             are_pods_pinned: true,
@@ -141,8 +141,8 @@ impl World {
             return seen;
         }
         seen.zones.clear();
-        seen.ground =
-            Ground { are_machines_forbidden: true, are_pods_pinned: true, do_volumes_choose: false };
+        seen.scheduling =
+            Scheduling { are_machines_forbidden: true, are_pods_pinned: true, do_volumes_choose: false };
         for node in seen.nodes.values_mut() {
             node.pod.iter_mut().for_each(|pod| (pod.zone, pod.cordoned) = (None, false));
             if let Some(volume) = &mut node.volume {
@@ -202,7 +202,7 @@ impl World {
         self.places.made_for.insert(node, self.places.generation);
     }
 
-    /// A person deletes a node's object, and its record with it.
+    /// A user deletes a node's object, and its record with it.
     pub fn lose_object(&mut self, node: NodeId) {
         self.places.tried.remove(&node);
         self.places.made_for.remove(&node);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// Entries that a follower receives in one tick.
 const CATCH_UP: u64 = 40_000;
 
-pub type Answer = Result<(), String>;
+pub type StepResult = Result<(), String>;
 
 fn refuse<T>(why: impl Into<String>) -> Result<T, String> {
     Err(why.into())
@@ -91,7 +91,7 @@ impl World {
     }
 
     /// A call to a node.
-    pub fn call(&mut self, node: NodeId, epoch: u64, step: &Step) -> Answer {
+    pub fn call(&mut self, node: NodeId, epoch: u64, step: &Step) -> StepResult {
         if !self.answers(node) {
             return refuse(format!("node {node} does not answer"));
         }
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    fn join(&mut self, node: NodeId) -> Answer {
+    fn join(&mut self, node: NodeId) -> StepResult {
         let Some(cluster_id) = self.identity.cluster_id.clone() else { return refuse("no cluster") };
         let Some(disk) = self.disk_mut(node) else { return refuse("no disk") };
         match &disk.cluster_id {
@@ -146,7 +146,7 @@ impl World {
         Ok(())
     }
 
-    fn add_nodes(&mut self, node: NodeId, others: &BTreeSet<NodeId>) -> Answer {
+    fn add_nodes(&mut self, node: NodeId, others: &BTreeSet<NodeId>) -> StepResult {
         let Some(disk) = self.disk_mut(node) else { return refuse("no disk") };
         if others.iter().any(|other| disk.tombstones.contains(other)) {
             return refuse("removed");
@@ -162,7 +162,7 @@ impl World {
         group: GroupId,
         members: &BTreeSet<NodeId>,
         begins: NodeId,
-    ) -> Answer {
+    ) -> StepResult {
         let Some(disk) = self.disk_mut(node) else { return refuse("no disk") };
         if disk.draining || !members.contains(&node) {
             return refuse("draining, or no member");
@@ -184,7 +184,7 @@ impl World {
         Ok(())
     }
 
-    fn leads(&self, group: GroupId, leader: NodeId) -> Answer {
+    fn leads(&self, group: GroupId, leader: NodeId) -> StepResult {
         let truth = self.groups.get(&group);
         match truth {
             Some(truth) if truth.leader == Some(leader) && self.has_quorum(group) && self.lives(leader) => {
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    fn add_learner(&mut self, group: GroupId, leader: NodeId, learner: NodeId, expected: u64) -> Answer {
+    fn add_learner(&mut self, group: GroupId, leader: NodeId, learner: NodeId, expected: u64) -> StepResult {
         self.leads(group, leader)?;
         let config = self.groups[&group].config.clone();
         if config.index != expected || !config.outgoing.is_empty() {
@@ -230,7 +230,7 @@ impl World {
         expected: u64,
         voters: &BTreeSet<NodeId>,
         learners: &BTreeSet<NodeId>,
-    ) -> Answer {
+    ) -> StepResult {
         self.leads(group, leader)?;
         let old = self.groups[&group].config.clone();
         if old.index != expected {
@@ -264,7 +264,7 @@ impl World {
         if breaks_off { refuse("timed out half way") } else { Ok(()) }
     }
 
-    fn transfer(&mut self, group: GroupId, leader: NodeId, to: NodeId) -> Answer {
+    fn transfer(&mut self, group: GroupId, leader: NodeId, to: NodeId) -> StepResult {
         self.leads(group, leader)?;
         let commit = self.groups[&group].commit;
         let replica = self.disk(to).and_then(|disk| disk.replicas.get(&group));
@@ -277,7 +277,7 @@ impl World {
         Ok(())
     }
 
-    fn destroy(&mut self, group: GroupId, node: NodeId, removed_at: u64) -> Answer {
+    fn destroy(&mut self, group: GroupId, node: NodeId, removed_at: u64) -> StepResult {
         let truth = self.groups.get(&group).cloned().unwrap_or_default();
         let (truth, bytes) = (truth.config, truth.bytes);
         let Some(disk) = self.disk_mut(node) else { return refuse("no disk") };
@@ -292,7 +292,7 @@ impl World {
         Ok(())
     }
 
-    fn tombstone(&mut self, node: NodeId, dead: NodeId) -> Answer {
+    fn tombstone(&mut self, node: NodeId, dead: NodeId) -> StepResult {
         let Some(disk) = self.disk_mut(node) else { return refuse("no disk") };
         if node == dead || disk.replicas.values().any(|replica| replica.config.names(dead)) {
             return refuse("still a member");

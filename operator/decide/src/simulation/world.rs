@@ -223,7 +223,7 @@ impl World {
             nodes: ids.into_iter().map(|id| (id, self.observe_node(id))).collect(),
             groups: groups.into_iter().map(|id| (id, self.observe_group(id))).collect(),
             zones: self.zones.clone(),
-            ground: self.ground(),
+            scheduling: self.scheduling(),
             rebalances: self.rebalances.clone(),
             memory: memory.clone(),
             now: self.now,

@@ -4,7 +4,7 @@
 use super::super::objects::Objects;
 use super::in_place;
 use crate::api::Namespaced;
-use crate::cluster::problems::api_server::{Asked, Refusals};
+use crate::cluster::problems::api_server::{ApiRequest, Refusals};
 use crate::machines::Machines;
 use dtkv_operator_decide::observed::NodeId;
 use futures::{StreamExt, stream};
@@ -39,5 +39,5 @@ pub(super) async fn keep(
         let change = || json!({"metadata": {"annotations": {SAFE_TO_EVICT: "true"}}});
         (portable.contains(&id) && is_open(pod)).then(change)
     });
-    let _ = refusals.attempt(Asked::Evictable, annotate).await;
+    let _ = refusals.attempt(ApiRequest::Evictable, annotate).await;
 }

@@ -6,7 +6,7 @@ use super::super::objects::Objects;
 use super::metadata::{labels, of_metadata};
 use super::{evictable, in_place};
 use crate::api::Namespaced;
-use crate::cluster::problems::api_server::{Asked, Refusals};
+use crate::cluster::problems::api_server::{ApiRequest, Refusals};
 use crate::machines::Machines;
 use dtkv_crds::names;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -26,15 +26,15 @@ pub async fn keep(
     let cluster = objects.cluster.name_any();
     let relabel =
         in_place::change(api, &mut objects.pods, |id, pod: &Pod| of_metadata(labels(pod, &cluster, id)));
-    let _ = refusals.attempt(Asked::PodLabels, relabel).await;
+    let _ = refusals.attempt(ApiRequest::PodLabels, relabel).await;
     let tolerate = in_place::change(api, &mut objects.pods, |_, pod: &Pod| {
         let live = pod.spec.as_ref()?.tolerations.as_deref().unwrap_or_default();
         blueprint.tolerations_added(live).map(|all| json!({"spec": {"tolerations": all}}))
     });
-    let _ = refusals.attempt(Asked::Tolerations, tolerate).await;
+    let _ = refusals.attempt(ApiRequest::Tolerations, tolerate).await;
     evictable::keep(api, machines, objects, refusals).await;
     let protect = in_place::change(api, &mut objects.volumes, |_, claim| shield(claim, true));
-    if refusals.attempt(Asked::SyncOptions, protect).await.is_err() {
+    if refusals.attempt(ApiRequest::SyncOptions, protect).await.is_err() {
         // A policy may require the label. The annotation alone also protects the claim.
         let _ = in_place::change(api, &mut objects.volumes, |_, claim| shield(claim, false)).await;
     }

@@ -56,7 +56,7 @@ mod tests {
         serde_json::from_value(value).expect("tolerations")
     }
 
-    /// What a pod gets that Kubernetes gave five minutes on a machine that is not ready.
+    /// The new tolerations of a pod that has Kubernetes' default of five minutes on an unready machine.
     fn added_with(placement: Value, template: Option<Value>) -> Option<Vec<Toleration>> {
         let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.1.0"));
         cluster.spec.placement.tolerations = tolerations(placement);

@@ -47,12 +47,12 @@ fn forbidden_by_definitions(node: NodeId, zone: &str, failure: Failure) -> Failu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kube::core::Status as Answer;
+    use kube::core::Status;
 
     #[test]
     fn a_zone_that_older_definitions_forbid_is_not_reported_as_a_refusal() {
         let answer = |code| {
-            let answer = Answer::failure("spec.zone cannot be changed", "Invalid").with_code(code);
+            let answer = Status::failure("spec.zone cannot be changed", "Invalid").with_code(code);
             forbidden_by_definitions(4, "a", Failure::api("patch", kube::Error::Api(answer.boxed())))
         };
         assert!(answer(422).is_harmless() && !answer(422).is_refusal());

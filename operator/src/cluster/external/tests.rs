@@ -190,7 +190,7 @@ fn nodes_that_do_not_know_the_port_are_not_given_it() {
     let mut cluster = cluster(&Wanted::new(ExternalType::NodePort));
     let mut check = |version: &str, repository: &str| {
         cluster.spec.version = version.to_owned();
-        faults(&cluster, repository)
+        spec_errors(&cluster, repository)
     };
     assert_eq!(check("0.3.9", "dtkv/node").len(), 1);
     assert!(
@@ -203,5 +203,5 @@ fn nodes_that_do_not_know_the_port_are_not_given_it() {
     assert_eq!(check("0.3.9", "dtkv/node:mine"), Vec::<String>::new(), "the tag says what runs");
     cluster.spec.external = None;
     cluster.spec.version = "0.1.0".to_owned();
-    assert_eq!(faults(&cluster, "dtkv/node"), Vec::<String>::new());
+    assert_eq!(spec_errors(&cluster, "dtkv/node"), Vec::<String>::new());
 }

@@ -5,7 +5,7 @@ use super::super::objects::Objects;
 use crate::context::Context;
 use crate::machines::Needs;
 use dtkv_crds::DtKvCluster;
-use dtkv_operator_decide::observed::{Binding, Ground, NodeId, Volume};
+use dtkv_operator_decide::observed::{Binding, NodeId, Scheduling, Volume};
 use dtkv_operator_decide::policy::{Policy, ZoneRule};
 use k8s_openapi::api::core::v1::{NodeSelector, PodSpec};
 use serde::Deserialize;
@@ -17,17 +17,17 @@ pub async fn survey(
     objects: &Objects,
     policy: &Policy,
     volumes: &BTreeMap<NodeId, Volume>,
-) -> (BTreeSet<String>, Ground) {
+) -> (BTreeSet<String>, Scheduling) {
     let spec = &objects.cluster.spec;
     let class = context.machines.class(spec.storage.storage_class_name.as_deref()).await.unwrap_or_default();
     let least = if policy.zones == ZoneRule::Required { policy.replicas as usize } else { 1 };
     let (needs, are_pods_pinned) = needs(&objects.cluster, &context.node_image, class.machines);
-    let ground = Ground {
+    let scheduling = Scheduling {
         are_machines_forbidden: context.machines.are_forbidden(),
         do_volumes_choose: class.binds_at_once && !volumes.values().any(is_usable_anywhere),
         are_pods_pinned,
     };
-    (context.machines.zones(&spec.placement.topology_key, &needs, least), ground)
+    (context.machines.zones(&spec.placement.topology_key, &needs, least), scheduling)
 }
 
 /// The requirements of a new node for its machine, and whether its pod would be pinned to the node's zone. Both are

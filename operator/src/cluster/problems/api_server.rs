@@ -13,7 +13,7 @@ const SELDOM: Duration = Duration::from_secs(600);
 
 /// A request to the API server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Asked {
+pub enum ApiRequest {
     /// Services, configuration, and the labels and owners of nodes and volumes.
     Objects,
     /// The labels of running pods.
@@ -38,29 +38,29 @@ pub enum Asked {
     Step(String),
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for ApiRequest {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Asked::Objects => out.write_str("services and configuration"),
-            Asked::PodLabels => out.write_str("labels of pods"),
-            Asked::Tolerations => out.write_str("tolerations of pods"),
-            Asked::Evictable | Asked::Refresh => out.write_str("annotations of pods"),
-            Asked::SyncOptions => out.write_str("sync options of volume claims"),
-            Asked::Budget => out.write_str("disruption budget"),
-            Asked::LowerRequests => out.write_str("lower requests of volume claims"),
-            Asked::NewFields => out.write_str("new fields of the status"),
-            Asked::External => out.write_str("access from outside"),
-            Asked::Step(step) => out.write_str(step),
+            ApiRequest::Objects => out.write_str("services and configuration"),
+            ApiRequest::PodLabels => out.write_str("labels of pods"),
+            ApiRequest::Tolerations => out.write_str("tolerations of pods"),
+            ApiRequest::Evictable | ApiRequest::Refresh => out.write_str("annotations of pods"),
+            ApiRequest::SyncOptions => out.write_str("sync options of volume claims"),
+            ApiRequest::Budget => out.write_str("disruption budget"),
+            ApiRequest::LowerRequests => out.write_str("lower requests of volume claims"),
+            ApiRequest::NewFields => out.write_str("new fields of the status"),
+            ApiRequest::External => out.write_str("access from outside"),
+            ApiRequest::Step(step) => out.write_str(step),
         }
     }
 }
 
-impl Asked {
+impl ApiRequest {
     /// Whether a cluster can do without it. These requests only matter if a machine fails or a tool prunes objects, and
     /// they are refused by earlier roles (changes of pods), earlier Kubernetes versions (lower volume requests) and
     /// earlier definitions (new fields).
     fn is_dispensable(&self) -> bool {
-        use Asked::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
+        use ApiRequest::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
         matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields)
     }
 }
@@ -74,21 +74,21 @@ struct Refusal {
 
 /// Refusals of one cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Refusals(BTreeMap<Asked, Refusal>);
+pub struct Refusals(BTreeMap<ApiRequest, Refusal>);
 
 impl Refusals {
     /// Whether there are no refusals that matter.
     pub fn is_empty(&self) -> bool {
-        self.0.keys().all(Asked::is_dispensable)
+        self.0.keys().all(ApiRequest::is_dispensable)
     }
 
     /// Records a failure if the API server caused it.
-    pub fn note(&mut self, asked: Asked, failure: &Failure, now: Instant) {
+    pub fn note(&mut self, asked: ApiRequest, failure: &Failure, now: Instant) {
         if !failure.is_refusal() {
             return;
         }
         let failures = self.0.get(&asked).map_or(0, |refusal| refusal.failures).saturating_add(1);
-        let is_seldom = asked.is_dispensable() && (failure.is_denial() || asked == Asked::NewFields);
+        let is_seldom = asked.is_dispensable() && (failure.is_denial() || asked == ApiRequest::NewFields);
         let delay = if is_seldom { SELDOM } else { backoff::delay(failures, rand::random()) };
         self.0.insert(asked, Refusal { failures, until: now + delay, why: failure.to_string() });
     }
@@ -99,7 +99,7 @@ impl Refusals {
     /// The refusal.
     pub async fn attempt(
         &mut self,
-        asked: Asked,
+        asked: ApiRequest,
         work: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), String> {
         if let Some(why) = self.held(&asked, Instant::now()) {
@@ -122,18 +122,18 @@ impl Refusals {
     }
 
     /// The last refusal of a request whose delay has not passed.
-    pub fn held(&self, asked: &Asked, now: Instant) -> Option<&str> {
+    pub fn held(&self, asked: &ApiRequest, now: Instant) -> Option<&str> {
         self.0.get(asked).filter(|refusal| now < refusal.until).map(|refusal| refusal.why.as_str())
     }
 
     /// The steps to carry out now. A delayed step also delays later steps for the same subject, as if it had failed.
     /// Forgets refusals of steps that are no longer wanted.
     pub fn pass(&mut self, steps: Vec<Step>, now: Instant) -> Vec<Step> {
-        let wanted: BTreeSet<Asked> = steps.iter().map(Asked::from).collect();
-        self.0.retain(|asked, _| !matches!(asked, Asked::Step(_)) || wanted.contains(asked));
+        let wanted: BTreeSet<ApiRequest> = steps.iter().map(ApiRequest::from).collect();
+        self.0.retain(|asked, _| !matches!(asked, ApiRequest::Step(_)) || wanted.contains(asked));
         let mut held = BTreeSet::new();
         let mut is_free = |step: &Step| {
-            if self.held(&Asked::from(step), now).is_some() {
+            if self.held(&ApiRequest::from(step), now).is_some() {
                 held.insert(step.subject());
             }
             !held.contains(&Subject::Cluster) && !held.contains(&step.subject())
@@ -153,13 +153,13 @@ impl Refusals {
     }
 
     /// Forgets the refusals of a request that succeeded.
-    pub fn granted(&mut self, asked: &Asked) {
+    pub fn granted(&mut self, asked: &ApiRequest) {
         self.0.remove(asked);
     }
 
     /// The refusals that matter while a cluster is paused, when only its status is written.
     pub fn while_paused(mut self) -> Refusals {
-        self.0.retain(|asked, _| *asked == Asked::NewFields);
+        self.0.retain(|asked, _| *asked == ApiRequest::NewFields);
         self
     }
 
@@ -169,15 +169,15 @@ impl Refusals {
     }
 
     /// The refusal of a request as text, if it was refused more than once.
-    pub fn lasting_of(&self, asked: &Asked) -> Option<String> {
+    pub fn lasting_of(&self, asked: &ApiRequest) -> Option<String> {
         let refusal = self.0.get(asked).filter(|refusal| refusal.failures > 1)?;
         Some(format!("{asked}: {}", refusal.why))
     }
 }
 
-impl From<&Step> for Asked {
-    fn from(step: &Step) -> Asked {
-        Asked::Step(step.to_string())
+impl From<&Step> for ApiRequest {
+    fn from(step: &Step) -> ApiRequest {
+        ApiRequest::Step(step.to_string())
     }
 }
 
@@ -198,7 +198,7 @@ mod tests {
             Step::EvictLeaders { node: 2, ttl_ms: 1 },
         ];
         let (mut refusals, now) = (Refusals::default(), Instant::now());
-        refusals.note(Asked::from(&steps[0]), &refused(), now);
+        refusals.note(ApiRequest::from(&steps[0]), &refused(), now);
         assert_eq!(refusals.pass(steps.to_vec(), now), steps[2..]);
         assert_eq!(refusals.pass(steps.to_vec(), now + LONGEST), steps);
         assert_eq!(refusals.pass(steps[1..].to_vec(), now), steps[1..]);
@@ -210,19 +210,19 @@ mod tests {
         let make = Step::CreateNode { node: 4, zone: None, replaces: None };
         let steps = [Step::CreatePod { node: 1 }, make.clone(), Step::DeleteNode { node: 2 }];
         let (mut refusals, now) = (Refusals::default(), Instant::now());
-        refusals.note(Asked::from(&make), &refused(), now);
+        refusals.note(ApiRequest::from(&make), &refused(), now);
         assert_eq!(refusals.pass(steps.to_vec(), now), steps[..1]);
     }
 
     #[test]
     fn repeated_refusals_are_reported_and_retried_every_minute() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
-        refusals.note(Asked::Budget, &refused(), now);
+        refusals.note(ApiRequest::Budget, &refused(), now);
         assert_eq!(refusals.lasting().count(), 0);
-        (0..20).for_each(|_| refusals.note(Asked::Budget, &refused(), now));
+        (0..20).for_each(|_| refusals.note(ApiRequest::Budget, &refused(), now));
         assert_eq!(refusals.lasting().collect::<Vec<_>>(), ["disruption budget: x"]);
         assert!(refusals.next(now).is_some_and(|next| next <= LONGEST) && !refusals.is_empty());
-        refusals.note(Asked::Objects, &Failure::Waiting("x".to_owned()), now);
+        refusals.note(ApiRequest::Objects, &Failure::Waiting("x".to_owned()), now);
         assert_eq!(refusals.0.len(), 1);
     }
 }

@@ -1,6 +1,6 @@
 //! Collects the nodes of a cluster that have a problem, for its status.
 
-use super::pod::{self, Trouble};
+use super::{Problem, pod};
 use crate::cluster::objects::Objects;
 use dtkv_crds::{DtKvNode, condition};
 use dtkv_operator_decide::draft;
@@ -11,71 +11,71 @@ use std::collections::BTreeMap;
 
 /// Shorter problems are normal, because nodes start and restart.
 const LASTING: Seconds = 60;
-/// Most different problems in a status.
+/// Maximum number of different problems in a status.
 const NAMED_MAX: usize = 3;
 
 /// The problems of one cluster, by node.
 #[derive(Debug, Default)]
-pub struct Stuck(BTreeMap<NodeId, Found>);
+pub struct NodeProblems(BTreeMap<NodeId, Found>);
 
 #[derive(Debug)]
 struct Found {
-    trouble: Trouble,
+    problem: Problem,
     is_lasting: bool,
 }
 
-impl Stuck {
+impl NodeProblems {
     /// Collects the problems that pods, volume claims and nodes report.
-    pub fn of(objects: &Objects, observed: &Cluster, now: Timestamp) -> Stuck {
+    pub fn of(objects: &Objects, observed: &Cluster, now: Timestamp) -> NodeProblems {
         let found = |(id, node): (&NodeId, &Node)| {
             let (pod, claim, object) = (objects.pods.get(id), objects.volumes.get(id), objects.nodes.get(id));
             let is_moved = observed.memory.unplaced.contains_key(id);
-            let trouble = pod
+            let problem = pod
                 .and_then(|pod| pod::of_pod(pod, claim, now))
                 .or_else(|| object.filter(|_| is_moved).and_then(between_places))
                 .or_else(|| claim.filter(|_| pod.is_none() && is_wanted(node)).and_then(pod::of_claim))
                 .or_else(|| silent_machine(pod?, node))
                 .or_else(|| full(node))?;
-            let trouble = object.map_or(trouble.clone(), |object| steady(trouble, object, node));
+            let problem = object.map_or(problem.clone(), |object| steady(problem, object, node));
             let made = claim.and_then(|claim| claim.metadata.creation_timestamp.as_ref());
             let made = made.and_then(|made| Seconds::try_from(made.0.as_second()).ok());
             let since = node.pod.as_ref().map_or(made, |pod| pod.unready_since).unwrap_or_default();
-            Some((*id, Found { trouble, is_lasting: is_moved || observed.now >= since + LASTING }))
+            Some((*id, Found { problem, is_lasting: is_moved || observed.now >= since + LASTING }))
         };
-        Stuck(observed.nodes.iter().filter_map(found).collect())
+        NodeProblems(observed.nodes.iter().filter_map(found).collect())
     }
 
     /// The problem of a node.
-    pub fn get(&self, node: NodeId) -> Option<&Trouble> {
-        self.0.get(&node).map(|found| &found.trouble)
+    pub fn get(&self, node: NodeId) -> Option<&Problem> {
+        self.0.get(&node).map(|found| &found.problem)
     }
 
     /// All problems in one line; `None` if there are none.
     pub fn text(&self) -> Option<String> {
-        let texts: Vec<String> = grouped(self.0.iter()).map(|trouble| trouble.message).collect();
+        let texts: Vec<String> = grouped(self.0.iter()).map(|problem| problem.message).collect();
         (!texts.is_empty()).then(|| texts.join("; "))
     }
 
     /// The problems that last, each with its nodes.
-    pub fn lasting(&self) -> impl Iterator<Item = Trouble> {
+    pub fn lasting(&self) -> impl Iterator<Item = Problem> {
         grouped(self.0.iter().filter(|(_, found)| found.is_lasting))
     }
 }
 
 /// Combines nodes with the same problem.
-fn grouped<'a>(all: impl Iterator<Item = (&'a NodeId, &'a Found)>) -> impl Iterator<Item = Trouble> {
-    let mut nodes: BTreeMap<&Trouble, Vec<NodeId>> = BTreeMap::new();
+fn grouped<'a>(all: impl Iterator<Item = (&'a NodeId, &'a Found)>) -> impl Iterator<Item = Problem> {
+    let mut nodes: BTreeMap<&Problem, Vec<NodeId>> = BTreeMap::new();
     for (id, found) in all {
-        nodes.entry(&found.trouble).or_default().push(*id);
+        nodes.entry(&found.problem).or_default().push(*id);
     }
-    let mut groups: Vec<(Vec<NodeId>, &Trouble)> =
-        nodes.into_iter().map(|(trouble, nodes)| (nodes, trouble)).collect();
+    let mut groups: Vec<(Vec<NodeId>, &Problem)> =
+        nodes.into_iter().map(|(problem, nodes)| (nodes, problem)).collect();
     groups.sort();
-    let text = |(nodes, trouble): (Vec<NodeId>, &Trouble)| Trouble {
-        reason: trouble.reason,
-        message: format!("{}: {}: {}", draft::nodes(nodes), trouble.reason, trouble.message),
+    let text = |(nodes, problem): (Vec<NodeId>, &Problem)| Problem {
+        reason: problem.reason,
+        message: format!("{}: {}: {}", draft::nodes(nodes), problem.reason, problem.message),
     };
-    let texts: Vec<Trouble> = groups.into_iter().take(NAMED_MAX).map(text).collect();
+    let texts: Vec<Problem> = groups.into_iter().take(NAMED_MAX).map(text).collect();
     texts.into_iter()
 }
 
@@ -85,18 +85,18 @@ fn is_wanted(node: &Node) -> bool {
 
 /// An empty node that fits on no machine moves from zone to zone. Between two pods, the problem of the last one still
 /// applies.
-fn between_places(object: &DtKvNode) -> Option<Trouble> {
+fn between_places(object: &DtKvNode) -> Option<Problem> {
     let known = condition::get(&object.status.as_ref()?.conditions, condition::READY)?;
     let is_same = known.reason == pod::UNSCHEDULABLE;
-    is_same.then(|| Trouble { reason: pod::UNSCHEDULABLE, message: known.message.clone() })
+    is_same.then(|| Problem { reason: pod::UNSCHEDULABLE, message: known.message.clone() })
 }
 
 /// If a machine is silent, Kubernetes does not update the state of its containers, so the pod itself shows no problem.
-fn silent_machine(pod: &KubePod, node: &Node) -> Option<Trouble> {
+fn silent_machine(pod: &KubePod, node: &Node) -> Option<Problem> {
     let view =
         node.pod.as_ref().filter(|view| view.process == Process::Unknown && view.ready_since.is_none())?;
     let machine = pod.spec.as_ref()?.node_name.as_ref().filter(|_| !view.terminating)?;
-    Some(Trouble {
+    Some(Problem {
         reason: "MachineSilent",
         message: format!(
             "Kubernetes node {machine} does not report; if it is permanently lost, delete its Node object"
@@ -104,7 +104,7 @@ fn silent_machine(pod: &KubePod, node: &Node) -> Option<Trouble> {
     })
 }
 
-fn full(node: &Node) -> Option<Trouble> {
+fn full(node: &Node) -> Option<Problem> {
     let store = node.store.answer()?;
     let (reason, message) = if store.disk_low {
         (
@@ -119,13 +119,13 @@ fn full(node: &Node) -> Option<Trouble> {
     } else {
         return None;
     };
-    Some(Trouble { reason, message: message.to_owned() })
+    Some(Problem { reason, message: message.to_owned() })
 }
 
 /// Keeps the text of a problem as long as pod and problem are the same, so that the status does not change all the
 /// time: logs may contain ports or durations, and not every report of a failed pull has the cause. The scheduler's
 /// message is stable.
-fn steady(new: Trouble, object: &DtKvNode, node: &Node) -> Trouble {
+fn steady(new: Problem, object: &DtKvNode, node: &Node) -> Problem {
     let Some(status) = object.status.as_ref().filter(|_| new.reason != pod::UNSCHEDULABLE) else {
         return new;
     };
@@ -135,10 +135,10 @@ fn steady(new: Trouble, object: &DtKvNode, node: &Node) -> Trouble {
     let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
     match known {
         Some(known) if known.message.starts_with(&new.message) => {
-            Trouble { message: known.message.clone(), ..new }
+            Problem { message: known.message.clone(), ..new }
         }
         Some(known) if without_digits(&known.message) == without_digits(&new.message) => {
-            Trouble { message: known.message.clone(), ..new }
+            Problem { message: known.message.clone(), ..new }
         }
         _ => new,
     }
@@ -152,26 +152,26 @@ mod tests {
     use dtkv_operator_decide::observed::{Pod, Reach, Store};
 
     fn found(reason: &'static str, message: &str, is_lasting: bool) -> Found {
-        Found { trouble: Trouble { reason, message: message.to_owned() }, is_lasting }
+        Found { problem: Problem { reason, message: message.to_owned() }, is_lasting }
     }
 
     #[test]
-    fn nodes_with_the_same_trouble_are_named_together() {
-        let mut stuck = Stuck(BTreeMap::from([
+    fn nodes_with_the_same_problem_are_named_together() {
+        let mut of_nodes = NodeProblems(BTreeMap::from([
             (1, found("A", "x", false)),
             (2, found("B", "y", true)),
             (3, found("A", "x", true)),
         ]));
-        assert_eq!(stuck.text().as_deref(), Some("nodes 1, 3: A: x; node 2: B: y"));
-        let lasting: Vec<String> = stuck.lasting().map(|trouble| trouble.message).collect();
+        assert_eq!(of_nodes.text().as_deref(), Some("nodes 1, 3: A: x; node 2: B: y"));
+        let lasting: Vec<String> = of_nodes.lasting().map(|problem| problem.message).collect();
         assert_eq!(lasting, ["node 2: B: y", "node 3: A: x"]);
-        stuck.0.extend((4..100).map(|id| (id, found("C", &id.to_string(), true))));
-        assert_eq!(stuck.lasting().count(), NAMED_MAX);
-        assert_eq!(Stuck::default().text(), None);
+        of_nodes.0.extend((4..100).map(|id| (id, found("C", &id.to_string(), true))));
+        assert_eq!(of_nodes.lasting().count(), NAMED_MAX);
+        assert_eq!(NodeProblems::default().text(), None);
     }
 
     #[test]
-    fn the_text_of_a_trouble_changes_with_the_trouble_only() {
+    fn the_text_of_a_problem_changes_with_the_problem_only() {
         let node =
             |uid: &str| Node { pod: Some(Pod { uid: uid.to_owned(), ..Pod::default() }), ..Node::default() };
         let mut object = DtKvNode::new("orders-1", DtKvNodeSpec::new("orders", 1, None));
@@ -194,7 +194,7 @@ mod tests {
             ("R", "cannot pull image: port 4567", "b", "cannot pull image: port 4567"),
             ("S", "cannot pull image", "a", "cannot pull image"),
         ] {
-            let new = Trouble { reason, message: message.to_owned() };
+            let new = Problem { reason, message: message.to_owned() };
             assert_eq!(steady(new, &object, &node(uid)).message, expected, "{reason} {message} {uid}");
         }
     }
@@ -208,16 +208,16 @@ mod tests {
         let object: KubePod =
             serde_json::from_value(serde_json::json!({"spec": {"containers": [], "nodeName": "m-1"}}))
                 .expect("a pod");
-        let said = silent_machine(&object, &pod(Process::Unknown)).expect("a trouble").message;
+        let said = silent_machine(&object, &pod(Process::Unknown)).expect("a problem").message;
         assert!(said.contains("Kubernetes node m-1 does not report"), "{said}");
         assert_eq!(silent_machine(&object, &pod(Process::Runs)), None);
     }
 
     #[test]
-    fn a_full_or_memory_is_a_trouble_of_a_node_that_serves() {
+    fn a_full_or_memory_is_a_problem_of_a_node_that_serves() {
         let reason = |disk_low, memory_low| {
             let store = Reach::Answered(Store { disk_low, memory_low, ..Store::default() });
-            full(&Node { store, ..Node::default() }).map(|trouble| trouble.reason)
+            full(&Node { store, ..Node::default() }).map(|problem| problem.reason)
         };
         assert_eq!(reason(false, false), None);
         assert_eq!(reason(true, false), Some("DiskFull"));

@@ -3,6 +3,7 @@
 
 mod container;
 
+use super::Problem;
 use crate::cluster::events::cut;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodCondition, PodStatus};
@@ -17,35 +18,20 @@ const SET_UP_SECONDS: i64 = 60;
 /// Beginnings of the parts of the scheduler's message that do not explain the reason.
 const SCHEDULER_ASIDES: [&str; 2] = [" no new claims to deallocate", " preemption:"];
 
-/// The problem of a pod.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Trouble {
-    /// Reason as one word, the same as in Kubernetes if possible.
-    pub reason: &'static str,
-    /// Explanation in one line.
-    pub message: String,
-}
-
-impl Trouble {
-    fn new(reason: &'static str, message: impl Into<String>) -> Trouble {
-        Trouble { reason, message: message.into() }
-    }
-}
-
 /// The problem of a pod, if it has one; `claim` is its volume claim.
-pub fn of_pod(pod: &Pod, claim: Option<&PersistentVolumeClaim>, now: Timestamp) -> Option<Trouble> {
+pub fn of_pod(pod: &Pod, claim: Option<&PersistentVolumeClaim>, now: Timestamp) -> Option<Problem> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     if status.phase.as_deref() == Some("Failed") {
         let reason = if status.reason.as_deref() == Some("Evicted") { "Evicted" } else { "PodFailed" };
         let why = status.message.as_ref().or(status.reason.as_ref());
-        return Some(Trouble::new(reason, quoted(why.map_or("", String::as_str))));
+        return Some(Problem::new(reason, quoted(why.map_or("", String::as_str))));
     }
     if condition(status, "Ready").is_some_and(|ready| ready.status == "True") {
         return None;
     }
     match condition(status, "PodScheduled") {
         Some(scheduled) if scheduled.status == "False" => Some(unscheduled(scheduled, claim)),
-        scheduled => container::trouble(status, now).or_else(|| not_set_up(pod, status, scheduled?, now)),
+        scheduled => container::problem(status, now).or_else(|| not_set_up(pod, status, scheduled?, now)),
     }
 }
 
@@ -54,9 +40,9 @@ fn condition<'a>(status: &'a PodStatus, kind: &str) -> Option<&'a PodCondition> 
 }
 
 /// The problem of a node that waits for its volume before it gets a pod.
-pub fn of_claim(claim: &PersistentVolumeClaim) -> Option<Trouble> {
+pub fn of_claim(claim: &PersistentVolumeClaim) -> Option<Problem> {
     let message = || format!("{}; see: kubectl describe pvc {}", pending(claim), claim.name_any());
-    is_pending(claim).then(|| Trouble::new("VolumePending", message()))
+    is_pending(claim).then(|| Problem::new("VolumePending", message()))
 }
 
 fn is_pending(claim: &PersistentVolumeClaim) -> bool {
@@ -71,7 +57,7 @@ fn pending(claim: &PersistentVolumeClaim) -> String {
 
 /// The scheduler's message, with the volume claim if that is the reason. The details are only in the events of the
 /// claim.
-fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) -> Trouble {
+fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) -> Problem {
     let said = scheduled.message.as_deref().unwrap_or_default();
     let end = SCHEDULER_ASIDES.iter().filter_map(|aside| said.find(aside)).min().unwrap_or(said.len());
     let mut message = quoted(said[..end].trim_end_matches([' ', '.', ',']));
@@ -80,11 +66,11 @@ fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) 
     if let Some(claim) = claim.filter(|claim| is_about_volumes && is_pending(claim)) {
         message = format!("{message}; {}", pending(claim));
     }
-    Trouble::new(UNSCHEDULABLE, message)
+    Problem::new(UNSCHEDULABLE, message)
 }
 
 /// Problems with volumes or the network are only reported in events, so this refers to them.
-fn not_set_up(pod: &Pod, status: &PodStatus, scheduled: &PodCondition, now: Timestamp) -> Option<Trouble> {
+fn not_set_up(pod: &Pod, status: &PodStatus, scheduled: &PodCondition, now: Timestamp) -> Option<Problem> {
     let since = scheduled.last_transition_time.as_ref()?.0.as_second();
     let mut containers = status.container_statuses.iter().flatten();
     let is_waiting =
@@ -92,7 +78,7 @@ fn not_set_up(pod: &Pod, status: &PodStatus, scheduled: &PodCondition, now: Time
     (is_waiting && now.as_second() >= since + SET_UP_SECONDS).then(|| {
         let name = pod.name_any();
         let message = format!("volumes, images or network are not ready; see: kubectl describe pod {name}");
-        Trouble::new("ContainerCreating", message)
+        Problem::new("ContainerCreating", message)
     })
 }
 

@@ -1,9 +1,9 @@
 //! Reports the result of a reconcile: status, events and metrics.
 
-use super::{Picture, Reconcile};
-use crate::cluster::execute::Outcome;
+use super::{Assessment, Reconcile};
+use crate::cluster::execute::StepResults;
 use crate::cluster::problems::api_server::Refusals;
-use crate::cluster::problems::nodes::Stuck;
+use crate::cluster::problems::nodes::NodeProblems;
 use crate::cluster::security::report::Report;
 use crate::cluster::{problems, status};
 use crate::failure::Failure;
@@ -19,38 +19,42 @@ const UNSEEN: u32 = 2;
 
 impl Reconcile<'_> {
     /// Writes status, events and metrics.
-    pub(super) async fn report(&self, picture: &mut Picture, outcome: &Outcome) -> Result<(), Failure> {
-        let Picture { objects, wanted, observed, decision, refusals, security, .. } = picture;
+    pub(super) async fn report(
+        &self,
+        assessment: &mut Assessment,
+        outcome: &StepResults,
+    ) -> Result<(), Failure> {
+        let Assessment { objects, wanted, observed, decision, refusals, security, .. } = assessment;
         let now = Timestamp::now();
-        let stuck = Stuck::of(objects, observed, now);
-        let hindrances = problems::all(objects, refusals, &stuck, observed.policy.volume_bytes);
+        let of_nodes = NodeProblems::of(objects, observed, now);
+        let all = problems::all(objects, refusals, &of_nodes, observed.policy.volume_bytes);
         let security = Report::new(security, self.context, objects);
         security.add_to(decision);
-        problems::explain(decision, &stuck, observed.policy.paused);
-        problems::hold_ready(decision, refusals, wanted.fault.as_deref());
-        problems::degrade(decision, &hindrances);
+        problems::explain(decision, &of_nodes, observed.policy.paused);
+        problems::hold_ready(decision, refusals, wanted.spec_error.as_deref());
+        problems::degrade(decision, &all);
         let metrics = &self.context.metrics;
         for (step, violation) in &decision.refused {
             tracing::error!(cluster = self.name, ?step, ?violation, "an invariant prevented this step");
             metrics.refused(&format!("{:?}", violation.invariant));
         }
-        status::count(metrics, self.namespace, self.name, decision, wanted.fault.is_none());
+        status::count(metrics, self.namespace, self.name, decision, wanted.spec_error.is_none());
         let about = objects.cluster.object_ref(&());
         let events = &self.context.events;
-        if let Some(fault) = &wanted.fault {
-            events.publish(&about, true, "InvalidSpecification", fault).await;
+        if let Some(spec_error) = &wanted.spec_error {
+            events.publish(&about, true, "InvalidSpecification", spec_error).await;
         }
         for event in &decision.events {
             events.publish(&about, event.warning, event.reason, &event.note).await;
         }
-        for hindrance in &hindrances {
-            events.publish(&about, true, hindrance.reason, &hindrance.message).await;
+        for problem in &all {
+            events.publish(&about, true, problem.reason, &problem.message).await;
         }
         let is_news = |failure: &Failure| !failure.is_harmless() && !failure.is_refusal();
         for (step, failure) in outcome.failures.iter().filter(|(_, failure)| is_news(failure)) {
             events.publish(&about, true, "StepFailed", &format!("{step}: {failure}")).await;
         }
-        let findings = status::Findings { fault: wanted.fault.as_deref(), stuck: &stuck };
+        let findings = status::Findings { spec_error: wanted.spec_error.as_deref(), of_nodes: &of_nodes };
         let written =
             status::write_all(&self.api, objects, observed, decision, &findings, refusals, now).await;
         self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());

@@ -33,10 +33,10 @@ struct State {
     /// Plurals of kinds without a definition.
     undefined: Vec<String>,
     /// Method and path of all requests, in order.
-    asked: Vec<String>,
+    call: Vec<String>,
 }
 
-struct Asked {
+struct Call {
     method: Method,
     address: String,
     plural: String,
@@ -46,7 +46,7 @@ struct Asked {
     body: Value,
 }
 
-type Answer = Result<Value, (StatusCode, String)>;
+type Reply = Result<Value, (StatusCode, String)>;
 
 fn refusal(code: StatusCode, reason: &str) -> (StatusCode, String) {
     (code, reason.to_owned())
@@ -69,7 +69,7 @@ impl Server {
         let mut path = path.split('/').skip_while(|part| *part != "namespaces").skip(2).map(str::to_owned);
         let body = body.collect_bytes().await.map_err(std::io::Error::other)?;
         let kind = parts.headers.get(http::header::CONTENT_TYPE);
-        let asked = Asked {
+        let call = Call {
             method: parts.method,
             plural: path.next().unwrap_or_default(),
             name: path.next(),
@@ -78,7 +78,7 @@ impl Server {
             body: serde_json::from_slice(&body).unwrap_or_default(),
             address,
         };
-        let (code, answer) = match self.0.lock().answer(asked) {
+        let (code, answer) = match self.0.lock().answer(call) {
             Ok(answer) => (StatusCode::OK, answer),
             Err((code, reason)) => (code, failure(code, &reason)),
         };
@@ -120,7 +120,7 @@ impl Server {
 
     /// Method and path of the requests since the last call.
     pub fn asked(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().asked)
+        std::mem::take(&mut self.0.lock().call)
     }
 
     pub fn put<K: Resource<DynamicType = ()> + Serialize>(&self, object: &K) {
@@ -151,41 +151,41 @@ fn failure(code: StatusCode, reason: &str) -> Value {
 }
 
 impl State {
-    fn answer(&mut self, asked: Asked) -> Answer {
-        let path = asked.address.split('?').next().unwrap_or_default();
-        self.asked.push(format!("{} {path}", asked.method));
+    fn answer(&mut self, call: Call) -> Reply {
+        let path = call.address.split('?').next().unwrap_or_default();
+        self.call.push(format!("{} {path}", call.method));
         let is_refused =
-            |(method, part): &(Method, String)| *method == asked.method && asked.address.contains(part);
+            |(method, part): &(Method, String)| *method == call.method && call.address.contains(part);
         if let Some(document) = self.documents.get(path).filter(|_| !self.refused.iter().any(is_refused)) {
             return Ok(document.clone());
         }
-        if self.undefined.contains(&asked.plural) {
+        if self.undefined.contains(&call.plural) {
             return Err(refusal(StatusCode::NOT_FOUND, "NotFound"));
         }
-        if asked.plural.is_empty() || self.refused.iter().any(is_refused) {
+        if call.plural.is_empty() || self.refused.iter().any(is_refused) {
             // The message of an API server when the role lacks the permission.
-            let verb = asked.method.as_str().to_lowercase();
-            let why = format!("User \"me\" cannot {verb} resource \"{}\" in API group \"\"", asked.plural);
+            let verb = call.method.as_str().to_lowercase();
+            let why = format!("User \"me\" cannot {verb} resource \"{}\" in API group \"\"", call.plural);
             return Err((StatusCode::FORBIDDEN, why));
         }
-        if asked.address.contains("watch=true") {
+        if call.address.contains("watch=true") {
             return Ok(json!({"type": "ERROR", "object": failure(StatusCode::GONE, "Expired")}));
         }
-        match (&asked.method, &asked.name) {
-            (&Method::GET, Some(name)) => self.find(&asked.plural, name),
-            (&Method::GET, None) => Ok(self.list(&asked.plural, &selector(&asked.address))),
-            (&Method::POST, _) => self.create(asked.plural, asked.body),
+        match (&call.method, &call.name) {
+            (&Method::GET, Some(name)) => self.find(&call.plural, name),
+            (&Method::GET, None) => Ok(self.list(&call.plural, &selector(&call.address))),
+            (&Method::POST, _) => self.create(call.plural, call.body),
             (&Method::DELETE, Some(name)) => {
-                let gone = self.find(&asked.plural, name)?;
-                self.objects.remove(&(asked.plural, name.clone()));
+                let gone = self.find(&call.plural, name)?;
+                self.objects.remove(&(call.plural, name.clone()));
                 Ok(gone)
             }
-            (_, Some(name)) => self.patch(name.clone(), &asked),
+            (_, Some(name)) => self.patch(name.clone(), &call),
             _ => Err(refusal(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed")),
         }
     }
 
-    fn find(&self, plural: &str, name: &str) -> Answer {
+    fn find(&self, plural: &str, name: &str) -> Reply {
         let found = self.objects.get(&(plural.to_owned(), name.to_owned()));
         found.cloned().ok_or_else(|| refusal(StatusCode::NOT_FOUND, "NotFound"))
     }
@@ -199,7 +199,7 @@ impl State {
         json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": items})
     }
 
-    fn create(&mut self, plural: String, object: Value) -> Answer {
+    fn create(&mut self, plural: String, object: Value) -> Reply {
         let name = object["metadata"]["name"].as_str().unwrap_or("event").to_owned();
         if self.find(&plural, &name).is_ok() {
             return Err(refusal(StatusCode::CONFLICT, "AlreadyExists"));
@@ -219,23 +219,23 @@ impl State {
         object
     }
 
-    fn patch(&mut self, name: String, asked: &Asked) -> Answer {
-        let (key, body) = ((asked.plural.clone(), name), &asked.body);
+    fn patch(&mut self, name: String, call: &Call) -> Reply {
+        let (key, body) = ((call.plural.clone(), name), &call.body);
         let mut object = match self.find(&key.0, &key.1) {
-            Err(_) if asked.is_apply && !asked.is_status => return Ok(self.store(key, body.clone())),
+            Err(_) if call.is_apply && !call.is_status => return Ok(self.store(key, body.clone())),
             found => found?,
         };
         let version = &body["metadata"]["resourceVersion"];
         if !version.is_null() && *version != object["metadata"]["resourceVersion"] {
             return Err(refusal(StatusCode::CONFLICT, "Conflict"));
         }
-        if !asked.is_status {
+        if !call.is_status {
             if self.unchanging.as_ref() != Some(&key.0) {
                 merge(&mut object, body);
             }
             return Ok(self.store(key, object));
         }
-        let manager = asked.address.split("fieldManager=").nth(1).unwrap_or_default();
+        let manager = call.address.split("fieldManager=").nth(1).unwrap_or_default();
         let manager = manager.split('&').next().unwrap_or_default().to_owned();
         let new: Map<String, Value> = body["status"].as_object().cloned().unwrap_or_default();
         let lacks = new.keys().filter(|field| self.undeclared.contains(field));

@@ -1,5 +1,5 @@
 //! Makes the access file from the `DtKvAccess` objects of a cluster. A bad object is left out. What cannot be read
-//! stays as it is in the file, so a failure of the API server takes nobody's rights.
+//! stays as it is in the file, so a failure of the API server revokes no rights.
 
 use super::certificates::Certificates;
 use super::holder::Holder;
@@ -28,7 +28,7 @@ pub struct Rules {
     pub failure: Option<Failure>,
 }
 
-/// What became of one object.
+/// The result for one object.
 pub struct Grant {
     pub object: DtKvAccess,
     /// Its part of the file.
@@ -141,7 +141,7 @@ async fn list(keeper: &Keeper<'_>) -> Result<Vec<DtKvAccess>, Failure> {
     Ok(ours)
 }
 
-/// Translates an object and keeps its Secrets. `is_loaded` tells whether all nodes have the file `live`.
+/// Translates an object and keeps its Secrets. `is_loaded` returns whether all nodes have the file `live`.
 async fn grant(
     keeper: &Keeper<'_>,
     certificates: &Certificates,

@@ -30,7 +30,7 @@ impl Authorities {
         }
     }
 
-    /// The CA that signs now, and whether everybody trusts it.
+    /// The CA that signs now, and whether all nodes and clients trust it.
     pub fn signer(&self, trust: &Trust) -> (&Authority, bool) {
         let is_established = trust.signs(self.current.certificate());
         match &self.previous {

@@ -20,13 +20,13 @@ pub fn has_tls(spec: &DtKvClusterSpec) -> bool {
 }
 
 /// All mistakes that the specification itself shows.
-pub fn faults(cluster: &DtKvCluster) -> Vec<String> {
-    let (spec, mut faults) = (&cluster.spec, Vec::new());
+pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
+    let (spec, mut spec_errors) = (&cluster.spec, Vec::new());
     let is_new = cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none());
     let is_on = cluster.tls_mode() != TlsMode::Disabled || (is_new && spec.tls.is_none() && has_tls(spec));
     if is_on && !has_tls(spec) {
         let (major, minor) = SINCE;
-        faults.push(format!("TLS requires version and image {major}.{minor}.0 or later: upgrade the nodes, or set tls.mode to Disabled"));
+        spec_errors.push(format!("TLS requires version and image {major}.{minor}.0 or later: upgrade the nodes, or set tls.mode to Disabled"));
     }
     // Without a certificate, the operator would lock itself out.
     let closes = spec.settings.get("access.open_operate").is_some_and(|value| value != "true");
@@ -34,22 +34,22 @@ pub fn faults(cluster: &DtKvCluster) -> Vec<String> {
         [(cluster.access_mode() != AccessMode::Off, "access.mode"), (closes, "settings: access.open_operate")]
     {
         if is_set && !is_on {
-            faults.push(format!("{what} requires TLS: set tls.mode to Optional or Required"));
+            spec_errors.push(format!("{what} requires TLS: set tls.mode to Optional or Required"));
         }
     }
     let tls = spec.tls.clone().unwrap_or_default();
     for name in tls.extra_names.iter().filter(|name| !is_free(name)) {
-        faults.push(format!("tls.extraNames: {name:?} must be an IP address or a DNS name outside dtkv.internal, without a port"));
+        spec_errors.push(format!("tls.extraNames: {name:?} must be an IP address or a DNS name outside dtkv.internal, without a port"));
     }
     let own = cluster.name_any();
     if let Some(name) =
         tls.ca_secret_name.filter(|name| names::is_own_secret(&own, name) && *name != names::ca_secret(&own))
     {
-        faults.push(format!(
+        spec_errors.push(format!(
             "tls.caSecretName: the cluster itself needs the Secret {name}; choose another name"
         ));
     }
-    faults
+    spec_errors
 }
 
 /// Checks the issuer of cert-manager, if it can be read.
@@ -102,9 +102,11 @@ mod tests {
             (json!({"tls": {"caSecretName": "orders-7-tls"}}), Some("another name")),
         ] {
             spec["version"] = json!("0.8.0");
-            let found =
-                faults(&DtKvCluster::new("orders", serde_json::from_value(spec.clone()).expect("valid")))
-                    .join("; ");
+            let found = spec_errors(&DtKvCluster::new(
+                "orders",
+                serde_json::from_value(spec.clone()).expect("valid"),
+            ))
+            .join("; ");
             assert!(expected.map_or(found.is_empty(), |text| found.contains(text)), "{spec}: {found}");
         }
     }

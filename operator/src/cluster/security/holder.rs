@@ -1,4 +1,4 @@
-//! Who gets a certificate, and for which names.
+//! The holders of certificates, and their names.
 
 use super::keeper::{Keeper, owner};
 use super::secret::{self, Stored};

@@ -1,4 +1,4 @@
-//! What all parts need to know during one reconcile.
+//! State that the parts of `security` share during one reconcile.
 
 use crate::api::Namespaced;
 use crate::cluster::apply;
@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub const AT_ONCE: usize = 16;
 
 /// The nodes whose pods have TLS, with their last answers.
-pub type Answers = BTreeMap<NodeId, Option<Loaded>>;
+pub type LoadedByNode = BTreeMap<NodeId, Option<Loaded>>;
 
 pub struct Keeper<'a> {
     pub api: &'a Namespaced,
@@ -27,7 +27,7 @@ pub struct Keeper<'a> {
     pub namespace: String,
     pub cluster_id: String,
     pub tls: Tls,
-    pub nodes: Answers,
+    pub nodes: LoadedByNode,
     pub now: Seconds,
 }
 
@@ -56,7 +56,7 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    /// Refuses an object of somebody else. One without an owner is ours if it has the cluster's label.
+    /// Refuses an object with another owner. One without an owner is ours if it has the cluster's label.
     pub fn check_owner<K: Resource<DynamicType = ()>>(
         &self,
         live: &K,
@@ -100,7 +100,7 @@ impl<'a> Keeper<'a> {
     }
 }
 
-pub fn answers(context: &Context, objects: &Objects) -> Answers {
+pub fn answers(context: &Context, objects: &Objects) -> LoadedByNode {
     let with_tls = objects.pods.iter().filter(|(_, pod)| TlsStage::of_pod(pod) != TlsStage::Plaintext);
     context.remember(objects.uid(), |known| {
         with_tls.map(|(id, _)| (*id, known.loaded.get(id).cloned())).collect()

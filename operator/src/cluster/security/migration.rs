@@ -1,6 +1,6 @@
 //! Records the stage of new pods. It is part of their revision, so the ordinary rolling update does the rest.
 
-use super::keeper::Answers;
+use super::keeper::LoadedByNode;
 use crate::api::Namespaced;
 use crate::cluster::identity::{self, Kept};
 use crate::cluster::objects::Objects;
@@ -10,7 +10,7 @@ use dtkv_crds::{AccessMode, DtKvCluster, TlsMode, TlsStage, names};
 use kube::ResourceExt;
 use std::collections::BTreeSet;
 
-pub fn members(objects: &Objects, answers: &Answers) -> Vec<Member> {
+pub fn members(objects: &Objects, answers: &LoadedByNode) -> Vec<Member> {
     let ids: BTreeSet<_> = objects.nodes.keys().chain(objects.pods.keys()).collect();
     let member = |id| Member {
         pod: objects.pods.get(id).map(TlsStage::of_pod),

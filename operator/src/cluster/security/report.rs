@@ -1,6 +1,6 @@
 //! The conditions `TlsReady` and `AccessReady`, and the status of `DtKvAccess` objects.
 
-use super::keeper::{Answers, answers};
+use super::keeper::{LoadedByNode, answers};
 use super::{Security, check, migration};
 use crate::api::Namespaced;
 use crate::cluster::objects::Objects;
@@ -24,7 +24,7 @@ type Verdict = (bool, &'static str, String);
 pub struct Report<'a> {
     security: &'a Security,
     objects: &'a Objects,
-    answers: Answers,
+    answers: LoadedByNode,
 }
 
 impl<'a> Report<'a> {

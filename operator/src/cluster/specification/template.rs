@@ -73,8 +73,8 @@ mod tests {
         };
         let unknown =
             "Pod in version \"v1\" cannot be handled: strict decoding error: unknown field \"spec.x\"";
-        let fault = "podTemplate.spec: pods have no such field: unknown field \"spec.x\"";
-        assert_eq!(judge(400, unknown), Some(Err(fault.to_owned())));
+        let spec_error = "podTemplate.spec: pods have no such field: unknown field \"spec.x\"";
+        assert_eq!(judge(400, unknown), Some(Err(spec_error.to_owned())));
         let wrong = "Pod in version \"v1\" cannot be handled as a Pod: json: cannot unmarshal string into Go struct field";
         assert!(judge(400, wrong).is_some_and(|answer| answer.is_err()));
         for (code, refusal) in [

@@ -22,20 +22,20 @@ const OWN_DOMAINS: [&str; 2] = ["dtkv.dev", "app.kubernetes.io"];
 /// # Errors
 /// All mistakes in it.
 pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<String>> {
-    let mut faults = Vec::new();
-    check_size(&spec.storage.size.0, &mut faults);
-    check_counts(spec, &mut faults);
-    check_settings(&spec.settings, &mut faults);
-    check_resources(spec, &mut faults);
+    let mut spec_errors = Vec::new();
+    check_size(&spec.storage.size.0, &mut spec_errors);
+    check_counts(spec, &mut spec_errors);
+    check_settings(&spec.settings, &mut spec_errors);
+    check_resources(spec, &mut spec_errors);
     let metadata = &spec.pod_template.metadata;
-    check_keys("podTemplate.metadata.labels", &metadata.labels, true, &mut faults);
-    check_keys("podTemplate.metadata.annotations", &metadata.annotations, false, &mut faults);
+    check_keys("podTemplate.metadata.labels", &metadata.labels, true, &mut spec_errors);
+    check_keys("podTemplate.metadata.annotations", &metadata.annotations, false, &mut spec_errors);
     if let Some(over) = &spec.pod_template.spec
-        && let Err(fault) = dtkv_crds::overlay(&PodSpec::default(), over)
+        && let Err(spec_error) = dtkv_crds::overlay(&PodSpec::default(), over)
     {
-        faults.push(fault.to_string());
+        spec_errors.push(spec_error.to_string());
     }
-    if faults.is_empty() { Ok(unchecked(spec, revision)) } else { Err(faults) }
+    if spec_errors.is_empty() { Ok(unchecked(spec, revision)) } else { Err(spec_errors) }
 }
 
 /// The policy for any specification, even an invalid one.
@@ -124,30 +124,31 @@ fn recovery(spec: &DtKvClusterSpec) -> RecoveryPolicy {
     }
 }
 
-fn check_size(size: &str, faults: &mut Vec<String>) {
+fn check_size(size: &str, spec_errors: &mut Vec<String>) {
     match quantity::bytes(size) {
         Some(bytes) if bytes >= VOLUME_BYTES_MIN => {}
-        Some(_) => faults
+        Some(_) => spec_errors
             .push(format!("storage.size {size:?} must be at least {}", quantity::of_bytes(VOLUME_BYTES_MIN))),
-        None => faults.push(format!("storage.size {size:?} must be a quantity like 10Gi")),
+        None => spec_errors.push(format!("storage.size {size:?} must be a quantity like 10Gi")),
     }
 }
 
 /// Repeats rules of the schema, because an object may be older than they are.
-fn check_counts(spec: &DtKvClusterSpec, faults: &mut Vec<String>) {
+fn check_counts(spec: &DtKvClusterSpec, spec_errors: &mut Vec<String>) {
     let replicas = spec.groups.replicas;
     if replicas.is_multiple_of(2) {
-        faults.push(format!("groups.replicas must be odd, but is {replicas}"));
+        spec_errors.push(format!("groups.replicas must be odd, but is {replicas}"));
     }
     if spec.nodes < replicas {
-        faults.push(format!("nodes must be at least groups.replicas ({replicas}), but is {}", spec.nodes));
+        spec_errors
+            .push(format!("nodes must be at least groups.replicas ({replicas}), but is {}", spec.nodes));
     }
     if spec.groups.count == 0 {
-        faults.push("groups.count must be at least 1".to_owned());
+        spec_errors.push("groups.count must be at least 1".to_owned());
     }
 }
 
-fn check_settings(settings: &BTreeMap<String, String>, faults: &mut Vec<String>) {
+fn check_settings(settings: &BTreeMap<String, String>, spec_errors: &mut Vec<String>) {
     let is_word = |text: &str| {
         !text.is_empty() && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
     };
@@ -155,21 +156,21 @@ fn check_settings(settings: &BTreeMap<String, String>, faults: &mut Vec<String>)
         match name.split_once('.') {
             Some((section, key)) if is_word(section) && is_word(key) => {
                 if OWN_SETTINGS.contains(&name.as_str()) || OWN_SECTIONS.contains(&section) {
-                    faults.push(format!("settings: {name} is reserved for the operator"));
+                    spec_errors.push(format!("settings: {name} is reserved for the operator"));
                 }
             }
-            _ => faults
+            _ => spec_errors
                 .push(format!("settings: {name:?} must have the form section.key, like raft.park_after_ms")),
         }
     }
 }
 
-fn check_resources(spec: &DtKvClusterSpec, faults: &mut Vec<String>) {
+fn check_resources(spec: &DtKvClusterSpec, spec_errors: &mut Vec<String>) {
     let (requests, limits) = (&spec.resources.requests, &spec.resources.limits);
     for (kind, quantities) in [("requests", requests), ("limits", limits)] {
         for (name, amount) in quantities.iter().flatten() {
             if quantity::parse(&amount.0).is_none_or(|amount| amount < 0.0) {
-                faults.push(format!("resources.{kind}.{name} {:?} is not a valid quantity", amount.0));
+                spec_errors.push(format!("resources.{kind}.{name} {:?} is not a valid quantity", amount.0));
             }
         }
     }
@@ -178,20 +179,26 @@ fn check_resources(spec: &DtKvClusterSpec, faults: &mut Vec<String>) {
         let both =
             request.and_then(|request| Some((quantity::parse(&request.0)?, quantity::parse(&limit.0)?)));
         if both.is_some_and(|(request, limit)| request > limit) {
-            faults.push(format!("resources: the {name} request exceeds the limit of {}", limit.0));
+            spec_errors.push(format!("resources: the {name} request exceeds the limit of {}", limit.0));
         }
     }
 }
 
-fn check_keys(field: &str, entries: &BTreeMap<String, String>, are_labels: bool, faults: &mut Vec<String>) {
+fn check_keys(
+    field: &str,
+    entries: &BTreeMap<String, String>,
+    are_labels: bool,
+    spec_errors: &mut Vec<String>,
+) {
     for (key, value) in entries {
         let (domain, name) = key.rsplit_once('/').unwrap_or(("", key));
         if OWN_DOMAINS.contains(&domain) {
-            faults.push(format!("{field}: {key} is reserved for the operator"));
+            spec_errors.push(format!("{field}: {key} is reserved for the operator"));
         } else if !is_qualified(name) || domain.len() > 253 || (key.contains('/') && domain.is_empty()) {
-            faults.push(format!("{field}: {key:?} is not a valid key"));
+            spec_errors.push(format!("{field}: {key:?} is not a valid key"));
         } else if are_labels && !value.is_empty() && !is_qualified(value) {
-            faults.push(format!("{field}: {key} has the value {value:?}, which is not valid for a label"));
+            spec_errors
+                .push(format!("{field}: {key} has the value {value:?}, which is not valid for a label"));
         }
     }
 }
@@ -260,7 +267,7 @@ mod tests {
             texts(&[("note", "anything: goes"), ("app.kubernetes.io/name", "x")]);
         let over = serde_json::json!({ "hostname": "x" });
         spec.pod_template.spec = over.as_object().cloned();
-        let faults = policy(&spec, "r").expect_err("must be refused").join("\n");
+        let spec_errors = policy(&spec, "r").expect_err("must be refused").join("\n");
         for expected in [
             "podTemplate.spec.hostname is reserved for the operator",
             "storage.size \"1Mi\" must be at least 64Mi",
@@ -277,8 +284,11 @@ mod tests {
             "\"/x\" is not a valid key",
             "annotations: app.kubernetes.io/name is reserved for the operator",
         ] {
-            assert!(faults.contains(expected), "no {expected:?} in\n{faults}");
+            assert!(spec_errors.contains(expected), "no {expected:?} in\n{spec_errors}");
         }
-        assert!(!faults.contains("raft.log_bytes_max") && !faults.contains("note"), "{faults}");
+        assert!(
+            !spec_errors.contains("raft.log_bytes_max") && !spec_errors.contains("note"),
+            "{spec_errors}"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Computes the status of a node.
 
 use super::super::convert;
-use crate::cluster::problems::pod::Trouble;
+use crate::cluster::problems::Problem;
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvNode, DtKvNodeStatus, GROUPS_LISTED_MAX, HostedGroup, Role, names};
 use dtkv_operator_decide::decision::{Decision, NodeState, NodeStatus};
@@ -14,7 +14,7 @@ pub fn node_status(
     id: NodeId,
     observed: &Cluster,
     decision: &Decision,
-    trouble: Option<&Trouble>,
+    problem: Option<&Problem>,
     now: Timestamp,
 ) -> DtKvNodeStatus {
     let live = object.status.clone().unwrap_or_default();
@@ -34,7 +34,7 @@ pub fn node_status(
         hosted_learners: decided.map(|status| status.learners),
         leaders: decided.map(|status| status.leaders),
         groups: groups(id, observed, &live.groups),
-        conditions: conditions(live.conditions, object, &node, decided, trouble, observed, now),
+        conditions: conditions(live.conditions, object, &node, decided, problem, observed, now),
         ..DtKvNodeStatus::default()
     }
 }
@@ -59,7 +59,7 @@ fn conditions(
     object: &DtKvNode,
     node: &Node,
     decided: Option<&NodeStatus>,
-    trouble: Option<&Trouble>,
+    problem: Option<&Problem>,
     observed: &Cluster,
     now: Timestamp,
 ) -> Vec<Condition> {
@@ -68,7 +68,7 @@ fn conditions(
         condition::set(&mut all, kind, status, reason, message, object.metadata.generation, now);
     };
     let is_pod_ready = node.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating);
-    let or = |reason| trouble.map_or((reason, ""), |trouble| (trouble.reason, trouble.message.as_str()));
+    let or = |reason| problem.map_or((reason, ""), |problem| (problem.reason, problem.message.as_str()));
     match (is_pod_ready, &node.store) {
         (true, Reach::Answered(_)) => {
             let (reason, message) = or("Serves");

@@ -94,10 +94,10 @@ impl Server {
     }
 }
 
-type Answer = (Option<StatusCode>, Option<serde_json::Value>, bool);
+type Handled = (Option<StatusCode>, Option<serde_json::Value>, bool);
 
 impl State {
-    fn handle(&mut self, method: &Method, body: &[u8]) -> Answer {
+    fn handle(&mut self, method: &Method, body: &[u8]) -> Handled {
         let sent: Option<Lease> = serde_json::from_slice(body).ok();
         let version = |lease: &Option<Lease>| lease.as_ref()?.metadata.resource_version.clone();
         match (method, sent) {
@@ -124,7 +124,7 @@ impl State {
     }
 }
 
-fn refusal(code: StatusCode, reason: &str) -> Answer {
+fn refusal(code: StatusCode, reason: &str) -> Handled {
     let status = serde_json::json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
         "message": reason, "reason": reason, "code": code.as_u16()});
     (Some(code), Some(status), false)

@@ -7,7 +7,7 @@ use crate::ops::Outcome;
 use crate::placement::{Transfer, plan_leaders};
 use crate::step::Step;
 
-/// Most transfers that begin in one reconcile.
+/// Maximum number of transfers that begin in one reconcile.
 pub const AT_ONCE: usize = 4;
 /// How long a group keeps its new leader.
 const REST: Seconds = 60;

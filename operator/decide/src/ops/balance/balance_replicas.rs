@@ -8,7 +8,7 @@ use crate::ops::shared::moves::{self, Budget};
 use crate::placement::{Between, Plan, plan_replicas};
 use crate::policy::RebalanceMode;
 
-/// Most moves that are planned ahead, to report their number.
+/// Maximum number of moves that are planned ahead, to report their number.
 const LOOK_AHEAD: usize = 256;
 
 pub fn run(draft: &mut Draft) -> Outcome {
@@ -25,7 +25,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     }
 }
 
-/// Begins the first moves of a plan, at most so many at a time.
+/// Begins the first moves of a plan, at most this many at a time.
 pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> Outcome {
     let mut budget = Budget::of(draft, moves);
     let mut possible = false;

@@ -15,7 +15,7 @@ use crate::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Sco
 use dtkv_client::placement::digest;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most moves and transfers of a proposal.
+/// Maximum number of moves and transfers in a proposal.
 const MOST: usize = 100_000;
 /// Moves and transfers of a proposal that its object shows.
 const SHOWN: usize = 32;

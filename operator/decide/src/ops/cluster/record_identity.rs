@@ -1,7 +1,7 @@
 //! Records the cluster id, which is found on volumes and nodes or else generated once, and the next node id.
 
 use crate::decision::OperationKind::{Bootstrap, Frozen};
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::{Draft, list};
 use crate::observed::{Cluster, NodeId};
 use crate::ops::Outcome;
@@ -16,7 +16,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     if known.len() > 1 {
         let ids = list(known);
         draft.raise(
-            Problem::ConflictingIdentities,
+            ProblemKind::ConflictingIdentities,
             format!("volumes or nodes belong to different clusters: {ids}"),
         );
         return Outcome::blocked(
@@ -35,7 +35,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     }
     if is_all_lost(draft) {
         let text = "every node has lost its volume; the operator creates no empty ones in their place";
-        draft.raise(Problem::AllVolumesLost, text.to_owned());
+        draft.raise(ProblemKind::AllVolumesLost, text.to_owned());
         return Outcome::blocked(
             Frozen,
             "all volumes are lost",

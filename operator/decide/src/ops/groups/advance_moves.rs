@@ -16,7 +16,7 @@ use crate::planted::{Mistake, has};
 use crate::step::Step;
 use std::collections::BTreeSet;
 
-/// A learner whose purpose no operator remembers is left alone for this long, because a person may be at work.
+/// A learner whose purpose no operator remembers is left alone for this long, because a user may be moving the replica by hand.
 const FOUND_GRACE: Seconds = 60;
 /// A learner that lacks at most this many entries has caught up.
 const ALMOST_NOTHING: u64 = 16;
@@ -194,7 +194,7 @@ fn give_up(
     }
 }
 
-/// Adds the learner again: the call failed, or a person has undone it.
+/// Adds the learner again: the call failed, or a user has undone it.
 fn add_again(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, note: &MoveNote) {
     let now = draft.cluster().now;
     let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up;

@@ -1,6 +1,6 @@
 //! Creates the groups of the recorded layout, and records that they exist once all have a leader.
 
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::observed::NodeId;
 use crate::ops::Outcome;
@@ -10,7 +10,7 @@ use crate::step::Step;
 use dtkv_client::placement::{GroupPlacement, layout_hash};
 use std::collections::BTreeSet;
 
-/// Most groups that are created in one reconcile.
+/// Maximum number of groups that are created in one reconcile.
 const AT_ONCE: usize = 64;
 
 pub fn run(draft: &mut Draft) -> Outcome {
@@ -19,7 +19,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     let layout = match initial_layout(record) {
         Ok(layout) => layout,
         Err(error) => {
-            draft.raise(Problem::CannotPlaceGroups, error.to_string());
+            draft.raise(ProblemKind::CannotPlaceGroups, error.to_string());
             return Outcome::waiting(kind, "place the groups", error.to_string());
         }
     };

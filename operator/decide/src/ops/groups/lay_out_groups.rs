@@ -1,6 +1,6 @@
 //! Decides which nodes get the replicas of new groups, and records it before any of them is created.
 
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::observed::{LayoutNode, LayoutRecord, NodeId, Seconds};
 use crate::ops::Outcome;
@@ -27,7 +27,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     match lay_out(draft, &ready) {
         Ok(record) => draft.begin(kind, "record the layout", Step::RecordLayout(record)),
         Err(why) => {
-            draft.raise(Problem::CannotPlaceGroups, why.clone());
+            draft.raise(ProblemKind::CannotPlaceGroups, why.clone());
             Outcome::blocked(kind, "place the groups", why)
         }
     }

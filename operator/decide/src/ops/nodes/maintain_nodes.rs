@@ -1,7 +1,7 @@
 //! Gives every node its volume, its pod, its place in the cluster and the addresses of the other nodes, and applies the
 //! node's object to its process.
 
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::facts::NodeFacts;
 use crate::observed::{Node, NodeId, NodeObject, Seconds, Store, Volume};
@@ -11,7 +11,7 @@ use crate::quantity;
 use crate::step::{PodDeletion, Step};
 use std::collections::BTreeSet;
 
-/// How long a node leads nothing after one call.
+/// How long one call keeps a node from leading.
 const EVICTION_TTL_MS: u64 = 300_000;
 /// How often the call is repeated.
 const EVICTION_RENEWAL: Seconds = 60;
@@ -72,7 +72,7 @@ fn expand(draft: &mut Draft, id: NodeId, volume: &Volume, facts: NodeFacts) {
         "the storage class of the volume of node {id} does not let it grow to {size}; spec.storage.size can be set \
          back to what status.volumeSize says"
     );
-    draft.raise(Problem::VolumeCannotGrow, note);
+    draft.raise(ProblemKind::VolumeCannotGrow, note);
 }
 
 fn process(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, facts: NodeFacts) {

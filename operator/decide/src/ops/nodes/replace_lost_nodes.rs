@@ -2,7 +2,7 @@
 //! successor with a new id.
 
 use crate::decision::OperationKind::Replace;
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::facts::NodeFacts;
 use crate::observed::NodeId;
@@ -13,18 +13,18 @@ use crate::step::Step;
 pub fn run(draft: &mut Draft) -> Outcome {
     note_absences(draft);
     let candidates = candidates(draft);
-    // A node that waits for another one to return must not keep that one from being given up.
+    // A replacement that waits for another node must not prevent that node from being replaced too.
     let free = candidates.iter().find(|id| obstacle(draft, **id).is_none());
     let Some(&next) = free.or(candidates.first()) else { return Outcome::Idle };
     if let Some(why) = obstacle(draft, next) {
         let text = format!("node {next} is lost and is not replaced: {why}");
-        return Outcome::Stuck(Problem::ReplacementHeld, text);
+        return Outcome::NeedsUser(ProblemKind::ReplacementHeld, text);
     }
     draft.warn("NodeLost", format!("node {next} is lost for good; its groups get replicas on other nodes"));
     draft.begin(Replace, format!("give up node {next}"), Step::SetOffline { node: next, offline: true })
 }
 
-/// Notes since when each node is down.
+/// Records when each node went down.
 fn note_absences(draft: &mut Draft) {
     let now = draft.cluster().now;
     for (&id, node) in &draft.facts.nodes {
@@ -45,7 +45,8 @@ fn note_absences(draft: &mut Draft) {
 fn candidates(draft: &Draft) -> Vec<NodeId> {
     let facts = draft.facts;
     let replaced = facts.nodes.values().filter(|node| node.offline && node.lost).count();
-    let has_room = replaced < draft.cluster().policy.recovery.replacements.max(1) as usize || is_stuck(draft);
+    let has_room =
+        replaced < draft.cluster().policy.recovery.replacements.max(1) as usize || lacks_targets(draft);
     // A node without replicas costs nothing, and the removal of its predecessor may wait for a successor.
     let is_free = |id: &NodeId| {
         let object = draft.cluster().nodes[id].object.as_ref();
@@ -60,7 +61,7 @@ fn candidates(draft: &Draft) -> Vec<NodeId> {
 }
 
 /// Whether the replicas of the nodes that are being replaced have nowhere to go, so that another node is needed.
-fn is_stuck(draft: &Draft) -> bool {
+fn lacks_targets(draft: &Draft) -> bool {
     let board = draft.board();
     let nowhere = |(id, _): (&NodeId, &NodeFacts)| {
         let mut hosted = draft.facts.hosted.get(id).into_iter().flatten();

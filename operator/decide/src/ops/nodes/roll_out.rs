@@ -2,7 +2,7 @@
 //! its replicas have to catch up before the next node restarts.
 
 use crate::decision::OperationKind::RollOut;
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::{Draft, list};
 use crate::facts::majority;
 use crate::observed::{GroupId, NodeId, Pod, Process};
@@ -85,7 +85,7 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
         let voters = &leader.config.voters;
         let others = voters.iter().filter(|voter| **voter != node);
         let sick = others.clone().any(|voter| !group.healthy.contains(voter));
-        // Two voters, on the way to three, cannot do without one.
+        // A group that grows from two voters to three needs both of them.
         let few = voters.len() > 1 && others.count() < majority(voters.len());
         voters.contains(&node) && (sick || few)
     };
@@ -119,7 +119,7 @@ fn take_down(draft: &mut Draft, node: NodeId) -> Outcome {
         let mut waiting_for = format!("other nodes to lead groups {}", list(&led));
         if is_over_time {
             waiting_for = format!("node {node} still leads groups {}", list(&led));
-            draft.raise(Problem::RolloutStalled, waiting_for.clone());
+            draft.raise(ProblemKind::RolloutStalled, waiting_for.clone());
         }
         hand_over(draft, node, &led);
         return Outcome::waiting(RollOut, format!("move the leaderships off node {node}"), waiting_for);
@@ -181,7 +181,7 @@ fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> Outcome {
         format!("node {node} to catch up with groups {}", list(behind))
     };
     if now >= pod.created + upgrade.progress_deadline {
-        draft.raise(Problem::RolloutStalled, format!("waiting since the restart for {what}"));
+        draft.raise(ProblemKind::RolloutStalled, format!("waiting since the restart for {what}"));
     }
     Outcome::waiting(RollOut, format!("bring node {node} back"), what)
 }

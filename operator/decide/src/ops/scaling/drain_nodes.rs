@@ -1,6 +1,6 @@
 //! Moves the replicas off nodes that are drained or removed, and replaces members that do not exist any more.
 
-use crate::decision::{OperationKind, Problem};
+use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::memory::MoveReason;
 use crate::observed::{GroupId, NodeId, Seconds};
@@ -34,7 +34,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
         return leftovers(draft);
     }
     if !stalled.is_empty() {
-        draft.raise(Problem::DrainStalled, explain(draft, &stalled));
+        draft.raise(ProblemKind::DrainStalled, explain(draft, &stalled));
     }
     let first = leaving.iter().find(|node| draft.facts.is_named(**node)).copied().unwrap_or_default();
     let kind = match moves::reason_to_leave(draft, first) {

@@ -2,7 +2,7 @@
 //! cluster.
 
 use crate::decision::OperationKind::Drain;
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::observed::NodeId;
 use crate::ops::Outcome;
@@ -18,7 +18,10 @@ pub fn run(draft: &mut Draft) -> Outcome {
     let Some(node) = draft.facts.nodes.keys().copied().find(is_next) else { return Outcome::Idle };
     let rest = remaining(draft).filter(|id| *id != node).collect();
     if let Some(why) = shortage(draft, &rest) {
-        return Outcome::Stuck(Problem::ScaleInBlocked, format!("node {node} cannot be drained: {why}"));
+        return Outcome::NeedsUser(
+            ProblemKind::ScaleInBlocked,
+            format!("node {node} cannot be drained: {why}"),
+        );
     }
     draft.begin(Drain, format!("begin to drain node {node}"), Step::SetOffline { node, offline: true })
 }

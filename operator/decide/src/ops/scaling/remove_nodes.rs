@@ -1,8 +1,8 @@
 //! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod, its volume and its
 //! object are deleted, in this order. If its machine is out of contact, that is no obstacle: no node talks to the
-//! removed one again. A node that keeps a state set aside stays until a person has removed that.
+//! removed one again. A node that keeps a state set aside stays until the user has removed that state.
 
-use crate::decision::{OperationKind, Problem};
+use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::observed::{Node, NodeId};
 use crate::ops::Outcome;
@@ -31,7 +31,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     Outcome::working(kind, text)
 }
 
-/// A node that is in no group and does not confirm that it is empty may have to be waited for.
+/// The removal may have to wait for a node that is in no group but has not confirmed that it is empty.
 fn wait(draft: &Draft) -> Outcome {
     let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_named(*id);
     let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return Outcome::Idle };
@@ -39,7 +39,7 @@ fn wait(draft: &Draft) -> Outcome {
         let text = format!(
             "node {node} is not removed while it keeps states set aside; check and remove them with dtkv set-aside"
         );
-        return Outcome::Stuck(Problem::ScaleInBlocked, text);
+        return Outcome::NeedsUser(ProblemKind::ScaleInBlocked, text);
     }
     let longest = draft.cluster().policy.recovery.node_down;
     let waiting_for = format!("node {node} to answer, or to be down for {longest} s");

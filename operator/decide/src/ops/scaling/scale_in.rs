@@ -1,7 +1,7 @@
 //! Begins to remove nodes while there are more than specified, if the remaining ones are enough.
 
 use crate::decision::OperationKind::Drain;
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::observed::NodeId;
 use crate::ops::Outcome;
@@ -40,8 +40,8 @@ fn shrink(draft: &mut Draft, staying: &[NodeId], surplus: usize) -> Outcome {
     let chosen = choose(draft, staying, surplus);
     let rest: BTreeSet<NodeId> = remaining(draft).filter(|id| !chosen.contains(id)).collect();
     if let Some(why) = shortage(draft, &rest) {
-        return Outcome::Stuck(
-            Problem::ScaleInBlocked,
+        return Outcome::NeedsUser(
+            ProblemKind::ScaleInBlocked,
             format!("{} cannot be removed: {why}", nodes(chosen)),
         );
     }

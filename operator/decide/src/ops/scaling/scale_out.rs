@@ -2,7 +2,7 @@
 //! then creates new ones in the emptiest zones.
 
 use crate::decision::OperationKind::{Replace, ScaleOut};
-use crate::decision::Problem;
+use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::observed::NodeId;
 use crate::ops::Outcome;
@@ -53,12 +53,12 @@ fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> Outcome {
         return Outcome::Idle;
     }
     if let Some(why) = failures::limit(draft) {
-        return Outcome::Stuck(Problem::NodesNeverServed, why);
+        return Outcome::NeedsUser(ProblemKind::NodesNeverServed, why);
     }
     let mut loads = zones::loads(draft, staying);
     let is_unsure = staying.iter().any(|id| draft.facts.is_place_unknown(*id));
     // Where volumes are bound at once, the node follows its volume.
-    let chooses = !draft.cluster().ground.do_volumes_choose || has(Mistake::VolumesIgnored);
+    let chooses = !draft.cluster().scheduling.do_volumes_choose || has(Mistake::VolumesIgnored);
     let replaced = unreplaced(draft);
     let first = if has(Mistake::IdsReused) { 1 } else { draft.cluster().identity.next_node_id };
     let mut outcome = Outcome::Idle;

@@ -1,11 +1,11 @@
-//! Whether the groups can live on fewer nodes.
+//! Whether the groups fit on fewer nodes.
 
 use super::zones;
 use crate::draft::Draft;
 use crate::observed::NodeId;
 use std::collections::BTreeSet;
 
-/// Disks must have 1.2 times the room that everything stored takes.
+/// The disks must hold 1.2 times the stored data.
 const SPARE_DISK: f64 = 1.2;
 
 /// Nodes that have replicas and keep them.
@@ -13,7 +13,7 @@ pub fn remaining<'a>(draft: &Draft<'a>) -> impl Iterator<Item = NodeId> + use<'a
     draft.facts.nodes.iter().filter(|(_, node)| !node.offline && !node.lost).map(|(id, _)| *id)
 }
 
-/// Why the groups cannot live on these nodes alone.
+/// Why the groups do not fit on these nodes.
 pub fn shortage(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
     let replicas = draft.cluster().policy.replicas as usize;
     if rest.len() < replicas {

@@ -53,7 +53,7 @@ pub fn is_stranded(draft: &Draft, id: NodeId) -> bool {
 pub fn is_redundant(draft: &Draft, id: NodeId) -> bool {
     let cluster = draft.cluster();
     let bound = cluster.nodes[&id].volume.as_ref().and_then(|volume| volume.zone.clone());
-    let chosen = || draft.facts.zone_of(id).filter(|_| cluster.ground.do_volumes_choose);
+    let chosen = || draft.facts.zone_of(id).filter(|_| cluster.scheduling.do_volumes_choose);
     let Some(zone) = bound.or_else(chosen) else { return false };
     let is_required = cluster.policy.zones == ZoneRule::Required;
     let mut others = draft.facts.staying().filter(|other| *other != id);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The longest pause between two tries.
 const PAUSE_MAX: Seconds = 3_600;
 
-/// The pause after so many tries: four times as long after each.
+/// The pause after this many tries: four times as long after each.
 pub fn pause(first: Seconds, tries: u32) -> Seconds {
     (first << (2 * tries.min(16))).min(PAUSE_MAX)
 }
@@ -26,7 +26,7 @@ pub fn are_zones_the_same(cluster: &Cluster) -> bool {
 
 /// The reason why the operator cannot place groups in required zones, if it may not read them.
 pub fn unreadable(cluster: &Cluster) -> Option<&'static str> {
-    let is_so = cluster.policy.zones == ZoneRule::Required && cluster.ground.are_machines_forbidden;
+    let is_so = cluster.policy.zones == ZoneRule::Required && cluster.scheduling.are_machines_forbidden;
     is_so.then_some(
         "spec.placement.enforcement is Required, but the operator is not permitted to read Kubernetes nodes and does \
          not know their zones; set rbac.clusterReader=true in the operator's chart, or enforcement to Preferred",

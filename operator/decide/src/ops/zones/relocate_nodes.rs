@@ -19,7 +19,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     let cluster = draft.cluster();
     let is_waiting = |id: &NodeId| cluster.nodes.get(id).is_some_and(|node| !has_machine(node.pod.as_ref()));
     draft.memory.unplaced.retain(|id, _| is_waiting(id));
-    if !cluster.ground.are_pods_pinned {
+    if !cluster.scheduling.are_pods_pinned {
         return Outcome::Idle;
     }
     for &id in draft.facts.nodes.keys() {
@@ -48,7 +48,7 @@ fn given<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a String> {
 /// Deletes a waiting pod that is pinned to the wrong zone.
 fn renew(draft: &mut Draft, id: NodeId) {
     let (Some((pod, _)), Some(zone)) = (waiting(draft, id), given(draft, id)) else { return };
-    // A webhook may pin every new pod, so not at once.
+    // Waits first, because a webhook may pin every new pod, which would cause a loop.
     let is_due = draft.cluster().now >= pod.created + FOR_NOTHING;
     if is_due && pod.pinned_to.as_ref().is_some_and(|pinned| pinned != zone) {
         draft.take(Step::DeletePod { node: id, uid: pod.uid.clone(), why: PodDeletion::Misplaced });

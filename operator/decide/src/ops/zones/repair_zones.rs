@@ -15,7 +15,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     }
 }
 
-/// The same in every rebalance mode, with at most so many moves at a time.
+/// The same in every rebalance mode, with at most this many moves at a time.
 pub fn repair(draft: &mut Draft, moves: u32) -> Outcome {
     let mut board = draft.board();
     let misplaced: Vec<GroupId> = board.misplaced().collect();

@@ -48,7 +48,7 @@ fn a_pod_without_a_machine_has_the_schedulers_words() {
         "status": {"phase": "Pending"}});
     let claim: PersistentVolumeClaim = serde_json::from_value(claim).expect("a claim");
     let with_claim =
-        |message| of_pod(&unscheduled(message), Some(&claim), after(0)).expect("a trouble").message;
+        |message| of_pod(&unscheduled(message), Some(&claim), after(0)).expect("a problem").message;
     assert_eq!(
         with_claim("pod has unbound immediate PersistentVolumeClaims."),
         "pod has unbound immediate PersistentVolumeClaims; volume claim data-orders-1 of class nope is pending"
@@ -58,7 +58,7 @@ fn a_pod_without_a_machine_has_the_schedulers_words() {
 }
 
 #[test]
-fn an_image_that_cannot_be_pulled_is_one_trouble_in_both_of_its_phases() {
+fn an_image_that_cannot_be_pulled_is_one_problem_in_both_of_its_phases() {
     let cause = "rpc error: not found";
     let first = with("node", waiting("ErrImagePull", cause), json!({}));
     let message = format!("Back-off pulling image \"store:1\": ErrImagePull: {cause}");
@@ -70,7 +70,7 @@ fn an_image_that_cannot_be_pulled_is_one_trouble_in_both_of_its_phases() {
 }
 
 #[test]
-fn a_process_that_keeps_ending_is_one_trouble_whatever_it_does_at_the_moment() {
+fn a_process_that_keeps_ending_is_one_problem_whatever_it_does_at_the_moment() {
     let log = "2026-01-01T00:00:01.5Z  INFO begins\ndtkv-node: the configuration has 1 fault:\n  \
                log.level = \"much\" (dtkv.toml): no level\n\n";
     let last = ended("Error", 1, log);
@@ -93,7 +93,7 @@ fn a_process_that_keeps_ending_is_one_trouble_whatever_it_does_at_the_moment() {
 }
 
 #[test]
-fn other_troubles_have_their_reasons() {
+fn other_problems_have_their_reasons() {
     let killed = with("node", waiting("CrashLoopBackOff", ""), ended("OOMKilled", 137, ""));
     assert!(said(&killed, after(0)).starts_with("OOMKilled: its process was killed because"));
     let config = with("node", waiting("CreateContainerConfigError", "secret \"x\" not found"), json!({}));

@@ -26,7 +26,7 @@ fn unschedulable() -> Value {
 }
 
 #[tokio::test]
-async fn the_reason_of_a_stuck_pod_is_in_the_status_of_its_node_and_of_the_cluster() {
+async fn the_reason_of_a_pending_pod_is_in_the_status_of_its_node_and_of_the_cluster() {
     let (server, context) = made().await;
     let now = Timestamp::now().to_string();
     for pod in ["orders-1", "orders-2", "orders-3"] {
