@@ -7,7 +7,7 @@ mod archive;
 mod debian;
 mod directory;
 mod layer;
-mod program;
+pub mod program;
 mod recipe;
 mod sbom;
 

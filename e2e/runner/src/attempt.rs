@@ -132,6 +132,7 @@ mod tests {
             name: "n".to_owned(),
             path: std::env::current_exe().expect("this program"),
             directory: env!("CARGO_MANIFEST_DIR").into(),
+            has_debug_assertions: true,
         };
         let all = tests(&Arc::new(program)).expect("a list");
         let test = all.iter().find(|test| test.name.ends_with("prints_why_it_is_skipped")).expect("the test");

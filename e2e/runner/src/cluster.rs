@@ -27,8 +27,6 @@ pub fn name(kind: Kind) -> Option<&'static str> {
 
 /// A running shared cluster.
 pub struct Shared {
-    /// Argument of the program that started it.
-    pub name: &'static str,
     /// Environment variables for the tests that use it.
     pub environment: Vec<(String, String)>,
     process: Child,
@@ -51,7 +49,7 @@ impl Shared {
         while let Some(line) = lines.next_line().await? {
             match line.split_once('=') {
                 Some((variable, value)) => environment.push((variable.to_owned(), value.to_owned())),
-                None if line == "ready" => return Ok(Shared { name, environment, process }),
+                None if line == "ready" => return Ok(Shared { environment, process }),
                 None => bail!("unexpected output of {PROGRAM}: {line:?}"),
             }
         }

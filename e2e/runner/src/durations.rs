@@ -53,6 +53,7 @@ mod tests {
             name: "n".to_owned(),
             path: "/p".into(),
             directory: "/d".into(),
+            has_debug_assertions: true,
         });
         let test = |name: &str| Test {
             program: program.clone(),

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// The kinds of tests, in the order in which they run.
+/// The kinds of tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Unit, property and simulation tests, which need no other process.
+    /// Unit, property and simulation tests, and all others that need no cluster.
     Process,
     /// Tests on clusters of store nodes, each a separate process.
     Store,
@@ -16,11 +16,11 @@ pub enum Kind {
 }
 
 /// The package with the tests on clusters and Kubernetes.
-const END_TO_END: &str = "dtkv-e2e";
+pub const END_TO_END: &str = "dtkv-e2e";
 
 impl Kind {
-    /// All kinds, in the order in which they run.
-    pub const ALL: [Kind; 4] = [Kind::Process, Kind::Store, Kind::Kubernetes, Kind::KubernetesAlone];
+    /// The test programs of [`END_TO_END`] that need clusters.
+    pub const CLUSTER_PROGRAMS: [&str; 2] = ["cluster", "kubernetes"];
 
     /// The kind of a test, determined by its package, test program and module.
     pub fn of(package: &str, program: &str, test: &str) -> Kind {
@@ -42,10 +42,10 @@ impl Kind {
         }
     }
 
-    /// Number of tests to run concurrently. Tests on clusters spend most of their time waiting.
+    /// Number of tests to run concurrently. Most tests that take long spend their time waiting.
     pub fn at_once(self, cores: usize) -> usize {
         match self {
-            Kind::Process => cores,
+            Kind::Process => 2 * cores,
             Kind::Store => cores + cores / 2,
             Kind::Kubernetes => 2 * cores,
             Kind::KubernetesAlone => 1,

@@ -1,22 +1,25 @@
-//! Runs every test of the workspace in a separate process, so that each has a time limit, a duration and a log.
-//! Called by `e2e/test`.
+//! Builds the tests of the workspace and runs each in a separate process, so that it has a time limit, a duration and a
+//! log. Called by `e2e/test`.
 
 mod attempt;
+mod build;
 mod cluster;
 mod durations;
 mod kind;
 mod program;
 mod report;
 mod schedule;
+mod workspace;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use program::Test;
+use program::{Program, Test};
 use report::Report;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
+use workspace::Workspace;
 
 const HELP: &str = "\
 Unit, property and simulation tests run once. Tests on real clusters can fail because the machine is busy, \
@@ -33,34 +36,50 @@ const PROPERTY_CASES: u32 = 256;
 struct Arguments {
     /// Run only tests whose name contains one of these texts [default: all tests]
     filters: Vec<String>,
+    /// Run only tests that need no cluster
+    #[arg(long)]
+    quick: bool,
+    /// Build and run only the tests of the crate in this directory; implies --quick
+    #[arg(long = "crate", value_name = "DIRECTORY")]
+    crates: Vec<PathBuf>,
+    /// Build the tests, but do not run them
+    #[arg(long)]
+    no_run: bool,
     /// Multiply the number of seeds in randomized tests by this factor
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     seeds: u32,
-    /// Directory for the logs; its previous content is deleted
-    #[arg(long)]
-    logs: PathBuf,
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let run = async {
-        // Dropping the future of the run kills the tests and stops shared clusters.
-        tokio::select! {
-            report = run(&arguments) => report,
-            signal = interrupted() => signal.and_then(|()| anyhow::bail!("interrupted")),
-        }
-    };
-    match runtime.context("start the async runtime").and_then(|runtime| runtime.block_on(run)) {
-        Ok(report) => {
-            print!("{report}");
-            ExitCode::from(u8::from(!report.is_success()))
-        }
+    match build_and_run(&Arguments::parse()) {
+        Ok(is_success) => ExitCode::from(u8::from(!is_success)),
         Err(error) => {
             eprintln!("{error:#}");
             ExitCode::FAILURE
         }
     }
+}
+
+/// Returns whether all tests passed.
+fn build_and_run(arguments: &Arguments) -> Result<bool> {
+    let workspace = Workspace::read()?;
+    let mut programs = build::unit(&workspace.select(&arguments.crates)?, &workspace.target)?;
+    if !arguments.quick && arguments.crates.is_empty() {
+        programs.extend(build::optimized()?);
+    }
+    if arguments.no_run {
+        return Ok(true);
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let report = runtime.context("start the async runtime")?.block_on(async {
+        // Dropping the future of the run kills the tests and stops shared clusters.
+        tokio::select! {
+            report = run(arguments, programs, &workspace) => report,
+            signal = interrupted() => signal.and_then(|()| anyhow::bail!("interrupted")),
+        }
+    })?;
+    print!("{report}");
+    Ok(report.is_success())
 }
 
 async fn interrupted() -> Result<()> {
@@ -78,10 +97,9 @@ fn seeds(times: u32) -> Vec<(String, String)> {
     all.map(|(name, value)| (name.to_owned(), value.to_string())).to_vec()
 }
 
-async fn run(arguments: &Arguments) -> Result<Report> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspace) -> Result<Report> {
     let mut tests = Vec::new();
-    for program in program::programs(Path::new(&cargo))? {
+    for program in programs {
         tests.extend(program::tests(&Arc::new(program))?);
     }
     let is_wanted = |test: &Test| {
@@ -89,18 +107,21 @@ async fn run(arguments: &Arguments) -> Result<Report> {
         arguments.filters.is_empty() || arguments.filters.iter().any(|filter| name.contains(filter.as_str()))
     };
     tests.retain(is_wanted);
-    let logs = std::path::absolute(&arguments.logs)?;
+    anyhow::ensure!(!tests.is_empty(), "no test has a name that contains one of {:?}", arguments.filters);
+    let logs = workspace.target.join("tmp/test-logs");
     if logs.exists() {
         std::fs::remove_dir_all(&logs).with_context(|| format!("remove {}", logs.display()))?;
     }
     std::fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
-    let own = std::env::current_exe()?;
-    let programs = own.parent().context("this program has no directory")?;
-    let environment = seeds(arguments.seeds);
     let times = logs.with_extension("times");
     durations::sort(&mut tests, &times);
-    let place = schedule::Place { logs, programs: programs.to_owned(), environment };
-    let report = schedule::run(tests, &place).await?;
+    let setup = schedule::Setup {
+        logs,
+        programs: workspace.target.join("release"),
+        unit_programs: build::unit_programs(&workspace.target),
+        environment: seeds(arguments.seeds),
+    };
+    let report = schedule::run(&tests, &setup).await?;
     durations::save(&report.runs, &times)?;
     Ok(report)
 }

@@ -1,10 +1,10 @@
-//! Finds the test programs of the workspace, and the tests in each.
+//! A test program, and the tests in it.
 
 use super::kind::Kind;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 
 /// A test program that cargo built.
@@ -18,6 +18,8 @@ pub struct Program {
     pub path: PathBuf,
     /// Directory of the package, which tests expect as working directory.
     pub directory: PathBuf,
+    /// Whether it was built with debug assertions.
+    pub has_debug_assertions: bool,
 }
 
 /// One test.
@@ -42,22 +44,11 @@ impl Test {
     }
 }
 
-/// Lists the test programs. Cargo builds them if necessary.
+/// Parses a message from cargo. Returns none if it does not describe a test program.
 ///
 /// # Errors
-/// When the build fails.
-pub fn programs(cargo: &Path) -> Result<Vec<Program>> {
-    let mut command = Command::new(cargo);
-    command.args(["test", "--release", "--workspace", "--locked", "--no-run"]);
-    command.arg("--message-format=json-render-diagnostics").stdin(Stdio::null()).stderr(Stdio::inherit());
-    let output = command.output().with_context(|| format!("start {}", cargo.display()))?;
-    ensure!(output.status.success(), "cargo could not build the tests ({})", output.status);
-    let lines = String::from_utf8(output.stdout).context("the output of cargo is not UTF-8")?;
-    lines.lines().filter_map(|line| parse(line).transpose()).collect()
-}
-
-/// Parses a message from cargo. Returns none if it does not describe a test program.
-fn parse(line: &str) -> Result<Option<Program>> {
+/// When it is not a message of cargo.
+pub fn parse(line: &str) -> Result<Option<Program>> {
     let message: Value =
         serde_json::from_str(line).with_context(|| format!("unexpected output of cargo: {line:.200}"))?;
     let is_test = message["reason"] == "compiler-artifact" && message["profile"]["test"] == true;
@@ -65,7 +56,14 @@ fn parse(line: &str) -> Result<Option<Program>> {
     let manifest = message["manifest_path"].as_str().context("the program has no manifest")?;
     let directory = Path::new(manifest).parent().context("the manifest has no directory")?.to_owned();
     let name = message["target"]["name"].as_str().context("the target has no name")?.to_owned();
-    Ok(Some(Program { package: package(&message)?, name, path: path.into(), directory }))
+    let has_debug_assertions = message["profile"]["debug_assertions"] == true;
+    Ok(Some(Program {
+        package: package(&message)?,
+        name,
+        path: path.into(),
+        directory,
+        has_debug_assertions,
+    }))
 }
 
 /// The package name in an id like `path+file:///dtkv/node#dtkv-node@0.2.0` or `path+file:///dtkv/node#0.2.0`.
@@ -124,6 +122,7 @@ mod tests {
             name: "store".to_owned(),
             path: "/t/store-1".into(),
             directory: "/d/node".into(),
+            has_debug_assertions: false,
         };
         let parsed = |id: &str| parse(&line(id, true)).expect("read").expect("a test program");
         assert_eq!(parsed("path+file:///d/node#dtkv-node@0.2.0"), program("dtkv-node"));
@@ -137,7 +136,13 @@ mod tests {
     fn a_program_lists_its_tests() {
         let own = std::env::current_exe().expect("this program");
         let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-        let program = Program { package: "p".to_owned(), name: "n".to_owned(), path: own, directory };
+        let program = Program {
+            package: "p".to_owned(),
+            name: "n".to_owned(),
+            path: own,
+            directory,
+            has_debug_assertions: true,
+        };
         let all = tests(&Arc::new(program)).expect("a list");
         let this = all.iter().find(|test| test.name.ends_with("a_program_lists_its_tests"));
         assert!(this.is_some_and(|test| !test.is_ignored), "{all:?}");

@@ -47,6 +47,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Adds the tests of another report.
+    pub fn add(&mut self, other: Report) {
+        self.runs.extend(other.runs);
+        self.kinds.extend(other.kinds);
+    }
+
     /// Whether no test failed and at least one passed.
     pub fn is_success(&self) -> bool {
         self.count(|outcome| outcome == Outcome::Passed) > 0 && self.failures() == 0
@@ -108,6 +114,7 @@ mod tests {
 
     fn run(name: &str, outcomes: &[Outcome]) -> Run {
         let program = Program {
+            has_debug_assertions: true,
             package: "dtkv-e2e".to_owned(),
             name: "cluster".to_owned(),
             path: "/p".into(),

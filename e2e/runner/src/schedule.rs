@@ -1,4 +1,4 @@
-//! Runs the tests: one kind after the other, several tests of a kind concurrently.
+//! Decides when each kind of test runs, and runs several tests of a kind concurrently.
 
 use super::attempt::{self, Attempt, Outcome, end_of};
 use super::cluster::{self, Shared};
@@ -17,68 +17,79 @@ const RETRIES_MAX: usize = 5;
 const LOG_LINES: usize = 60;
 
 /// Directories and environment variables for all tests.
-pub struct Place {
+pub struct Setup {
     /// Directory for the logs of tests.
     pub logs: PathBuf,
-    /// Directory with the programs of the workspace.
+    /// Directory with the optimized programs of the workspace.
     pub programs: PathBuf,
+    /// Directory with the programs for tests that need no cluster.
+    pub unit_programs: PathBuf,
     /// Environment variables for every test.
     pub environment: Vec<(String, String)>,
 }
 
-/// Runs all tests.
+/// Runs all tests. Those without a cluster come first, because they are quick.
 ///
 /// # Errors
 /// When a test or a shared cluster cannot be started.
-pub async fn run(tests: Vec<Test>, place: &Place) -> Result<Report> {
-    let cores = std::thread::available_parallelism().map_or(2, usize::from);
-    let mut report = Report::default();
-    let mut shared: Option<Shared> = None;
-    for kind in Kind::ALL {
-        let all: Vec<Test> = tests.iter().filter(|test| test.kind == kind).cloned().collect();
-        let (ignored, wanted): (Vec<Test>, Vec<Test>) = all.into_iter().partition(|test| test.is_ignored);
-        report.ignored += ignored.len();
-        if wanted.is_empty() {
-            continue;
+pub async fn run(tests: &[Test], setup: &Setup) -> Result<Report> {
+    let has = |kind: Kind| tests.iter().any(|test| test.kind == kind && !test.is_ignored);
+    let start = async |kinds: &[Kind]| match cluster::name(kinds[0]) {
+        Some(name) if kinds.iter().any(|kind| has(*kind)) => {
+            Shared::start(name, &setup.programs).await.map(Some)
         }
-        let began = Instant::now();
-        println!("{}: {}", kind.title(), wanted.len());
-        let name = cluster::name(kind);
-        if shared.as_ref().map(|cluster| cluster.name) != name {
-            stop(shared.take(), &mut report).await;
-            if let Some(name) = name {
-                shared = Some(Shared::start(name, &place.programs).await?);
-            }
+        _ => Ok(None),
+    };
+    let mut report =
+        Report { ignored: tests.iter().filter(|test| test.is_ignored).count(), ..Report::default() };
+    report.add(run_kind(Kind::Process, tests, None, setup).await?);
+    let kubernetes = start(&[Kind::Kubernetes, Kind::KubernetesAlone]).await?;
+    report.add(run_kind(Kind::Kubernetes, tests, kubernetes.as_ref(), setup).await?);
+    // Tests that need Kubernetes to themselves leave the machine almost idle.
+    let store = start(&[Kind::Store]).await?;
+    let (alone, on_stores) = tokio::try_join!(
+        run_kind(Kind::KubernetesAlone, tests, kubernetes.as_ref(), setup),
+        run_kind(Kind::Store, tests, store.as_ref(), setup),
+    )?;
+    report.add(alone);
+    report.add(on_stores);
+    for cluster in store.into_iter().chain(kubernetes) {
+        if let Err(error) = cluster.stop().await {
+            report.broken_clusters.push(format!("{error:#}"));
         }
-        let mut environment = place.environment.clone();
-        environment.extend(shared.iter().flat_map(|cluster| cluster.environment.clone()));
-        let mut runs = all_of_a_kind(wanted, kind.at_once(cores), &environment, place).await?;
-        repeat_failed(&mut runs, &environment, place).await?;
-        report.runs.extend(runs);
-        report.kinds.push((kind, began.elapsed()));
     }
-    stop(shared, &mut report).await;
     Ok(report)
 }
 
-async fn stop(shared: Option<Shared>, report: &mut Report) {
-    if let Some(cluster) = shared
-        && let Err(error) = cluster.stop().await
-    {
-        report.broken_clusters.push(format!("{error:#}"));
+async fn run_kind(kind: Kind, tests: &[Test], shared: Option<&Shared>, setup: &Setup) -> Result<Report> {
+    let wanted: Vec<Test> =
+        tests.iter().filter(|test| test.kind == kind && !test.is_ignored).cloned().collect();
+    if wanted.is_empty() {
+        return Ok(Report::default());
     }
+    let began = Instant::now();
+    println!("{}: {}", kind.title(), wanted.len());
+    let mut environment = setup.environment.clone();
+    environment.extend(shared.iter().flat_map(|cluster| cluster.environment.clone()));
+    if kind == Kind::Process {
+        environment.push(("DTKV_BIN_DIR".to_owned(), setup.unit_programs.display().to_string()));
+    }
+    let cores = std::thread::available_parallelism().map_or(2, usize::from);
+    let mut runs = all_of_a_kind(wanted, kind.at_once(cores), &environment, setup).await?;
+    repeat_failed(&mut runs, &environment, setup).await?;
+    Ok(Report { runs, kinds: vec![(kind, began.elapsed())], ..Report::default() })
 }
 
 async fn all_of_a_kind(
     tests: Vec<Test>,
     at_once: usize,
     environment: &[(String, String)],
-    place: &Place,
+    setup: &Setup,
 ) -> Result<Vec<Run>> {
     let turns = Arc::new(Semaphore::new(at_once));
     let mut running = JoinSet::new();
     for test in tests {
-        let (turns, environment, logs) = (turns.clone(), environment.to_vec(), place.logs.clone());
+        let (turns, environment, logs) = (turns.clone(), environment.to_vec(), setup.logs.clone());
         running.spawn(async move {
             let _turn = turns.acquire_owned().await?;
             let attempt = attempt::run(&test, &environment, &logs, 1).await?;
@@ -95,7 +106,7 @@ async fn all_of_a_kind(
 }
 
 /// Repeats failed tests that a busy machine may have caused, one at a time so that they do not affect each other.
-async fn repeat_failed(runs: &mut [Run], environment: &[(String, String)], place: &Place) -> Result<()> {
+async fn repeat_failed(runs: &mut [Run], environment: &[(String, String)], setup: &Setup) -> Result<()> {
     let may = |run: &&mut Run| run.outcome() == Outcome::Failed && run.test.kind.depends_on_the_machine();
     let failed: Vec<&mut Run> = runs.iter_mut().filter(may).collect();
     if failed.len() > RETRIES_MAX {
@@ -103,7 +114,7 @@ async fn repeat_failed(runs: &mut [Run], environment: &[(String, String)], place
         return Ok(());
     }
     for run in failed {
-        run.attempts.push(attempt::run(&run.test, environment, &place.logs, 2).await?);
+        run.attempts.push(attempt::run(&run.test, environment, &setup.logs, 2).await?);
         show(run);
     }
     Ok(())

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 /// All packages with the features that cargo enables for these kinds of dependencies.
-fn packages(edges: &str) -> BTreeSet<String> {
+fn packages(selection: &str, edges: &str) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["tree", "--workspace", "--locked", "--offline", "--prefix=none", "--no-dedupe"]);
+    command.args(["tree", selection, "--locked", "--offline", "--prefix=none", "--no-dedupe"]);
     command.args(["--format={p} {f}", "--edges", edges]);
     let output = command.output().expect("cargo tree");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -17,8 +17,20 @@ fn packages(edges: &str) -> BTreeSet<String> {
 
 #[test]
 fn tests_enable_no_additional_features_of_dependencies() {
-    let (programs, tests) = (packages("normal"), packages("normal,dev"));
+    let (programs, tests) = (packages("--workspace", "normal"), packages("--workspace", "normal,dev"));
     assert!(programs.len() > 100, "{programs:?}");
     let other: Vec<&String> = programs.difference(&tests).collect();
     assert!(other.is_empty(), "tests enable other features of these packages: {other:#?}");
+}
+
+/// Otherwise the tests of a single crate would build its dependencies again.
+#[test]
+fn the_tests_of_this_crate_enable_the_features_of_all() {
+    let (all, own) =
+        (packages("--workspace", "normal,dev"), packages("--package=dtkv-test-runner", "normal,dev"));
+    let other: Vec<&String> = own.difference(&all).collect();
+    assert!(
+        other.is_empty(),
+        "add the missing features to the dev-dependencies of dtkv-test-runner: {other:#?}"
+    );
 }

@@ -9,13 +9,24 @@ use std::process::{Command, Output};
 /// libraries.
 ///
 /// # Errors
-/// When the program, `strip`, `ldd` or a library is missing.
+/// When the program, `strip`, `ldd` or a library is missing, or the program can have planted mistakes.
 pub fn add_program(layer: &mut Layer, program: &Path, destination: &str) -> Result<Vec<PathBuf>> {
     let content = without_debug(program)?;
+    ensure!(
+        !has_planted_mistakes(&content),
+        "{} was built with debug assertions, so it contains the mistakes that tests plant: build it with --release",
+        program.display()
+    );
     layer.add(destination, Entry::File { mode: 0o755, content })?;
     let libraries = libraries(program)?;
     add_libraries(layer, &libraries)?;
     Ok(libraries)
+}
+
+/// Whether a program has the text with which `node/base/src/planted.rs` marks its hooks.
+pub fn has_planted_mistakes(program: &[u8]) -> bool {
+    // In two parts, or this program would have it too.
+    String::from_utf8_lossy(program).contains(&["this program can have", "planted mistakes"].join(" "))
 }
 
 /// Adds shared libraries at the same paths as on this machine.
@@ -96,6 +107,14 @@ mod tests {
         assert_eq!(parse_ldd(text).expect("read"), expected);
         let error = parse_ldd("\tlibx.so.1 => not found\n").expect_err("a missing library");
         assert!(error.to_string().contains("libx.so.1"), "{error}");
+    }
+
+    #[test]
+    #[cfg_attr(not(debug_assertions), ignore = "needs a node with debug assertions: e2e/test --quick")]
+    fn a_node_with_planted_mistakes_gets_into_no_image() {
+        let node = crate::cluster::place::program("dtkv-node").expect("a node");
+        let error = add_program(&mut Layer::default(), &node, "/usr/bin/dtkv-node").expect_err("refused");
+        assert!(error.to_string().contains("mistakes that tests plant"), "{error}");
     }
 
     #[test]

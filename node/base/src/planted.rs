@@ -259,7 +259,9 @@ impl Pause {
 /// Stops a test that needs hooks in a build without them.
 pub fn require_hooks() {
     if !ENABLED {
-        panic!("this test needs a build with debug assertions: run it with `e2e/unit`, or without --release");
+        panic!(
+            "this test needs a build with debug assertions: run it with `e2e/test --quick NAME`, or without --release"
+        );
     }
 }
 
@@ -293,7 +295,7 @@ pub async fn apply_slowly() {
 
 /// Every hook reads its plot through this function, so a program without the text below has no hook.
 fn look<T>(read: impl FnOnce(&Parts) -> T) -> T {
-    // `e2e/tests/released.rs` searches the programs for it.
+    // `dtkv-image` refuses programs that contain it, and a test searches the optimized node for it.
     std::hint::black_box("this program can have planted mistakes");
     HERE.with_borrow(|plot| read(&plot.0))
 }
