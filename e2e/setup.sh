@@ -96,7 +96,7 @@ check_room() {
   local free_mib
   mkdir -p "$CARGO_TARGET_DIR"
   free_mib=$(df -Pm "$CARGO_TARGET_DIR" | awk 'NR == 2 { print $4 }')
-  [ "$free_mib" -ge 4096 ] || stop "the build needs 4096 MiB of disk space, but $CARGO_TARGET_DIR has only $free_mib" \
+  [ "$free_mib" -ge 8192 ] || stop "the build needs 8192 MiB of disk space, but $CARGO_TARGET_DIR has only $free_mib" \
     "free some space, or choose another directory: export CARGO_TARGET_DIR=..."
 }
 
