@@ -7,7 +7,7 @@
 //! election would be over before the first vote is on disk. So a seed causes the same faults in the same
 //! order, but not the same interleaving. No assertion depends on time.
 //!
-//! `DTKV_SIMULATION_SEEDS=100 cargo test --release --workspace --lib -- simulation` runs more seeds,
+//! `DTKV_SIMULATION_SEEDS=100 e2e/test node/raft simulation` runs more seeds,
 //! `DTKV_SIMULATION_SEEDS=17..18` runs a certain one. When a seed fails, the message names it and what it
 //! did.
 
