@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const WRITE: &str = "write it again: cargo run --release -p dtkv-crds -- --write";
+const WRITE: &str = "write it again: e2e/generate";
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|why| panic!("{}: {why}", path.display()))

@@ -21,11 +21,7 @@ fn the_files_are_what_the_types_say() {
         let text = definition.yaml().expect("YAML");
         let path = directory().join(&definition.file);
         let file = std::fs::read_to_string(&path).unwrap_or_default();
-        assert!(
-            file == text,
-            "{} is not what the types say; write it again: cargo run --release -p dtkv-crds -- --write",
-            path.display()
-        );
+        assert!(file == text, "{} is not what the types say; write it again: e2e/generate", path.display());
         assert!(file.len() < FILE_BYTES_MAX, "{} has {} bytes", path.display(), file.len());
         let back: Value = serde_saphyr::from_str(&file).expect("YAML");
         assert_eq!(back, definition.value, "what is read back from {}", path.display());

@@ -8,11 +8,15 @@ use std::process::Command;
 fn packages(selection: &str, edges: &str) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["tree", selection, "--locked", "--offline", "--prefix=none", "--no-dedupe"]);
+    command.args(["tree", selection, "--locked", "--offline", "--prefix=none"]);
     command.args(["--format={p} {f}", "--edges", edges]);
     let output = command.output().expect("cargo tree");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text").lines().map(str::to_owned).collect()
+    String::from_utf8(output.stdout)
+        .expect("text")
+        .lines()
+        .map(|line| line.trim_end_matches(" (*)").to_owned())
+        .collect()
 }
 
 #[test]

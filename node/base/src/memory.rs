@@ -186,9 +186,10 @@ mod tests {
 
     #[test]
     fn nodes_share_the_memory_of_their_process() {
+        let _ballast = std::hint::black_box(vec![1_u8; 8 << 20]);
         let used = |nodes| MemoryWatch::new(0, nodes, &Registry::new()).unwrap().state().used_bytes;
         let (alone, one_of_two) = (used(1), used(2));
-        assert!(alone > 1 << 20, "{alone}");
+        assert!(alone > 4 << 20, "{alone}");
         assert!(one_of_two < alone / 4 * 3, "{one_of_two} of {alone}");
     }
 }

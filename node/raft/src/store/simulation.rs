@@ -27,7 +27,7 @@ use nemesis::Nemesis;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const TIME: Duration = Duration::from_secs(5);
+const FAULTS: usize = 14;
 const SEEDS: u32 = 8;
 /// Simulations that run at the same time. They mostly wait.
 const AT_ONCE: usize = 4;
@@ -59,7 +59,7 @@ async fn run(seed: u64, plot: Plot) -> Report {
         working.spawn(clients.clone().work(number, seed));
     }
     let mut nemesis = Nemesis::new(cluster.clone(), seed);
-    nemesis.work(TIME).await;
+    nemesis.work(FAULTS).await;
     clients.stop();
     while let Some(ended) = working.join_next().await {
         if let Err(error) = ended {

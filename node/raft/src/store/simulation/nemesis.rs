@@ -10,7 +10,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// Causes one fault after another.
 pub struct Nemesis {
@@ -25,13 +25,12 @@ impl Nemesis {
         Nemesis { cluster, rng: SmallRng::seed_from_u64(seed), done: Vec::new() }
     }
 
-    /// Works for this long, then repairs everything.
-    pub async fn work(&mut self, time: Duration) {
-        let end = Instant::now() + time;
+    /// Causes so many faults, however slow the machine is, then repairs everything.
+    pub async fn work(&mut self, faults: usize) {
         let node = *rng_pick(&mut self.rng, &[1, 2, 3]);
         let what = self.fall_behind(node).await;
         self.done.push(what);
-        while Instant::now() < end {
+        for _ in 0..faults {
             let what = self.step().await;
             self.done.push(what);
             sleep(Duration::from_millis(self.rng.random_range(50..350))).await;
