@@ -1,8 +1,8 @@
-//! Who may do what. Nothing of it is in the log or checked at apply, so replicas cannot come apart over it.
+//! Access control. Rules are never applied from the log, so they cannot make replicas diverge.
 //!
-//! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into a `pass`, with
-//! the `grants` of its identity. A `check` holds what a call or `frame` `needs` against them, and collects its `writes`
-//! for the audit.
+//! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into a `pass`, which
+//! has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these grants, and
+//! collects its `writes` for the audit.
 
 mod check;
 mod frame;
@@ -47,7 +47,7 @@ pub struct AccessControl {
 }
 
 impl AccessControl {
-    /// With an access file, no rule allows anything before the first [`AccessControl::reload`] that succeeds.
+    /// With an access file, everything is denied until [`AccessControl::reload`] has succeeded once.
     pub fn new(config: &Config, entrance: Arc<Entrance>, registry: &Registry) -> AccessControl {
         let failures =
             IntCounter::new("dtkv_access_reload_failures_total", "Readings of access.file that failed.");
@@ -73,7 +73,7 @@ impl AccessControl {
         }
     }
 
-    /// Reads the file, which blocks. If it is missing or wrong, the rules stay as they were.
+    /// Reads the file; blocks. If it is missing or invalid, the previous rules stay in effect.
     pub fn reload(&self) {
         let Some(path) = &self.file else { return };
         let known = self.policy.borrow().hash.clone();

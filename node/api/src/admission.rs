@@ -255,8 +255,8 @@ impl Budget {
         }
     }
 
-    /// Like [`Budget::take`], and until the answer exists also reserves what the request is expected to create and
-    /// read, as far as the budget can ever have it.
+    /// Like [`Budget::take`]. Until the answer exists, it also reserves the bytes that the request is expected to
+    /// create and read, capped so that they can fit into the budget.
     ///
     /// # Errors
     /// See [`Budget::take`].

@@ -46,7 +46,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Reads the metadata. The failure is that of an invalid value, which the caller must still be able to read.
+    /// Reads the metadata. Also returns a failure if a value is invalid; the caller is needed to format that failure.
     pub fn read(headers: &HeaderMap) -> (Caller, Option<Failure>) {
         let is_tonic = |word: &[u8]| word.starts_with(b"tonic/");
         let agent = headers.get(USER_AGENT).map_or(&[][..], |agent| agent.as_bytes());

@@ -48,7 +48,7 @@ pub fn label(reason: Reason) -> &'static str {
 /// The failure as clients get it, with the leader's address if it is known.
 pub fn to_v1(failure: Failure, address: impl FnOnce(NodeId) -> Option<v1::NodeAddress>) -> v1::Failure {
     let leader = failure.leader.map(|id| match address(id) {
-        // Clients have no use for the address for peers.
+        // Clients do not need the peer address.
         Some(found) => v1::NodeAddress { peer_address: String::new(), ..found },
         None => v1::NodeAddress { node_id: id.0, ..Default::default() },
     });

@@ -36,7 +36,7 @@ use exchange::Exchange;
 use reply::Reply;
 use tonic::body::Body;
 
-/// Unless a response has its own. A browser that opens a value neither runs it, nor keeps it, nor shows it to other pages.
+/// Default headers. They keep a browser from executing a value, caching it, or exposing it to other pages.
 const PROTECTION: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
     ("content-security-policy", "default-src 'none'; frame-ancestors 'none'; sandbox"),

@@ -49,7 +49,7 @@ struct FrameMetrics {
     tally: Arc<Tally>,
 }
 
-/// Counts one in a gauge until it is dropped.
+/// Adds one to a gauge until it is dropped.
 pub struct Gauged(IntGauge);
 
 impl Gauged {

@@ -175,7 +175,7 @@ impl Service {
     }
 }
 
-/// Passes on the connections of HTTP/1, and separates the others into those in time and the late ones.
+/// Passes HTTP/1 connections to `serve_http1`, and splits the others into regular and late ones.
 fn apart(
     incoming: impl Stream<Item = io::Result<Connection>>,
     serve_http1: impl Fn(Connection),

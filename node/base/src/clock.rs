@@ -14,7 +14,7 @@ pub fn wall_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_millis() as u64
 }
 
-/// Wall clock in seconds since the Unix epoch, for the ends of certificates and tokens.
+/// Wall clock in seconds since the Unix epoch, for the expiry of certificates and tokens.
 pub fn wall_seconds() -> u64 {
     wall_ms() / 1_000
 }

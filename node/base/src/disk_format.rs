@@ -9,9 +9,9 @@ pub use record::{
     RECORD_VERSION, decode_record, decode_shared_record, encode_record, log_record, record_body,
 };
 
-/// The newest data format. A node writes it as soon as all nodes of its cluster know it, so that an upgrade can be taken
-/// back until then.
-pub const FORMAT_VERSION: u32 = FORMAT_RULES_IN_ENTRY;
+/// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
+/// rolled back until then.
+pub const FORMAT_VERSION: u32 = RULES_IN_ENTRY;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -24,7 +24,8 @@ pub const FORMAT_SEPARATE_OWNER: u32 = 3;
 /// reach another state.
 pub const FORMAT_RULES_IN_ENTRY: u32 = 4;
 
-/// The format that entries and snapshots name if their node writes `format`; 0 stands for all that had no such field.
+/// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
+/// existed.
 pub fn named_format(format: u32) -> u32 {
     if format < FORMAT_RULES_IN_ENTRY { 0 } else { format }
 }

@@ -4,7 +4,7 @@ use crate::ids::{GroupId, NodeId};
 use dtkv_contract::v1::failure::Reason;
 use std::fmt;
 
-/// A request that the store did not answer. `service` converts it to a gRPC status.
+/// A request that the store did not answer. `dtkv_node_api::errors` converts it to a gRPC status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
     /// The kind of failure.

@@ -1,4 +1,4 @@
-//! The memory of this node: how much it may take, and whether growth has to stop.
+//! Measures the memory of this node against its limit, and decides whether growth has to stop.
 //!
 //! The system kills a process that exceeds the limit of its container. So the node refuses what grows its data when
 //! little is left, and stays up for reads and removes.
@@ -10,12 +10,13 @@ pub use limit::memory_limit;
 use prometheus::{IntGauge, Registry};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Growth is refused when less than this part of the limit is left, or less than this many bytes: what was accepted
-/// before still has to be written, and is in memory several times meanwhile. But never while a quarter is left ...
+/// Growth is refused when less than this fraction of the limit, or less than this many bytes, is free. Accepted writes
+/// need that reserve: they are in memory several times until they are on disk. The reserve is at most a quarter of the
+/// limit.
 const RESERVE_PART: u64 = 8;
 const RESERVE_BYTES_MIN: u64 = 64 << 20;
 const RESERVE_PART_MAX: u64 = 4;
-/// ... and accepted again when this part of the reserve is free beyond it. This prevents flapping.
+/// Growth is accepted again when this fraction of the reserve is free in addition to it. This prevents flapping.
 const RELIEF_PART: u64 = 8;
 
 /// New nodes are in memory this many times until their checkpoint is on disk: in the tree, the batch and the memtable.
@@ -24,7 +25,7 @@ const COPIES: u64 = 3;
 /// The memory of a node, as last measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryState {
-    /// What the system cannot take back, in bytes.
+    /// Bytes that the system cannot reclaim.
     pub used_bytes: u64,
     /// The limit in bytes; 0: none.
     pub limit_bytes: u64,
@@ -128,7 +129,7 @@ impl MemoryWatch {
 }
 
 impl Default for MemoryWatch {
-    /// That of the only node, without a limit.
+    /// A node that has the process to itself, and no limit.
     fn default() -> MemoryWatch {
         MemoryWatch::new(0, 1, &Registry::new()).expect("the registry is empty")
     }

@@ -1,4 +1,4 @@
-//! What is wrong with files that a node reads again and again.
+//! Tracks errors in files that a node reloads periodically.
 
 use crate::clock;
 use parking_lot::Mutex;

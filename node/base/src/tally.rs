@@ -19,7 +19,7 @@ impl Checksum {
     }
 }
 
-/// The number of some records, and the sum of their checksums.
+/// The number of records in a set, and the sum of their checksums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Tally {
     records: u64,

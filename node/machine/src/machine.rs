@@ -33,7 +33,7 @@ pub struct Outcome {
     pub results: Vec<u8>,
     /// The frames that had been applied before, in order.
     pub repeats: Vec<Repeat>,
-    /// Whether the results are missing because they were too large, which only those of earlier formats can be.
+    /// Whether the results were dropped because they were too large. That happens only to entries of earlier formats.
     pub is_cut: bool,
 }
 
@@ -48,11 +48,11 @@ pub struct Repeat {
     pub results: Arc<[u8]>,
 }
 
-/// What the gets of an entry may return, and plenty for the codes of its other operations.
+/// The most that the gets of an entry may return, plus ample room for the codes of its other operations.
 const RESULTS_BYTES_MAX: usize = ANSWER_BYTES_MAX + (1 << 20);
 
 impl Outcome {
-    /// Keeps only `len` bytes of results once there have been too many.
+    /// Truncates the results to `len` bytes once they have exceeded the limit.
     #[inline]
     fn cut_to(&mut self, len: usize) {
         if self.is_cut || self.results.len() > RESULTS_BYTES_MAX {

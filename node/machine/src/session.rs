@@ -136,7 +136,7 @@ pub struct Sessions {
     bytes: usize,
     /// The data format by whose rules scopes are judged.
     format: u32,
-    /// Until the group clock shows this, an unknown client may be one whose session was dropped to make room.
+    /// Until the group clock reaches this value, an unknown client may be one whose session was dropped to make room.
     suspect_until_ms: u64,
     changes: Changes,
 }

@@ -1,4 +1,5 @@
-//! The state machine of a group: a tree of keys with values, directories and their metadata.
+//! The keys of a group: a tree of values and directories, with their metadata. It is one part of the state machine,
+//! [`crate::machine::Machine`].
 //!
 //! It does no I/O, reads no clock and starts no tasks. Its results and its state depend only on the
 //! operations applied, never on hash order or memory layout. To check this, compare the

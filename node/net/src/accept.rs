@@ -1,8 +1,8 @@
-//! Accepts the connections of a port. Their number is bounded, and each connection has to begin its protocol
-//! within a deadline. So a client that connects and sends nothing takes up a place for a few seconds only.
+//! Accepts the connections of a port. Their number is bounded, and each connection has to begin its protocol within a
+//! deadline. So a client that connects and sends nothing holds its permit for only a few seconds.
 //!
-//! `entrance` makes the handshake, in TLS or plaintext. Its result is a `connection` with an `origin`, and the `census`
-//! keeps track of all of them.
+//! `entrance` performs the handshake, in TLS or plaintext. The result is a `connection` with an `origin`. `census`
+//! tracks all open connections.
 
 mod census;
 mod connection;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const QUEUE_LINES: usize = 8_192;
-/// For refusals, and again for single writes, so that neither crowds out changes through `Admin`.
+/// Refusals and single writes each have this limit, so that neither crowds out changes through `Admin`.
 const LINES_PER_SECOND: usize = 1_000;
 const SUMMARIES_MAX: usize = 10_000;
 const SUMMARY_SECONDS: u64 = 60;
@@ -68,10 +68,10 @@ enum Task {
     Flush(Sender<()>),
 }
 
-/// What makes lines the same: identity, verb, outcome, group, and the rule or the key's first segment.
+/// Lines with the same identity, verb, outcome, group, and rule or first key segment are aggregated.
 type Same = (String, &'static str, &'static str, Option<u32>, Option<String>);
 
-/// Lines that are being added up.
+/// Lines that are being aggregated.
 #[derive(Debug)]
 struct Held {
     /// The repetitions in this second.

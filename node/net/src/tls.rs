@@ -1,4 +1,4 @@
-//! The certificate of this node. New files replace it only if they are good, and nothing here stops the node.
+//! The certificate of this node. New files replace it only if they are valid, and no error here stops the node.
 
 use dtkv_contract::v1;
 use dtkv_credentials::inspect::Certificate;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use tokio::sync::watch;
 
-/// Whom a port is for.
+/// The purpose of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortKind {
     /// Other nodes.
@@ -47,7 +47,7 @@ pub struct Tls {
     not_after: IntGaugeVec,
 }
 
-/// One good version of the files.
+/// One valid version of the files.
 #[derive(Debug)]
 pub struct Loaded {
     /// Certificate, key and CAs.

@@ -199,7 +199,7 @@ impl Transport {
         &self.0.book
     }
 
-    /// How far the disks of this node and its peers have come.
+    /// The write positions of the disks of this node and its peers.
     pub fn disks(&self) -> &Arc<Disks> {
         &self.0.disks
     }

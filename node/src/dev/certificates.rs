@@ -10,7 +10,7 @@ pub(super) fn of_node(data: &Path, id: u16) -> PathBuf {
     data.join(format!("tls/n{id}"))
 }
 
-/// Makes a CA at the first start, and new certificates at each. Returns the directory for the administrator.
+/// Creates a CA at the first start, and new certificates at every start. Returns the administrator's directory.
 pub(super) fn make(data: &Path, nodes: u16) -> Result<PathBuf> {
     let (directory, now) = (data.join("tls/ca"), SystemTime::now());
     if !directory.exists() {

@@ -1,4 +1,4 @@
-//! The ports of a node: taken before its replicas start, so that an address in use is noticed at once.
+//! The ports of a node. They are bound before its replicas start, so that an address in use is reported at once.
 
 use super::NodeError;
 use dtkv_node_base::config::Config;
@@ -62,7 +62,7 @@ impl Listeners<Reserved> {
     }
 }
 
-/// A port that is taken but refuses connections: a client asks another node instead of waiting for one that starts.
+/// A port that is bound but refuses connections, so that clients try another node while this one starts.
 pub(super) struct Reserved {
     setting: &'static str,
     address: SocketAddr,

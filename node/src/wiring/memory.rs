@@ -4,14 +4,14 @@
 use dtkv_node_base::config::{ByteSize, Config};
 use dtkv_node_base::memory::memory_limit;
 
-/// The memory of the logs that replicas keep at hand, at least.
+/// Minimum memory for the log entries that replicas cache.
 const LOG_BYTES_MIN: u64 = 8 << 20;
-/// Their memory if the node has much.
+/// Memory for these entries on a large node.
 const LOG_BYTES_MAX: u64 = 128 << 20;
 /// A checkpoint begins after this many bytes of changes if the node has much memory.
 const CHECKPOINT_BYTES_MAX: u64 = 32 << 20;
 
-/// What one node may take.
+/// The memory limits of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemoryPlan {
     /// All memory of the node; 0: no limit.
@@ -49,7 +49,7 @@ impl MemoryPlan {
         let parts = [
             // The engine may have four of them, and others in proportion.
             (&mut config.engine.write_buffer_bytes, 32, mib(4)),
-            // A checkpoint must fit, or it keeps clients out.
+            // A checkpoint must fit into the queue, or client writes would be refused while it is written.
             (&mut config.engine.queue_bytes_max, 8, mib(16)),
             (&mut config.limits.inflight_bytes_max, 8, mib(8).max(largest)),
             (&mut config.peers.queue_bytes_max, 32, mib(8).max(largest)),

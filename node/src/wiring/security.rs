@@ -1,4 +1,4 @@
-//! Keeps the certificate and the rules of a node up to date, and warns of what its settings leave open.
+//! Reloads the certificate and the rules of a node, and warns about insecure settings.
 
 use dtkv_node_api::access::AccessControl;
 use dtkv_node_base::clock;
@@ -18,7 +18,7 @@ pub(super) fn open(config: &Config, cluster_id: &str, registry: &Registry) -> Ar
     Arc::new(access)
 }
 
-/// Reads them again and again.
+/// Reloads them periodically.
 pub(super) async fn keep_reading(config: &Config, access: Arc<AccessControl>, store: Store) -> Infallible {
     let entrance = access.entrance.clone();
     let certificate = every(config.tls.reload_interval_ms, move || {

@@ -1,4 +1,4 @@
-//! Holds what a call needs against the rules of its caller.
+//! Checks a call against the caller's rights.
 
 use super::grants::Grant;
 use super::{Need, Pass, Writes};

@@ -44,8 +44,9 @@ impl Pass {
                 refused.push(at);
             }
         }
-        // A client without credentials may not know the code. And the code says that the operation did not happen, but
-        // other rules may have allowed the first attempt of a retry.
+        // Refuse the whole frame in two cases. A client without credentials may not know the result code. And for a
+        // retry the code could be false: it says that the operation did not happen, but earlier rules may have allowed
+        // the first attempt.
         let is_whole = refused.len() == count as usize
             || self.holder.owner_prefix.is_none()
             || scope.is_some_and(|scope| scope.is_retry);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// A refusal names at most this many rules, and a rule this many groups.
 const SHOWN_MAX: usize = 8;
 
-/// A rule, without whom it is for.
+/// A rule without its list of identities.
 #[derive(Debug)]
 pub(super) struct Grant {
     prefix: Box<[u8]>,
@@ -107,7 +107,7 @@ impl Grants {
         self.0.iter().any(|grant| grant.verbs[Verb::Operate as usize])
     }
 
-    /// For a refusal.
+    /// Describes the rules, for the message of a refusal.
     pub fn text(&self) -> String {
         match self.0.is_empty() {
             true => "none".to_owned(),

@@ -45,7 +45,7 @@ enum Audience {
 }
 
 impl Issuer {
-    /// Skips keys of other kinds, so that they do not hold up the rest of the file.
+    /// Skips unsupported kinds of keys, so that the rest of the file is still used.
     pub fn new(issuer: &access_file::Issuer) -> Result<Issuer, Problem> {
         let set: KeySet = serde_json::from_str(&issuer.keys).map_err(|error| {
             Problem(format!("the keys of {} are not a JSON Web Key Set: {error}", issuer.url))

@@ -53,7 +53,7 @@ fn contents(op: &Op<'_>, need: &mut impl FnMut(Need<'_>)) {
         _ => [op.value, &[]],
     };
     for inner in lists.into_iter().flat_map(|list| packed::ops(list).map_while(Result::ok)) {
-        // A transaction that is refused for its guard has not been looked into, and may nest without end.
+        // A transaction with an invalid guard has not been validated, so it may be nested arbitrarily deep.
         match inner.kind.operation().right {
             Right::AsContents => need(Need::Write(b"")),
             _ => needs(&inner, need),

@@ -1,4 +1,4 @@
-//! Who a caller is. That is settled when its call begins, and again for a stream when the rules change.
+//! Identifies a caller when its call begins, and again during a stream when the rules change.
 
 use super::policy::{Holder, Login, Policy};
 use super::{AccessControl, Right};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The wall clock may jump, so a stream looks at it at least this often.
+/// The wall clock may jump, so a stream checks it at least this often.
 const EXPIRY_INTERVAL_SECONDS: u64 = 60;
 const CONNECTIONS_RETRY_AFTER_MS: u32 = 1_000;
 
@@ -135,7 +135,7 @@ impl Pass {
         &self.holder.identity
     }
 
-    /// Whether the caller may operate the cluster while the rules are as they are.
+    /// Whether the current rules allow the caller to operate the cluster.
     pub fn may_operate(&self) -> bool {
         self.has_right_to_operate() || (self.mode != Mode::Enforce && self.control.is_operate_open)
     }
@@ -182,7 +182,7 @@ impl Pass {
     pub fn describe(&self) -> v1::WhoAmIResponse {
         let certificate = self.origin.as_ref().and_then(|origin| origin.certificate.as_ref());
         let certificate = certificate.filter(|shown| shown.identity.as_deref() == Some(self.identity()));
-        // Even if the token is ignored for now, so that a client's id stays good when access is enforced.
+        // Uses the token even while it is ignored, so that a client's id stays valid once access is enforced.
         let owner_prefix =
             self.claimed().map(|identity| owner::prefix(&identity)).or(self.holder.owner_prefix);
         v1::WhoAmIResponse {

@@ -26,7 +26,7 @@ pub(super) type Login = (Arc<Holder>, Option<u64>);
 
 pub(super) struct Policy {
     pub mode: Mode,
-    /// Of the file; empty without one.
+    /// Hash of the file; empty if there is none.
     pub hash: String,
     /// The identities that rules name.
     holders: HashMap<String, Arc<Holder>>,
@@ -90,7 +90,7 @@ impl Policy {
         }
     }
 
-    /// Anyone who has the key of a node has its data, so no rule could keep anything from it.
+    /// Anyone with a node's private key can read its data, so rules for nodes would protect nothing.
     pub fn insider(&self, identity: &str) -> Arc<Holder> {
         let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
         let everything =
@@ -121,7 +121,7 @@ impl Policy {
     }
 
     fn static_holder(&self, name: &str, text: &str) -> Result<Arc<Holder>, String> {
-        // Only hashes are compared, so the time that it takes says nothing about a token.
+        // Only hashes are compared, so timing reveals nothing about a token.
         let (hash, known) = (token::hash(text), self.tokens.get(name).map_or(&[][..], Hashes::all));
         match known.iter().any(|known| known.eq_ignore_ascii_case(&hash)) {
             true => Ok(self.holder(&format!("token:{name}"))),

@@ -13,7 +13,7 @@ pub struct Writes {
     /// None if there are none.
     caller: Option<Box<(Pass, u32)>>,
     counts: Vec<(Arc<Grant>, u64)>,
-    /// Those with a line of their own: the position of their operation, and their key.
+    /// The writes that get an audit line of their own: the position of the operation, and its key.
     singles: Vec<(usize, String)>,
 }
 

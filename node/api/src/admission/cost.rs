@@ -8,7 +8,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_raft::group::Group;
 
-/// Writes that can create no more than this are not worth a look at the tree or at the memory.
+/// Writes that create at most this much are admitted without checking the tree or the memory.
 const CREATED_BYTES_SMALL: usize = 512 << 10;
 
 /// Checks well-formed writes on a node that writes this data format. Returns what they will probably cost.
@@ -30,7 +30,7 @@ pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWat
     if created_bytes <= CREATED_BYTES_SMALL {
         return Ok(());
     }
-    // In this order, what another request creates meanwhile is counted at least once.
+    // Read in this order, so that nodes that another request creates meanwhile are counted at least once.
     let in_flight = hold.of_others() as u64;
     memory.look();
     let state = memory.state();
@@ -53,8 +53,8 @@ fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Resu
              leave out create_parents. Each node counts {CREATED_NODE_BYTES} bytes, and each parent also its key"
         ));
     }
-    // From this format on, the tree refuses only the operations that go too far.
-    if format >= FORMAT_RULES_IN_ENTRY {
+    // From this format on, the tree itself refuses the operations that exceed the limit.
+    if format >= RULES_IN_ENTRY {
         return Ok(());
     }
     if read_bytes > ANSWER_BYTES_MAX {

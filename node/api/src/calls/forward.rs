@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 pub(crate) struct Hop<'a> {
     pub to: NodeId,
     pub method: &'static str,
-    /// Of the caller.
+    /// The identity of the caller.
     pub identity: &'a str,
     pub group: GroupId,
     pub once: Once,

@@ -64,7 +64,7 @@ impl Service {
         let group = self.0.store.group(submission.group)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
         let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
-        // Rights come first, because a refusal for its cost shows the caller something of the values that it names.
+        // Check rights first: a refusal because of cost reveals something about the values that the request names.
         if let Some(pass) = pass {
             let (scope, covered) = scope::take(ops, count)?;
             let forbidden;
@@ -134,8 +134,7 @@ pub(crate) fn unknown_consistency(number: i32) -> Failure {
     .in_field("consistency")
 }
 
-/// Whether the sequence in the scope belongs to a destroyed group. It is then no longer known what became of
-/// the write.
+/// Whether the sequence in the scope belongs to a destroyed group. The outcome of the write is then unknown.
 fn is_of_another_group(submission: &Submission, group: &Group) -> bool {
     let is_other = submission.generation != 0 && submission.generation != group.generation();
     is_other && submission.ops.first() == Some(&(Kind::Scope as u8))

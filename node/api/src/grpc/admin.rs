@@ -237,7 +237,7 @@ impl Admin for Service {
         &self,
         request: Request<v1::ReadSetAsideRequest>,
     ) -> CallResult<v1::ReadSetAsideResponse> {
-        // The name has the group, because the replica may be gone.
+        // Take the group from the name, because the replica may no longer exist.
         let allowed = match Store::set_aside_group(&request.get_ref().name) {
             Some(group) => Pass::of(&request).require(group.0, Need::Read(b"")),
             None => {
@@ -314,7 +314,7 @@ impl Service {
         .await
     }
 
-    /// In another cluster than that of its certificate, the node could reach no peer.
+    /// A node that joined a cluster other than the one in its certificate could not reach any peer.
     fn check_certified(&self, cluster_id: &str) -> Result<(), Failure> {
         match self.0.access.entrance.tls.loaded() {
             Some(loaded) if !cluster_id.is_empty() && loaded.cluster != cluster_label(cluster_id) => {

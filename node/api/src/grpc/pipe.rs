@@ -74,7 +74,7 @@ impl Service {
     ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
         loop {
-            // Not reading slows down a client that has too many frames in flight.
+            // Backpressure: stop reading while the client has too many frames in flight.
             let next = async {
                 let place = places.clone().acquire_owned().await.ok()?;
                 let frame = frames.message().await.transpose()?;

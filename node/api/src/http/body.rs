@@ -31,7 +31,7 @@ impl Incoming {
         Incoming { chunks, announced, is_arriving: !headers.contains_key("expect") }
     }
 
-    /// Waits for the rest. If a refusal interrupts an upload, curl reports a broken stream instead of the reason.
+    /// Reads and drops the rest. If a refusal interrupts an upload, curl reports a broken stream instead of the reason.
     pub async fn discard(mut self) {
         let rest = async { while self.is_arriving && matches!(self.chunks.try_next().await, Ok(Some(_))) {} };
         let _ = tokio::time::timeout(DISCARD_TIME_MAX, rest).await;

@@ -14,7 +14,7 @@ pub struct Conditions {
 
 enum Tags {
     Any,
-    /// Without the tags that no node can have.
+    /// Omits the tags that cannot match any node.
     Indexes(Vec<u64>),
 }
 

@@ -62,7 +62,7 @@ pub async fn watch(exchange: &Exchange) -> Reply {
     send(exchange.watch(request).await?, move |response| changes(&mut cursor, response)).await
 }
 
-/// A problem of the first response becomes the status, a later one the last event.
+/// A problem in the first response becomes the HTTP status; a later problem becomes the last event.
 async fn send<R: 'static>(
     responses: Responses<R>,
     mut show: impl FnMut(R) -> Result<String, Problem> + Send + 'static,

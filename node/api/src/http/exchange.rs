@@ -1,4 +1,4 @@
-//! A request that has been let in, and the calls that are made for it.
+//! An authenticated request, and the calls that are made on its behalf.
 
 use super::body::Incoming;
 use super::parameters::{IF_MATCH, IF_NONE_MATCH, Parameter, TIMEOUT};

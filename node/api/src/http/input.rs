@@ -8,7 +8,7 @@ use dtkv_contract::limits::BATCH_ITEMS_MAX;
 use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// Reads JSON as people save it, whatever its content type is: `curl -d` calls everything a form.
+/// Reads JSON in the encodings that editors write. Ignores the content type, because `curl -d` always declares a form.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let unreadable = |cause: String| {
         Problem::invalid(format!("the body is not the JSON that this call takes: {cause:.400}"))

@@ -24,8 +24,8 @@ use serde::Serialize;
 use std::time::{Duration, Instant};
 
 const HOLD_MS: u64 = 30_000;
-/// How long a place in the queue lasts, and a grant until its request has taken it. So a caller that has gone, or its
-/// node, holds up the others only briefly.
+/// How long a queue entry lasts, and how long a grant lasts until its request confirms it. It is short, so that a
+/// caller that disconnects, or whose node fails, blocks the others only briefly.
 const PLACE: Duration = Duration::from_secs(6);
 
 /// A lock that the caller holds.

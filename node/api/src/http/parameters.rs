@@ -1,4 +1,4 @@
-//! What a request can say in its query and headers.
+//! The query parameters and headers of requests.
 
 /// A parameter of some routes.
 #[derive(Clone, Copy)]

@@ -16,7 +16,7 @@ enum Value {
     Text(Bytes),
 }
 
-/// Keys have no blanks, so a plus sign stays one.
+/// Keys contain no spaces, so a plus sign is not decoded as one.
 pub fn decode(text: &str) -> Bytes {
     percent_decode_str(text).collect()
 }
@@ -96,7 +96,7 @@ impl Query {
         if let Value::Text(text) = self.get(parameter)? { Some(text.clone()) } else { None }
     }
 
-    /// As requests have it.
+    /// Percent-encodes a key for use in a request.
     pub fn consistency(&self) -> i32 {
         match self.text(CONSISTENCY).as_deref() {
             Some(b"lease") => Consistency::Lease.into(),

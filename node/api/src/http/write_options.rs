@@ -1,4 +1,4 @@
-//! What all writes have: an owner, a guard and an idempotency key.
+//! The options of all writes: an owner, a guard and an idempotency key.
 
 use super::exchange::Exchange;
 use super::parameters::{GUARD, IDEMPOTENCY_KEY, OWNER};
@@ -33,7 +33,8 @@ impl Owner {
 }
 
 impl Exchange {
-    /// An id of the caller that depends on nothing else but these parts. Stored nodes have such ids, so this never changes.
+    /// Derives an id of the caller from these parts alone. Stored nodes contain such ids, so the derivation must never
+    /// change.
     fn id_of(&self, parts: &[&[u8]]) -> [u8; 16] {
         let hash = sha256(&parts.iter().flat_map(|part| sha256(part)).collect::<Vec<u8>>());
         self.pass.bind(
@@ -55,7 +56,8 @@ impl Exchange {
         self.owner_named(self.query.text(OWNER).as_deref().unwrap_or(b"default"))
     }
 
-    /// For a lock, which would not exclude anybody if its contenders shared an owner.
+    /// The owner for a lock. It is never shared by default: contenders with the same owner would not exclude each
+    /// other.
     pub fn contender(&self) -> Result<Owner, Problem> {
         if self.query.text(OWNER).is_some() {
             return self.owner();

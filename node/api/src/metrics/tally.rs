@@ -28,7 +28,7 @@ impl Tally {
     }
 }
 
-/// The sum of several tallies.
+/// The sum of the counts of several nodes.
 pub struct Sum([u64; BUCKETS]);
 
 impl Sum {

@@ -149,7 +149,7 @@ fn merge(histories: Vec<(Samples, u64)>) -> Vec<Interval> {
     let (mut intervals, mut complete_ms) = (BTreeMap::<u64, Vec<Sample>>::new(), u64::MAX);
     for (Samples { samples }, arrived_ms) in histories {
         let end = |sample: &Sample| nearest_end(arrived_ms.saturating_sub(sample.age_ms));
-        // An interval that some nodes have not ended yet would look like a drop.
+        // Skip an interval that some nodes have not finished yet: it would look like a drop in load.
         complete_ms = complete_ms.min(samples.last().map_or(u64::MAX, end));
         samples.into_iter().for_each(|sample| intervals.entry(end(&sample)).or_default().push(sample));
     }

@@ -1,6 +1,6 @@
-//! Every call passes the gate. It attaches the [`Caller`] and its pass, refuses what the call's row does not allow, and
-//! replaces the errors that tonic would return by itself, so that all errors come from the table in `status`.
-//! Requests other than gRPC go to `web`.
+//! Every call passes the gate. It attaches the [`Caller`] and its pass, refuses what the call's row in `calls::rights`
+//! does not allow, and replaces tonic's own errors, so that all statuses come from `errors`. Requests other than gRPC
+//! go to `http`.
 
 use crate::access::Need;
 use crate::caller::Caller;

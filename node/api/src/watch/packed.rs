@@ -161,7 +161,7 @@ impl Service {
         Ok(())
     }
 
-    /// Does that even while the stream has nothing to send, or its client reads nothing.
+    /// Applies changes of the rules even while the stream has nothing to send, or its client does not read.
     async fn follow_rules(&self, pass: &Mutex<Pass>, outbox: &Arc<Outbox>) -> Result<(), Failure> {
         loop {
             let current = pass.lock().clone();

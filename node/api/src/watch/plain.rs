@@ -45,11 +45,11 @@ pub(crate) trait Plain: Message + Default + 'static {
     /// The packed watches that serve it on this replica, and where their events begin.
     fn begin(&mut self, group: &Group) -> (Vec<v1::WatchCreate>, v1::WatchCursor);
     fn response(&self, changes: Changes<'_>) -> Self::Response;
-    /// Moves behind a response, and completes that for the client.
+    /// Advances the request past a response, and completes the response for the client.
     fn advance(&mut self, response: &mut Self::Response, progress_interval_ms: u32);
-    /// Whether the first response of a feed says nothing that the client needs at once ...
+    /// Whether the first response of a feed can be delayed, because the client needs nothing in it at once.
     fn can_wait(&self, response: &Self::Response) -> bool;
-    /// ... so that it can be sent as part of the next one.
+    /// Merges a delayed response into the next one.
     fn join(waiting: Self::Response, next: Self::Response) -> Self::Response;
     fn end(response: &Self::Response) -> Option<v1::WatchEnd>;
 }
@@ -143,7 +143,7 @@ impl<W: Plain> Watcher<W> {
         Ok(response)
     }
 
-    /// For one step. The caller's deadline is for the whole stream.
+    /// The deadline for one step. The caller's deadline applies to the whole stream.
     fn deadline(&self) -> Instant {
         self.service.deadline(None)
     }

@@ -6,7 +6,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Memory of a session besides its answers: the session itself and its places in two maps.
+/// Memory of a session besides its answers: the session itself and its entries in two maps.
 pub(super) const OVERHEAD_BYTES: usize = 256;
 /// Memory of an answer besides its results.
 const ANSWER_BYTES: usize = 48;
@@ -33,7 +33,7 @@ pub(super) struct Client {
     pub(super) lost_below: u64,
     /// A retry below this may have been answered by an earlier session.
     pub(super) began_at: u64,
-    /// Until the group clock shows this, so may any other retry.
+    /// Until the group clock reaches this value, the same is true of any other retry.
     pub(super) doubtful_until_ms: u64,
     pub(super) used: Moment,
     /// Sorted by sequence.

@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn damaged_records_are_refused_with_a_reason() {
         let good = encode(&sample());
-        // Cut between two answers it is a shorter session; the engine's checksums find that.
+        // A record that is cut between two answers reads as a shorter session; the engine's checksums detect that.
         let whole = [41, 41 + 22];
         for cut in (0..good.len()).filter(|cut| !whole.contains(cut)) {
             assert_eq!(decode(&good[..cut]), Err("it is too short"), "cut at {cut}");

@@ -1,4 +1,4 @@
-//! Frees the nodes of a very large directory after it was removed, so that the group does not stand still for it.
+//! Frees the nodes of a very large directory in the background, so that removing it does not block the group.
 //!
 //! The removal only takes the directory out of its parent. The nodes below it are *detached*: they are still in the key
 //! index, but no path from the root leads to them. While there are such nodes, every look-up checks that path. So

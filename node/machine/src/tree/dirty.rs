@@ -138,7 +138,7 @@ impl Tree {
         }
         // Nodes that were put aside have changed since, so they are in `dirty`.
         self.changes.aside = Dirty::default();
-        // Before the marks come round to one that is still in use.
+        // Reset the marks before they wrap around to one that is still in use.
         if self.changes.frozen_sets == u8::MAX - 1 {
             self.thaw();
         }

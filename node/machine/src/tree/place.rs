@@ -76,7 +76,7 @@ impl Tree {
         if is_expected { Ok(()) } else { Err(Code::CasMismatch) }
     }
 
-    /// Creates a node in a free place, after its missing parents.
+    /// Creates a node at a free key, after its missing parents.
     #[inline]
     pub(super) fn create(&mut self, at: ApplyContext, above: Slot, op: &Op<'_>, new: NewNode<'_>) {
         let parent = if op.create_parents { self.make_parents(at, above, op.key) } else { above };

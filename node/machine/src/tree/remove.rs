@@ -86,8 +86,8 @@ impl Tree {
             if let Some(children) = self.slab[slot].children() {
                 let key = &self.slab[dir].key;
                 let count = below.len() + children.len();
-                // The limit is for the whole entry. But the search for TTLs asks every owner, which a small directory is
-                // not worth.
+                // The limit applies to the whole entry. But finding the TTLs visits every owner, which is too expensive
+                // for a small directory.
                 let earlier = if count > self.ttls.owners() { self.events.removed_below } else { 0 };
                 if !self.events.can_keep(earlier + count, key.len()) {
                     return Below::Many(self.ttls.below(key));

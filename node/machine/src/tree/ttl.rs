@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A key with so many bytes is as much work as another node.
+/// This many bytes of a key cost as much work as one more node.
 const KEY_BYTES_PER_NODE: usize = 256;
 
 /// Id of a client, which can own temporary nodes and lock entries.

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// An item for each of some keys.
+/// A map from keys to items.
 pub(super) struct ByKey<T> {
     places: HashTable<Place<T>>,
     /// Hash of the root. It is random, so that clients cannot choose keys that collide.

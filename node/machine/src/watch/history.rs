@@ -185,7 +185,7 @@ impl History {
     }
 
     fn keep(&mut self, mut batch: Arc<Batch>) {
-        // What the group could keep if it had nothing else.
+        // The most that the group could keep if it dropped all its other entries.
         let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
         if batch.bytes > share
             && !planted::has(Mistake::LargeEntryDropped)

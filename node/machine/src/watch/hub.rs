@@ -208,7 +208,7 @@ impl Hub {
         ahead
     }
 
-    /// Puts watches back, because the index of the group could not be found out.
+    /// Puts watches back, because the group's index could not be determined.
     pub fn put_back(&self, mut ahead: Vec<Ahead>) {
         self.ahead.lock().append(&mut ahead);
     }

@@ -134,7 +134,7 @@ fn kinds_wanted(kinds: &[v1::EventKind]) -> u8 {
 }
 
 impl Outbox {
-    /// An empty one.
+    /// Creates an empty outbox.
     pub fn new(options: OutboxOptions) -> Arc<Outbox> {
         let (state, news_sent) = (Mutex::default(), Notify::new());
         Arc::new(Outbox { options, state, news_sent, waker: AtomicWaker::new() })
@@ -237,7 +237,7 @@ impl Outbox {
         self.forget(id, &watch);
     }
 
-    /// Ends the watch with this very copy of the key: it asks for index `asked`, but its group is only at
+    /// Ends the watch that owns this copy of the key, because it asks for index `asked` and its group is only at
     /// `reached`.
     pub(super) fn end_ahead(self: &Arc<Self>, id: u32, key: &Arc<[u8]>, asked: u64, reached: u64) {
         let mut state = self.state.lock();
@@ -271,7 +271,8 @@ impl Outbox {
         true
     }
 
-    /// Reports that a watch was refused. If a running watch has its id, the client must not take that one for ended.
+    /// Reports that a watch was refused. If a running watch has the same id, the client must not conclude that it has
+    /// ended.
     pub fn refuse(&self, id: u32, failure: v1::Failure) {
         let ended = v1::WatchEnded { watch_ids: vec![id], failure: Some(failure), ..Default::default() };
         let mut state = self.state.lock();

@@ -87,7 +87,7 @@ impl Census {
         true
     }
 
-    /// The clients that would notice if the node no longer spoke TLS, or plaintext.
+    /// The clients that would be affected if the node stopped accepting TLS, or plaintext.
     pub fn clients(&self, is_tls: bool, with_addresses: bool) -> v1::ClientConnections {
         let state = self.state.lock();
         let open = || state.open.values().filter(|origin| origin.is_tls == is_tls && is_client(origin));

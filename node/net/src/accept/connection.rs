@@ -25,7 +25,7 @@ pub struct Connection {
     /// With TLS and HTTP/2, the node speaks first. The caller must then send this many bytes before the timer fires.
     pub(super) awaited: Option<(usize, Pin<Box<Sleep>>)>,
     pub(super) member: Member,
-    /// Declared after the stream, so that the place becomes free only when the stream is closed.
+    /// Declared after the stream, so that the permit is released only after the stream is closed.
     pub(super) place: Place,
 }
 

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Context;
 
-/// How long what is open outlives its certificate or token.
+/// How long an open connection or stream may outlive its certificate or token.
 pub const EXPIRY_GRACE_SECONDS: u64 = 300;
-/// How long a connection outlives the trust in its CA.
+/// How long a connection may stay open after its CA is no longer trusted.
 const DISTRUST_GRACE_SECONDS: u64 = 3_600;
 
 /// The other end of a connection. Every request has it as an extension.
@@ -27,7 +27,7 @@ pub struct Origin {
     pub certificate: Option<Shown>,
     pub(super) port: PortKind,
     pub(super) id: u64,
-    /// The identity among whose connections it counts.
+    /// The identity whose limit of connections it counts against.
     pub(super) counted: Mutex<Option<String>>,
     is_unwanted: AtomicBool,
     is_cut: AtomicBool,
@@ -63,7 +63,7 @@ impl Origin {
         self.address == Ipv4Addr::LOCALHOST || self.address == Ipv6Addr::LOCALHOST
     }
 
-    /// Has the connection closed at the next check, which leaves time for an answer.
+    /// Marks the connection to be closed at the next check, which leaves time to send a response.
     pub fn close_soon(&self) {
         self.is_unwanted.store(true, Ordering::Relaxed);
     }

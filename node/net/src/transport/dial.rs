@@ -57,7 +57,7 @@ pub(super) async fn dial(
     Ok((client, is_tls))
 }
 
-/// None if one of the two nodes has no TLS and plaintext is allowed. A wrong certificate is never a reason for that.
+/// None if one of the two nodes has no TLS and plaintext is allowed. An invalid certificate never causes this fallback.
 async fn dial_tls(
     options: &TransportOptions,
     peer: NodeId,

@@ -1,8 +1,9 @@
-//! Notices that this node's disk has gone back in time. Only its peers can know that.
+//! Detects that this node's disk has gone back in time, for example because an old copy was restored. Only its peers
+//! can know that.
 //!
-//! Every batch carries a stamp that says how far the sender's disk has come, so a peer that gets a vote or an
-//! acknowledgement also gets a stamp that covers it. The peer returns the last one in its next hello, before any other
-//! message. If the disk has never been at that stamp, it has gone back, and a new era begins.
+//! Every batch carries a stamp with the position of the sender's last acknowledged write, so a peer that gets a vote or
+//! an acknowledgement also gets a stamp that covers it. The peer returns the last stamp in its next hello, before any
+//! other message. If the disk's history does not contain that stamp, the disk has gone back, and a new era begins.
 
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::DiskStamp;
@@ -13,14 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// Stamps from before so many starts are taken on trust.
+/// The history covers this many starts. Older stamps are accepted without a check.
 const RUNS_MAX: usize = 256;
 
 /// The history of this node's disk, and the last stamps of its peers. The store loads and saves both.
 #[derive(Debug, Default)]
 pub struct Disks {
     own: RwLock<Option<Own>>,
-    /// That of the history, for readers that take no lock.
+    /// A copy of the era in the history, for readers that take no lock.
     era: AtomicU64,
     new_era: Notify,
     peers: Mutex<PeerDisks>,
@@ -106,7 +107,7 @@ impl Disks {
         self.not_created.lock().insert(group)
     }
 
-    /// How far this node's disk has come.
+    /// The current stamp of this node's disk.
     pub(super) fn stamp(&self) -> Option<DiskStamp> {
         self.own.read().as_ref()?.stamp()
     }

@@ -66,7 +66,7 @@ impl Transport {
         message: pb::Message,
         deadline: Instant,
     ) -> Result<pb::Message, Failure> {
-        // Nodes that share no group may never have met.
+        // Nodes that share no group may never have connected.
         let peer = self.0.watch(to);
         while peer.forward.is_offered().is_none() && !peer.contact.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;

@@ -5,7 +5,7 @@ use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 
-/// Never changes. A new ability gets a new field in the hello; see `peer.proto`.
+/// Never changes. A new capability gets a new field in the hello; see `peer.proto`.
 const PROTOCOL_VERSION: u32 = 1;
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");

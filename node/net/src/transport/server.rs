@@ -162,7 +162,7 @@ impl Shared {
         })
     }
 
-    /// A node speaks only for the id in its certificate. The port has decided whether it may have none.
+    /// A node may use only the id in its certificate. The port has already decided whether a certificate is required.
     fn check_certificate(&self, origin: &Origin, theirs: &pb::Hello) -> Result<(), Refusal> {
         let Some(shown) = origin.certificate.as_ref().filter(|shown| !shown.nodes.contains(&theirs.node_id))
         else {

@@ -53,7 +53,7 @@ pub fn unpack_records(mut chunk: Bytes) -> io::Result<Vec<(Bytes, Bytes)>> {
     Ok(records)
 }
 
-/// The count and CRC of records, as the end of a snapshot that consists of them has them.
+/// The count and CRC of records, as they appear in the end message of a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamSum(pub pb::SnapshotEnd);
 

@@ -1,4 +1,4 @@
-//! Where groups are. No node knows all of them, so this one asks its peers, and remembers the answer until it fails.
+//! Locates groups. No node knows all of them, so this node asks its peers and caches the result until a call fails.
 
 use super::garbled;
 use crate::service::Service;
@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Group ids come from clients, so their number is bounded: beyond it, all of them are forgotten.
+/// Clients choose the group ids, so the cache is bounded: it is cleared when it reaches this size.
 const GROUPS_MAX: usize = 16_384;
 
 /// Where a group is.

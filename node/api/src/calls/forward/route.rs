@@ -94,7 +94,7 @@ impl<'a> Route<'a> {
         Box::pin(self.search(Some(failure))).await
     }
 
-    /// Looks for a target until there is one. After a failure, what this node knew before it no longer counts.
+    /// Looks for a target until it finds one. Lookups from before a failure are not trusted.
     async fn search(&mut self, mut failed: Option<Failure>) -> Result<Target, Failure> {
         let _hold = self.service.0.budget.take(self.bytes + REQUEST_OVERHEAD_BYTES)?;
         loop {

@@ -37,7 +37,7 @@ pub(super) struct Feed {
 impl Feed {
     pub fn open(service: &Service, request: &mut impl Plain) -> Result<Feed, Failure> {
         let group = service.0.store.group(request.group())?;
-        // Before the request takes its position from this replica.
+        // Check readiness before the request takes its position from this replica.
         check_ready(&group)?;
         let (creates, known) = request.begin(&group);
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);

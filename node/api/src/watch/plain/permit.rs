@@ -31,7 +31,7 @@ impl Permit {
         if self.pass.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) { self.check() } else { Ok(()) }
     }
 
-    /// Waits for a response, unless the right ends before it is there.
+    /// Waits for a response, and fails if the caller loses its right first.
     pub async fn during<T>(&mut self, next: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         let mut next = std::pin::pin!(next);
         loop {
