@@ -34,11 +34,11 @@ pub struct Partly {
     pub ops: Bytes,
     /// The number of operations that proceed.
     pub count: u32,
-    verdicts: Vec<Verdict>,
+    verdicts: Vec<Disposition>,
 }
 
 #[derive(Debug, PartialEq)]
-enum Verdict {
+enum Disposition {
     Accepted(Kind),
     /// The packed result.
     Answered(Vec<u8>),
@@ -61,14 +61,14 @@ impl Partly {
         let mut all = Vec::with_capacity(results.len() + self.verdicts.len());
         for verdict in &self.verdicts {
             match verdict {
-                Verdict::Answered(result) => all.extend_from_slice(result),
-                Verdict::Forbidden(kind, has_placeholder) => {
+                Disposition::Answered(result) => all.extend_from_slice(result),
+                Disposition::Forbidden(kind, has_placeholder) => {
                     if *has_placeholder && self.count > 0 {
                         reader.next(*kind)?;
                     }
                     packed::pack_refusal(*kind, Code::Forbidden, &mut all);
                 }
-                Verdict::Accepted(kind) => {
+                Disposition::Accepted(kind) => {
                     let from = reader.offset();
                     reader.next(*kind)?;
                     all.extend_from_slice(&results[from..reader.offset()]);
@@ -148,9 +148,9 @@ pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usiz
         let from = reader.offset();
         let Some(Ok(mut op)) = reader.next() else { break };
         match check_op(&mut op, scope.as_ref(), access) {
-            Ok(Some(result)) => verdicts.push(Verdict::Answered(result)),
+            Ok(Some(result)) => verdicts.push(Disposition::Answered(result)),
             _ if forbidden.contains(&verdicts.len()) => {
-                verdicts.push(Verdict::Forbidden(op.kind, scope.is_some()));
+                verdicts.push(Disposition::Forbidden(op.kind, scope.is_some()));
                 if scope.is_some() {
                     placeholder(op.kind).pack(&mut going_on);
                     count += 1;
@@ -158,12 +158,12 @@ pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usiz
             }
             _ => {
                 going_on.extend_from_slice(&ops[from..reader.offset()]);
-                verdicts.push(Verdict::Accepted(op.kind));
+                verdicts.push(Disposition::Accepted(op.kind));
                 count += 1;
             }
         }
     }
-    if !verdicts.iter().any(|verdict| matches!(verdict, Verdict::Accepted(_))) {
+    if !verdicts.iter().any(|verdict| matches!(verdict, Disposition::Accepted(_))) {
         count = 0;
     }
     match scope {

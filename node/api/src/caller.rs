@@ -4,7 +4,7 @@
 pub(crate) mod audience;
 pub(crate) mod cluster_id;
 
-use crate::errors::{self, Details};
+use crate::errors::{self, DetailsFormat};
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
@@ -37,7 +37,7 @@ pub(crate) type Once = Option<[u8; 16]>;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Caller {
     pub forwarding: Forwarding,
-    pub details: Details,
+    pub details: DetailsFormat,
     /// When the work must end, if the caller has set a deadline.
     pub deadline: Option<Instant>,
     /// A little later: when the caller gets a timeout, even if the work has not ended.
@@ -59,8 +59,8 @@ impl Caller {
             _ => Forwarding::Refer,
         };
         let details = match is_standard.clone().unwrap_or(!is_rust) {
-            true => Details::Standard,
-            false => Details::FailureAlone,
+            true => DetailsFormat::Standard,
+            false => DetailsFormat::FailureAlone,
         };
         let (now, timeout) = (clock::now(), timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX)));
         let deadline = timeout.map(|timeout| now + timeout - margin(timeout));
@@ -145,14 +145,14 @@ mod tests {
     #[test]
     fn the_user_agent_sets_the_defaults_and_metadata_overrides_them() {
         for (agent, forward, errors, forwarding, details) in [
-            ("grpc-go/1.70.0", "", "", Forwarding::On, Details::Standard),
-            ("", "", "", Forwarding::On, Details::Standard),
-            ("tectonic/2 grpc-go/1.70.0", "", "", Forwarding::On, Details::Standard),
-            ("grpc-python/1.70.0", "off", "failure", Forwarding::Refer, Details::FailureAlone),
-            ("tonic/0.14.9", "", "", Forwarding::Off, Details::FailureAlone),
-            ("shop tonic/0.14.9", "", "", Forwarding::Off, Details::FailureAlone),
-            ("tonic/0.14.9", "off", "status", Forwarding::Off, Details::Standard),
-            ("tonic/0.14.9", "on", "", Forwarding::On, Details::FailureAlone),
+            ("grpc-go/1.70.0", "", "", Forwarding::On, DetailsFormat::Standard),
+            ("", "", "", Forwarding::On, DetailsFormat::Standard),
+            ("tectonic/2 grpc-go/1.70.0", "", "", Forwarding::On, DetailsFormat::Standard),
+            ("grpc-python/1.70.0", "off", "failure", Forwarding::Refer, DetailsFormat::FailureAlone),
+            ("tonic/0.14.9", "", "", Forwarding::Off, DetailsFormat::FailureAlone),
+            ("shop tonic/0.14.9", "", "", Forwarding::Off, DetailsFormat::FailureAlone),
+            ("tonic/0.14.9", "off", "status", Forwarding::Off, DetailsFormat::Standard),
+            ("tonic/0.14.9", "on", "", Forwarding::On, DetailsFormat::FailureAlone),
         ] {
             let all = [("user-agent", agent), (FORWARD, forward), (ERRORS, errors)].into_iter();
             let set = all.filter(|(_, value)| !value.is_empty());

@@ -76,7 +76,7 @@ pub fn from_v1(failure: v1::Failure) -> Failure {
 
 /// The format of the details in a status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Details {
+pub enum DetailsFormat {
     /// A `google.rpc.Status`.
     #[default]
     Standard,
@@ -88,15 +88,15 @@ pub enum Details {
 const MESSAGE_BYTES_MAX: usize = 800;
 
 /// The status of a call, with the failure in its details.
-pub fn to_status(mut failure: v1::Failure, format: Details) -> Status {
+pub fn to_status(mut failure: v1::Failure, format: DetailsFormat) -> Status {
     if failure.message.len() > MESSAGE_BYTES_MAX {
         failure.message.replace_range(failure.message.floor_char_boundary(MESSAGE_BYTES_MAX).., "...");
     }
     let outcome = if failure.outcome_unknown { "outcome unknown" } else { "did not happen" };
     let (code, message) = (code(failure.reason()), format!("{} ({outcome})", failure.message));
     match format {
-        Details::Standard => details::standard_status(code, message, &failure),
-        Details::FailureAlone => Status::with_details(code, message, failure.encode_to_vec().into()),
+        DetailsFormat::Standard => details::standard_status(code, message, &failure),
+        DetailsFormat::FailureAlone => Status::with_details(code, message, failure.encode_to_vec().into()),
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_long_message_still_fits_into_the_metadata_of_clients() {
-        let status = to_status(to_v1(Failure::invalid("€".repeat(9_000)), |_| None), Details::Standard);
+        let status = to_status(to_v1(Failure::invalid("€".repeat(9_000)), |_| None), DetailsFormat::Standard);
         let bytes: usize = status.into_http::<()>().headers().values().map(|value| value.len()).sum();
         assert!(bytes < 7 << 10, "{bytes}");
     }
@@ -147,7 +147,7 @@ mod tests {
             let (client_address, peer_address) = ("c:1".to_owned(), "p:2".to_owned());
             Some(v1::NodeAddress { node_id: id.0, client_address, peer_address })
         };
-        let status = to_status(to_v1(failure, address), Details::FailureAlone);
+        let status = to_status(to_v1(failure, address), DetailsFormat::FailureAlone);
         assert_eq!(status.code(), Code::FailedPrecondition);
         let details = v1::Failure::decode(status.details()).expect("details");
         let leader = details.leader.clone().expect("a leader");
@@ -162,6 +162,6 @@ mod tests {
         let failure = Failure::not_leader(GroupId(7), Some(NodeId(3))).unknown();
         let details = to_v1(failure, |_| None);
         assert_eq!(details.leader.as_ref().map(|leader| leader.node_id), Some(3));
-        assert!(to_status(details, Details::Standard).message().contains("outcome unknown"));
+        assert!(to_status(details, DetailsFormat::Standard).message().contains("outcome unknown"));
     }
 }

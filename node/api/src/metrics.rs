@@ -1,6 +1,6 @@
 //! Metrics of the service. The labels are methods and reasons, which are fixed sets.
 
-pub(crate) mod tally;
+pub(crate) mod latency;
 
 use crate::admission::Access;
 use crate::errors;
@@ -8,13 +8,13 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::telemetry::register;
 use dtkv_node_net::accept::AcceptMetrics;
+use latency::LatencyCounts;
 use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
 };
 use std::sync::Arc;
 use std::time::Instant;
-use tally::Tally;
 
 /// Buckets from 50 us to 10 s.
 const SECONDS: [f64; 14] =
@@ -46,7 +46,7 @@ struct FrameMetrics {
     frames: IntCounter,
     operations: IntCounter,
     seconds: Histogram,
-    tally: Arc<Tally>,
+    latency: Arc<LatencyCounts>,
 }
 
 /// Adds one to a gauge until it is dropped.
@@ -66,7 +66,7 @@ impl Drop for Gauged {
 }
 
 /// Measures a unary call until it ends. A call that the client gives up counts as cancelled.
-pub struct Call<'a> {
+pub struct CallTimer<'a> {
     metrics: &'a ServiceMetrics,
     method: &'static str,
     started: Instant,
@@ -75,7 +75,7 @@ pub struct Call<'a> {
     pub(crate) access: Option<Access>,
 }
 
-impl Call<'_> {
+impl CallTimer<'_> {
     /// Notes the outcome.
     pub fn ended<T>(&mut self, result: &Result<T, Failure>) {
         self.outcome = outcome(result);
@@ -86,12 +86,12 @@ fn outcome<T>(result: &Result<T, Failure>) -> &'static str {
     result.as_ref().map_or_else(|failure| errors::label(failure.reason), |_| "ok")
 }
 
-impl Drop for Call<'_> {
+impl Drop for CallTimer<'_> {
     fn drop(&mut self) {
         let seconds = clock::now().duration_since(self.started).as_secs_f64();
         self.metrics.requests.with_label_values(&[self.method, self.outcome]).inc();
         self.metrics.request_seconds.with_label_values(&[self.method]).observe(seconds);
-        self.access.into_iter().for_each(|access| self.metrics.tally(access).add(1, seconds));
+        self.access.into_iter().for_each(|access| self.metrics.latency(access).add(1, seconds));
     }
 }
 
@@ -113,7 +113,7 @@ impl ServiceMetrics {
             frames: frames.with_label_values(&[access]),
             operations: operations.with_label_values(&[access]),
             seconds: seconds.with_label_values(&[access]),
-            tally: Arc::default(),
+            latency: Arc::default(),
         };
         let metrics = ServiceMetrics {
             requests: counters(
@@ -187,8 +187,8 @@ impl ServiceMetrics {
     }
 
     /// Starts to measure a unary call.
-    pub fn call(&self, method: &'static str) -> Call<'_> {
-        Call { metrics: self, method, started: clock::now(), outcome: "cancelled", access: None }
+    pub fn call(&self, method: &'static str) -> CallTimer<'_> {
+        CallTimer { metrics: self, method, started: clock::now(), outcome: "cancelled", access: None }
     }
 
     /// Counts an attempt to forward a call.
@@ -207,12 +207,12 @@ impl ServiceMetrics {
         metrics.operations.inc_by(count.into());
         let seconds = clock::now().duration_since(started).as_secs_f64();
         metrics.seconds.observe(seconds);
-        metrics.tally.add(count, seconds);
+        metrics.latency.add(count, seconds);
     }
 
     /// The operations in frames and unary calls since the last sample of the history.
-    pub(crate) fn tally(&self, access: Access) -> &Tally {
-        &self.frames[usize::from(access == Access::Read)].tally
+    pub(crate) fn latency(&self, access: Access) -> &LatencyCounts {
+        &self.frames[usize::from(access == Access::Read)].latency
     }
 
     /// Counts an open stream until the result is dropped.

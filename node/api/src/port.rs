@@ -80,7 +80,7 @@ impl Service {
         // Every HTTP/1 connection keeps a sender until it ends.
         let (http1_open, mut http1_ended) = mpsc::channel::<()>(1);
         let service = self.clone();
-        let (in_time, late) = apart(incoming, move |connection| {
+        let (in_time, late) = split_connections(incoming, move |connection| {
             let open = http1_open.clone();
             tokio::spawn(service.clone().serve_http1(connection).map(|()| drop(open)));
         });
@@ -176,7 +176,7 @@ impl Service {
 }
 
 /// Passes HTTP/1 connections to `serve_http1`, and splits the others into regular and late ones.
-fn apart(
+fn split_connections(
     incoming: impl Stream<Item = io::Result<Connection>>,
     serve_http1: impl Fn(Connection),
 ) -> (impl Stream<Item = io::Result<Connection>>, ReceiverStream<io::Result<Connection>>) {

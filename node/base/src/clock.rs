@@ -3,13 +3,15 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Monotonic time.
-#[expect(clippy::disallowed_methods, reason = "this is the place")]
+#[expect(clippy::disallowed_methods, reason = "only this module reads the clock")]
+#[inline]
 pub fn now() -> Instant {
     Instant::now()
 }
 
 /// Wall clock in ms since the Unix epoch. It may jump: use it for people and for the timestamps in log
 /// entries, never to measure durations.
+#[inline]
 pub fn wall_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_millis() as u64
 }

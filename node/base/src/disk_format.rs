@@ -11,7 +11,7 @@ pub use record::{
 
 /// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
 /// rolled back until then.
-pub const FORMAT_VERSION: u32 = RULES_IN_ENTRY;
+pub const FORMAT_VERSION: u32 = FORMAT_RULES_IN_ENTRY;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -26,6 +26,7 @@ pub const FORMAT_RULES_IN_ENTRY: u32 = 4;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
+#[inline]
 pub fn named_format(format: u32) -> u32 {
     if format < FORMAT_RULES_IN_ENTRY { 0 } else { format }
 }
@@ -211,6 +212,7 @@ pub fn replica_tombstones_range() -> KeyRange {
 }
 
 /// Key of one log entry.
+#[inline]
 pub fn log_key(group: GroupId, index: u64) -> [u8; 12] {
     let mut key = [0; 12];
     key[..4].copy_from_slice(&group.0.to_be_bytes());
@@ -219,6 +221,7 @@ pub fn log_key(group: GroupId, index: u64) -> [u8; 12] {
 }
 
 /// Group and index of a log key.
+#[inline]
 pub fn decode_log_key(key: &[u8]) -> Option<(GroupId, u64)> {
     let (group, index) = key.split_first_chunk::<4>()?;
     Some((GroupId(u32::from_be_bytes(*group)), u64::from_be_bytes(index.try_into().ok()?)))
@@ -234,6 +237,7 @@ pub fn group_log_range(group: GroupId) -> KeyRange {
     prefix_range(&group.0.to_be_bytes())
 }
 
+#[inline]
 fn state_prefix(group: GroupId, epoch: u64) -> [u8; 12] {
     // Same layout as a log key: group, then a number.
     log_key(group, epoch)
@@ -261,6 +265,7 @@ const SESSION: u8 = 2;
 pub const MACHINE_KEY: [u8; 1] = [MACHINE];
 
 /// [`StateKey::Session`] as bytes.
+#[inline]
 pub fn session_key(client: &[u8; 16]) -> [u8; 17] {
     let mut key = [SESSION; 17];
     key[1..].copy_from_slice(client);
@@ -268,6 +273,7 @@ pub fn session_key(client: &[u8; 16]) -> [u8; 17] {
 }
 
 /// Decodes the part of a state key after the epoch.
+#[inline]
 pub fn state_key_of(bytes: &[u8]) -> Option<StateKey<'_>> {
     match bytes.split_first() {
         Some((&MACHINE, [])) => Some(StateKey::Machine),
@@ -278,11 +284,13 @@ pub fn state_key_of(bytes: &[u8]) -> Option<StateKey<'_>> {
 }
 
 /// Key of a state record of one group in one epoch.
+#[inline]
 pub fn state_key(group: GroupId, epoch: u64, record: &[u8]) -> Vec<u8> {
     [&state_prefix(group, epoch)[..], record].concat()
 }
 
 /// Group, epoch and remainder of a state key.
+#[inline]
 pub fn decode_state_key(key: &[u8]) -> Option<(GroupId, u64, &[u8])> {
     let (prefix, node) = key.split_first_chunk::<12>()?;
     let (group, epoch) = decode_log_key(prefix)?;

@@ -31,12 +31,14 @@ impl fmt::Display for GroupId {
 }
 
 impl From<u64> for NodeId {
+    #[inline]
     fn from(id: u64) -> NodeId {
         NodeId(id)
     }
 }
 
 impl From<u32> for GroupId {
+    #[inline]
     fn from(id: u32) -> GroupId {
         GroupId(id)
     }

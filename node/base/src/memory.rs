@@ -114,6 +114,7 @@ impl MemoryWatch {
     }
 
     /// Whether growth is refused.
+    #[inline]
     pub fn is_low(&self) -> bool {
         self.is_low.load(Ordering::Relaxed)
     }

@@ -14,6 +14,7 @@ pub struct Checksum(NonZeroU64);
 
 impl Checksum {
     /// The checksum of a record.
+    #[inline]
     pub fn of(key: &[u8], record: &[u8]) -> Checksum {
         Checksum(NonZeroU64::new(xxh3_64_with_seed(key, xxh3_64(record))).unwrap_or(NonZeroU64::MIN))
     }
@@ -28,11 +29,13 @@ pub struct Tally {
 
 impl Tally {
     /// Counts a record.
+    #[inline]
     pub fn add(&mut self, key: &[u8], record: &[u8]) {
         self.replace(None, Some(Checksum::of(key, record)));
     }
 
     /// Counts one record in place of another. None stands for no record.
+    #[inline]
     pub fn replace(&mut self, old: Option<Checksum>, new: Option<Checksum>) {
         let sum = |checksum: Option<Checksum>| checksum.map_or(0, |checksum| checksum.0.get());
         self.records = self.records + u64::from(new.is_some()) - u64::from(old.is_some());

@@ -14,7 +14,7 @@ pub use digest::{SortedRecords, Walked, walk_records};
 pub use record::BadState;
 
 use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
-use crate::tree::{Ahead, ApplyContext, Dirty, Meta, Tree};
+use crate::tree::{ApplyContext, Dirty, Lookahead, Meta, Tree};
 use bytes::Bytes;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, SESSION_BYTES_MAX};
 use dtkv_contract::packed::scope::Scope;
@@ -126,7 +126,7 @@ impl Machine {
     pub fn apply(&mut self, at: ApplyContext, ops: &Bytes, outcome: &mut Outcome) -> Result<(), Malformed> {
         let at = self.tree.begin_entry(at, ops);
         self.sessions.set_format(at.format);
-        let mut ahead = Ahead::new(ops);
+        let mut ahead = Lookahead::new(ops);
         let mut ops = packed::ops(ops);
         while let Some(op) = ops.next() {
             ahead.step(&self.tree);
@@ -146,7 +146,7 @@ impl Machine {
         at: ApplyContext,
         op: &Op<'_>,
         ops: &mut Ops<'_>,
-        ahead: &mut Ahead<'_>,
+        ahead: &mut Lookahead<'_>,
         outcome: &mut Outcome,
     ) -> Result<(), Malformed> {
         let scope = Scope::read(op).ok_or(Malformed { offset: ops.offset(), what: "a scope" })?;
@@ -184,11 +184,13 @@ impl Machine {
     }
 
     /// The sessions of the clients.
+    #[inline]
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
     /// Approximate heap bytes.
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.tree.bytes() + self.sessions.bytes()
     }

@@ -28,7 +28,7 @@ mod tests;
 pub use changes::Changed;
 pub use record::BadSession;
 
-use changes::Changes;
+use changes::SessionChanges;
 use client::Client;
 use dtkv_contract::limits;
 use dtkv_contract::packed::scope::Scope;
@@ -138,7 +138,7 @@ pub struct Sessions {
     format: u32,
     /// Until the group clock reaches this value, an unknown client may be one whose session was dropped to make room.
     suspect_until_ms: u64,
-    changes: Changes,
+    changes: SessionChanges,
 }
 
 impl Sessions {
@@ -152,7 +152,7 @@ impl Sessions {
             bytes: 0,
             format: FORMAT_VERSION,
             suspect_until_ms: 0,
-            changes: Changes::default(),
+            changes: SessionChanges::default(),
         }
     }
 
@@ -260,16 +260,19 @@ impl Sessions {
     }
 
     /// How many clients are known.
+    #[inline]
     pub fn len(&self) -> usize {
         self.clients.len()
     }
 
     /// Whether no client is known.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.clients.is_empty()
     }
 
     /// Approximate heap bytes.
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes as u64
     }

@@ -22,7 +22,6 @@ mod list;
 mod lock;
 mod node;
 mod owner;
-mod place;
 mod record;
 mod remove;
 mod scan;
@@ -36,8 +35,9 @@ mod ttl;
 mod txn;
 mod undo;
 mod walk;
+mod write_target;
 
-pub use ahead::Ahead;
+pub use ahead::Lookahead;
 pub use digest::{Digest, TreeHasher};
 pub use dirty::Dirty;
 pub use event::{Event, EventKind};
@@ -50,7 +50,7 @@ pub use spare::Spares;
 pub use ttl::{ClientId, Due, Ttl};
 
 use allowance::Allowance;
-use dirty::{Changes, Mark};
+use dirty::{Mark, NodeChanges};
 use dtkv_contract::limits::{check_key, check_key_or_root};
 use dtkv_contract::packed::lock::LockEntry;
 use dtkv_contract::v1::Code;
@@ -96,7 +96,7 @@ pub struct Tree {
     detached: Vec<Children>,
     /// Memory for the nodes that are about to be loaded.
     spares: Spares,
-    changes: Changes,
+    changes: NodeChanges,
     events: Events,
     /// Event kind for removals: `Expire` while expired nodes are removed, otherwise `Remove`.
     removal: EventKind,
@@ -137,7 +137,7 @@ impl Tree {
             index: KeyIndex::new(),
             detached: Vec::new(),
             spares: Spares::default(),
-            changes: Changes::default(),
+            changes: NodeChanges::default(),
             events: Events::default(),
             removal: EventKind::Remove,
             ttls: Ttls::default(),
@@ -197,6 +197,7 @@ impl Tree {
     }
 
     /// Returns the state to save along with the nodes.
+    #[inline]
     pub fn counters(&self) -> Counters {
         self.counters
     }
@@ -261,11 +262,13 @@ impl Tree {
     }
 
     /// Number of nodes, including the root and detached nodes.
+    #[inline]
     pub fn node_count(&self) -> u64 {
         self.nodes
     }
 
     /// Approximate heap usage, in bytes.
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -21,7 +21,7 @@ mod pack;
 mod tests;
 
 pub use ahead::Ahead;
-pub use history::{Batch, NodeHistory};
+pub use history::{EntryEvents, NodeHistory};
 pub use hub::Hub;
 pub use metrics::WatchMetrics;
 pub use outbox::{Outbox, OutboxOptions, WatchRequest};

@@ -12,7 +12,7 @@ mod plaintext;
 
 pub use connection::Connection;
 pub use entrance::Entrance;
-pub use origin::{EXPIRY_GRACE_SECONDS, Origin, Shown};
+pub use origin::{CallerCertificate, EXPIRY_GRACE_SECONDS, Origin};
 
 use crate::tls::PortKind;
 use futures::Stream;
@@ -101,10 +101,10 @@ impl Port {
 
     fn begin(&mut self, stream: TcpStream, remote: SocketAddr) {
         let has_room = self.handshakes.len() < self.limits.handshakes_max as usize;
-        let Some(place) = self.place().filter(|_| has_room) else { return self.refused("limit") };
+        let Some(permit) = self.permit().filter(|_| has_room) else { return self.refused("limit") };
         let (entrance, kind, timeout) = (self.entrance.clone(), self.kind, self.limits.handshake_timeout);
         self.handshakes.spawn(async move {
-            let handshake = entrance.handshake(stream, kind, remote.ip().to_canonical(), place, timeout);
+            let handshake = entrance.handshake(stream, kind, remote.ip().to_canonical(), permit, timeout);
             tokio::time::timeout(timeout, handshake).await.unwrap_or(Err("timeout"))
         });
     }
@@ -114,11 +114,11 @@ impl Port {
         self.entrance.count_refusal(self.kind, reason);
     }
 
-    fn place(&self) -> Option<Place> {
+    fn permit(&self) -> Option<ConnectionPermit> {
         let late = self.limits.late_max as usize - self.late.available_permits();
         let is_full = self.metrics.open.get() - late as i64 >= self.limits.connections_max.into();
         let late = if is_full { Some(self.late.clone().try_acquire_owned().ok()?) } else { None };
-        Some(Place::take(&self.metrics.open, late))
+        Some(ConnectionPermit::take(&self.metrics.open, late))
     }
 }
 
@@ -136,19 +136,19 @@ impl axum::serve::Listener for Port {
 }
 
 /// Counts as an open connection until it is dropped.
-struct Place {
+struct ConnectionPermit {
     open: IntGauge,
     late: Option<OwnedSemaphorePermit>,
 }
 
-impl Place {
-    fn take(open: &IntGauge, late: Option<OwnedSemaphorePermit>) -> Place {
+impl ConnectionPermit {
+    fn take(open: &IntGauge, late: Option<OwnedSemaphorePermit>) -> ConnectionPermit {
         open.inc();
-        Place { open: open.clone(), late }
+        ConnectionPermit { open: open.clone(), late }
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.open.dec();
     }

@@ -59,7 +59,7 @@ pub fn shortened(text: &[u8]) -> String {
 #[derive(Debug)]
 pub struct Audit {
     queue: Sender<Task>,
-    held: Arc<Held>,
+    held: Arc<HeldLines>,
 }
 
 enum Task {
@@ -73,7 +73,7 @@ type Same = (String, &'static str, &'static str, Option<u32>, Option<String>);
 
 /// Lines that are being aggregated.
 #[derive(Debug)]
-struct Held {
+struct HeldLines {
     /// The repetitions in this second.
     refusals: Mutex<HashMap<(Same, Option<IpAddr>), Line>>,
     summaries: Mutex<HashMap<Same, Line>>,
@@ -98,7 +98,7 @@ impl Audit {
         let lost =
             IntCounter::new("dtkv_audit_lines_lost_total", "Lines of the audit that were not written.");
         let (refusals, summaries, singles) = Default::default();
-        let held = Held { refusals, summaries, singles, lost: registered(registry, lost) };
+        let held = HeldLines { refusals, summaries, singles, lost: registered(registry, lost) };
         let (queue, tasks) = crossbeam_channel::bounded(QUEUE_LINES);
         (Audit { queue, held: Arc::new(held) }, tasks)
     }
@@ -162,7 +162,7 @@ impl Line {
     }
 }
 
-impl Held {
+impl HeldLines {
     fn run(&self, tasks: &Receiver<Task>, mut sink: Sink) {
         for second in 1_u64.. {
             let (end, mut flush) = (clock::now() + SECOND, None);

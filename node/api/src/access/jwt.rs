@@ -31,7 +31,7 @@ struct KeySet {
 struct Claims {
     iss: String,
     sub: String,
-    aud: Audience,
+    aud: AudienceClaim,
     exp: u64,
     #[serde(default)]
     nbf: u64,
@@ -39,7 +39,7 @@ struct Claims {
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Audience {
+enum AudienceClaim {
     One(String),
     Several(Vec<String>),
 }
@@ -91,8 +91,8 @@ pub(super) fn verify(issuers: &[Issuer], text: &str, now_seconds: u64) -> Result
     let first =
         signers.first().ok_or("it is not signed by an RS256 or ES256 key of an issuer in the access file")?;
     let audiences = match &claims.aud {
-        Audience::One(audience) => std::slice::from_ref(audience),
-        Audience::Several(audiences) => audiences,
+        AudienceClaim::One(audience) => std::slice::from_ref(audience),
+        AudienceClaim::Several(audiences) => audiences,
     };
     if !signers.iter().any(|issuer| audiences.contains(&issuer.audience)) {
         return Err(format!("it is for another audience; ask for one for {}", first.audience));

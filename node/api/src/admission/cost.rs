@@ -54,7 +54,7 @@ fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Resu
         ));
     }
     // From this format on, the tree itself refuses the operations that exceed the limit.
-    if format >= RULES_IN_ENTRY {
+    if format >= FORMAT_RULES_IN_ENTRY {
         return Ok(());
     }
     if read_bytes > ANSWER_BYTES_MAX {

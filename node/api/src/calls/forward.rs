@@ -106,8 +106,8 @@ impl Service {
             return failure;
         }
         // This node never learns whether a hint was right, so it must not repeat an old one.
-        let place = self.locate(group, Some(clock::now()), self.deadline_of(caller)).await;
-        place.map_or_else(|failure| failure, |place| Failure::not_leader(group, place.leader))
+        let location = self.locate(group, Some(clock::now()), self.deadline_of(caller)).await;
+        location.map_or_else(|failure| failure, |location| Failure::not_leader(group, location.leader))
     }
 }
 

@@ -25,22 +25,22 @@ use tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
 /// A reply on its way to the connection, and what it occupies until then.
-struct Outgoing {
+struct QueuedReply {
     reply: FrameReply,
     _hold: Option<Hold>,
     _place: OwnedSemaphorePermit,
 }
 
 /// The replies of one stream.
-pub struct Replies {
-    queue: UnboundedReceiver<Outgoing>,
+pub struct FrameReplies {
+    queue: UnboundedReceiver<QueuedReply>,
     /// The error for a frame that could not be read, or for a token that is no longer accepted. It follows the replies
     /// to all earlier frames.
     error: oneshot::Receiver<Status>,
     _open: Gauged,
 }
 
-impl Stream for Replies {
+impl Stream for FrameReplies {
     type Item = Result<FrameReply, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -54,7 +54,7 @@ impl Stream for Replies {
 impl Service {
     /// Starts reading a stream. It ends when the client has sent its last frame, when the client is gone, and
     /// when the node stops. Frames in flight are answered first.
-    pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Streaming<Frame>) -> Replies {
+    pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Streaming<Frame>) -> FrameReplies {
         let (send, queue) = unbounded_channel();
         let (service, (report, error)) = (self.clone(), oneshot::channel());
         tokio::spawn(async move {
@@ -63,14 +63,14 @@ impl Service {
                 let _ = report.send(service.status(caller, failure));
             }
         });
-        Replies { queue, error, _open: self.0.metrics.stream() }
+        FrameReplies { queue, error, _open: self.0.metrics.stream() }
     }
 
     async fn read_frames(
         &self,
         mut pass: Pass,
         mut frames: Streaming<Frame>,
-        replies: &UnboundedSender<Outgoing>,
+        replies: &UnboundedSender<QueuedReply>,
     ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
         loop {
@@ -98,7 +98,7 @@ impl Service {
         frame: Frame,
         pass: Result<&Pass, Failure>,
         place: OwnedSemaphorePermit,
-        replies: UnboundedSender<Outgoing>,
+        replies: UnboundedSender<QueuedReply>,
     ) {
         let (id, count, access) = (frame.id, frame.count, Access::of(frame.read));
         let (service, started) = (self.clone(), clock::now());
@@ -123,7 +123,7 @@ impl Service {
                 }
             };
             // If the client is gone, the reply is dropped and releases what it occupies.
-            let _ = replies.send(Outgoing { reply, _hold: hold, _place: place });
+            let _ = replies.send(QueuedReply { reply, _hold: hold, _place: place });
         };
         match pass.and_then(|pass| Ok((pass, self.read_frame(frame)?))) {
             Ok((pass, submission)) => self.submit(submission, Some(pass), answer),

@@ -1,7 +1,7 @@
 //! The load of the last 15 minutes. Each node keeps its own in memory, and the node that a client asks adds them up.
 
 use crate::admission::Access;
-use crate::metrics::tally::Sum;
+use crate::metrics::latency::LatencySum;
 use crate::service::Service;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -46,7 +46,7 @@ pub struct Samples {
 
 /// This node's samples, each with its end.
 #[derive(Default)]
-pub struct History(Mutex<VecDeque<(Instant, Sample)>>);
+pub struct LoadHistory(Mutex<VecDeque<(Instant, Sample)>>);
 
 /// The load of the last 15 minutes on the nodes that respond.
 #[derive(Serialize, JsonSchema)]
@@ -79,7 +79,7 @@ struct Interval {
     memory_bytes: u64,
 }
 
-impl History {
+impl LoadHistory {
     fn push(&self, end: Instant, sample: Sample) {
         let mut samples = self.0.lock();
         if samples.len() == SAMPLES_MAX {
@@ -108,8 +108,8 @@ impl Service {
             let sample = Sample {
                 age_ms: 0,
                 length_ms: (end - start).as_millis() as u64,
-                writes: self.0.metrics.tally(Access::Write).take(),
-                reads: self.0.metrics.tally(Access::Read).take(),
+                writes: self.0.metrics.latency(Access::Write).take(),
+                reads: self.0.metrics.latency(Access::Read).take(),
                 disk_free_bytes: self.0.store.identity().disk_free_bytes,
                 memory_bytes: self.0.memory.bytes(),
             };
@@ -158,11 +158,12 @@ fn merge(histories: Vec<(Samples, u64)>) -> Vec<Interval> {
 
 impl Interval {
     fn of(time_ms: u64, samples: &[Sample]) -> Interval {
-        let measure = |tally: fn(&Sample) -> &Vec<u32>| {
+        let measure = |latency: fn(&Sample) -> &Vec<u32>| {
             let per_ms = |sample| {
-                tally(sample).iter().copied().map(f64::from).sum::<f64>() / sample.length_ms.max(1) as f64
+                latency(sample).iter().copied().map(f64::from).sum::<f64>() / sample.length_ms.max(1) as f64
             };
-            let (per_ms, sum) = (samples.iter().map(per_ms).sum::<f64>(), Sum::of(samples.iter().map(tally)));
+            let (per_ms, sum) =
+                (samples.iter().map(per_ms).sum::<f64>(), LatencySum::of(samples.iter().map(latency)));
             ((per_ms * 1e4).round() / 10.0, sum.percentile_ms(50), sum.percentile_ms(99))
         };
         let (writes_per_second, write_p50_ms, write_p99_ms) = measure(|sample| &sample.writes);
@@ -184,16 +185,16 @@ impl Interval {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::tally::Tally;
+    use crate::metrics::latency::LatencyCounts;
 
     fn sample(age_ms: u64, writes: u32, seconds: f64) -> Sample {
-        let tally = Tally::default();
-        tally.add(writes, seconds);
+        let latency = LatencyCounts::default();
+        latency.add(writes, seconds);
         Sample {
             age_ms,
             length_ms: INTERVAL_MS,
-            writes: tally.take(),
-            reads: tally.take(),
+            writes: latency.take(),
+            reads: latency.take(),
             ..Sample::default()
         }
     }
@@ -212,7 +213,7 @@ mod tests {
 
     #[test]
     fn the_oldest_samples_make_room() {
-        let history = History::default();
+        let history = LoadHistory::default();
         (0..200).for_each(|writes| history.push(clock::now(), sample(0, writes, 1e9)));
         let samples = history.samples().samples;
         assert_eq!((samples.len(), samples[0].writes.last()), (SAMPLES_MAX, Some(&20)));

@@ -42,7 +42,7 @@ pub struct Report {
 }
 
 /// What a node has answered.
-enum Answer {
+enum ReportOutcome {
     Report(Box<Report>),
     /// Its release makes no reports.
     Outdated,
@@ -50,7 +50,7 @@ enum Answer {
 }
 
 /// By node id.
-type Answers = BTreeMap<u64, Answer>;
+type ReportsByNode = BTreeMap<u64, ReportOutcome>;
 
 /// The last overview for each audience, as JSON.
 #[derive(Default)]
@@ -106,21 +106,21 @@ struct Details {
     states_set_aside: u32,
 }
 
-impl Answer {
+impl ReportOutcome {
     fn report(&self) -> Option<&Report> {
-        if let Answer::Report(report) = self { Some(report) } else { None }
+        if let ReportOutcome::Report(report) = self { Some(report) } else { None }
     }
 }
 
 impl NodeStatus {
-    fn new(address: v1::NodeAddress, answer: &Answer) -> NodeStatus {
+    fn new(address: v1::NodeAddress, answer: &ReportOutcome) -> NodeStatus {
         let state = match answer {
-            Answer::Silent => NodeState::Down,
-            Answer::Outdated => NodeState::Unknown,
-            Answer::Report(report) if report.identity.cluster_id.is_empty() => NodeState::Empty,
-            Answer::Report(report) if report.identity.draining => NodeState::Draining,
-            Answer::Report(report) if report.identity.evicting_leaders => NodeState::Evicting,
-            Answer::Report(_) => NodeState::Up,
+            ReportOutcome::Silent => NodeState::Down,
+            ReportOutcome::Outdated => NodeState::Unknown,
+            ReportOutcome::Report(report) if report.identity.cluster_id.is_empty() => NodeState::Empty,
+            ReportOutcome::Report(report) if report.identity.draining => NodeState::Draining,
+            ReportOutcome::Report(report) if report.identity.evicting_leaders => NodeState::Evicting,
+            ReportOutcome::Report(_) => NodeState::Up,
         };
         let details = answer.report().map(|Report { identity, .. }| Details {
             version: identity.version.clone(),
@@ -160,7 +160,7 @@ impl Service {
         let nodes = self.nodes();
         let answers =
             futures::future::join_all(nodes.iter().map(|node| self.answer_of(NodeId(node.node_id)))).await;
-        let answers: Answers = nodes.iter().map(|node| node.node_id).zip(answers).collect();
+        let answers: ReportsByNode = nodes.iter().map(|node| node.node_id).zip(answers).collect();
         let (nodes, groups) = (nodes.into_iter().zip(answers.values()), groups::merge(&answers));
         Status {
             cluster_id: self.0.store.cluster_id().to_string(),
@@ -172,19 +172,19 @@ impl Service {
         }
     }
 
-    async fn answer_of(&self, node: NodeId) -> Answer {
+    async fn answer_of(&self, node: NodeId) -> ReportOutcome {
         let report = if node == self.0.store.node_id() {
             Ok(self.report())
         } else {
             self.ask_node(node, METHOD).await
         };
         match report {
-            Ok(report) => Answer::Report(Box::new(report)),
-            Err(Failure { reason: Reason::Precondition, .. }) => Answer::Outdated,
+            Ok(report) => ReportOutcome::Report(Box::new(report)),
+            Err(Failure { reason: Reason::Precondition, .. }) => ReportOutcome::Outdated,
             Err(_) if self.0.transport.predates_forwarding(node) && self.0.transport.is_connected(node) => {
-                Answer::Outdated
+                ReportOutcome::Outdated
             }
-            Err(_) => Answer::Silent,
+            Err(_) => ReportOutcome::Silent,
         }
     }
 }

@@ -5,7 +5,7 @@
 use crate::access::Need;
 use crate::caller::Caller;
 use crate::calls::rights::{self, Row};
-use crate::errors::{self, Details};
+use crate::errors::{self, DetailsFormat};
 use crate::service::Service;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{Request, Response};
@@ -58,7 +58,7 @@ where
         };
         let admitted = invalid.map_or_else(|| self.service.let_in(name, row, &mut request), Err);
         // With details, Rust clients before 0.8.0 would take this for a node without groups.
-        if let (Err(failure), "ListNodes" | "ListGroups", Details::FailureAlone) =
+        if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
             (&admitted, name, caller.details)
         {
             let bare = Status::new(errors::code(failure.reason), &failure.message).into_http();

@@ -55,7 +55,7 @@ pub(crate) trait Plain: Message + Default + 'static {
 }
 
 /// What serves a stream.
-enum Source {
+enum Supplier {
     Here(Feed),
     Peer(NodeId),
 }
@@ -67,7 +67,7 @@ struct Watcher<W> {
     identity: String,
     request: W,
     /// None before the first response.
-    source: Option<Source>,
+    source: Option<Supplier>,
     is_over: bool,
 }
 
@@ -179,8 +179,8 @@ impl<W: Plain> Watcher<W> {
 
     async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
         let source = match target {
-            Target::Here => Source::Here(Feed::open(&self.service, &mut self.request)?),
-            Target::Peer(peer) => Source::Peer(peer),
+            Target::Here => Supplier::Here(Feed::open(&self.service, &mut self.request)?),
+            Target::Peer(peer) => Supplier::Peer(peer),
         };
         self.read(source, Duration::ZERO, deadline).await
     }
@@ -188,13 +188,13 @@ impl<W: Plain> Watcher<W> {
     /// Reads a response, which is a progress mark if nothing changes within `wait`. Keeps a source that has answered.
     async fn read(
         &mut self,
-        mut source: Source,
+        mut source: Supplier,
         wait: Duration,
         deadline: Instant,
     ) -> Result<W::Response, Failure> {
         let response = match &mut source {
-            Source::Here(feed) => feed.next(&self.request, wait).await?,
-            Source::Peer(peer) => {
+            Supplier::Here(feed) => feed.next(&self.request, wait).await?,
+            Supplier::Peer(peer) => {
                 let hop = Hop {
                     to: *peer,
                     method: W::METHOD,

@@ -24,6 +24,7 @@ pub fn log_record(entry: &impl Message) -> Bytes {
 ///
 /// # Errors
 /// When the record is empty, or this build does not know its version.
+#[inline]
 pub fn record_body(record: &[u8]) -> io::Result<&[u8]> {
     match record.split_first() {
         Some((&RECORD_VERSION, body)) => Ok(body),

@@ -32,7 +32,7 @@ impl Changed {
 }
 
 #[derive(Default)]
-pub(super) struct Changes {
+pub(super) struct SessionChanges {
     /// How many times the set was frozen. A client of the current generation is in `dirty`.
     fixed: u64,
     dirty: BTreeSet<ClientId>,
@@ -44,7 +44,7 @@ pub(super) struct Changes {
     tally: Tally,
 }
 
-impl Changes {
+impl SessionChanges {
     pub(super) fn generation(&self) -> u64 {
         self.fixed + 1
     }

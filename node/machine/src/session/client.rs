@@ -13,14 +13,14 @@ const ANSWER_BYTES: usize = 48;
 
 /// The answer to one scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct StoredAnswer {
     pub(super) sequence: u64,
     pub(super) index: u64,
     /// None: too large to keep.
     pub(super) results: Option<Arc<[u8]>>,
 }
 
-impl Answer {
+impl StoredAnswer {
     fn bytes(&self) -> usize {
         ANSWER_BYTES + self.results.as_ref().map_or(0, |results| results.len())
     }
@@ -37,7 +37,7 @@ pub(super) struct Client {
     pub(super) doubtful_until_ms: u64,
     pub(super) used: Moment,
     /// Sorted by sequence.
-    pub(super) answers: VecDeque<Answer>,
+    pub(super) answers: VecDeque<StoredAnswer>,
     answer_bytes: usize,
     /// The generation in which it was last marked as changed. It is not stored.
     pub(super) generation: u64,
@@ -61,7 +61,7 @@ impl Client {
         OVERHEAD_BYTES + self.answer_bytes
     }
 
-    pub(super) fn push(&mut self, answer: Answer) {
+    pub(super) fn push(&mut self, answer: StoredAnswer) {
         self.answer_bytes += answer.bytes();
         // Nearly always the newest.
         let at = match self.answers.back() {
@@ -107,7 +107,7 @@ impl Client {
         if is_doubtful { Verdict::Expired } else { Verdict::Fresh }
     }
 
-    fn find(&self, sequence: u64) -> Option<&Answer> {
+    fn find(&self, sequence: u64) -> Option<&StoredAnswer> {
         if self.answers.back()?.sequence < sequence {
             return None;
         }
@@ -118,7 +118,7 @@ impl Client {
     /// Keeps an answer. The lowest sequences are dropped to make room.
     pub(super) fn remember(&mut self, sequence: u64, index: u64, results: &[u8], bounds: &Bounds) {
         let fits = ANSWER_BYTES + results.len() <= bounds.client_bytes;
-        self.push(Answer { sequence, index, results: fits.then(|| Arc::from(results)) });
+        self.push(StoredAnswer { sequence, index, results: fits.then(|| Arc::from(results)) });
         self.lose_while(|client| {
             client.answers.len() > bounds.answers || client.answer_bytes > bounds.client_bytes
         });

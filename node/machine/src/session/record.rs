@@ -10,7 +10,7 @@
 //! | length of the results | 4 | 0xFFFFFFFF: too large to keep |
 //! | results | | |
 
-use super::client::{Answer, Client};
+use super::client::{Client, StoredAnswer};
 use super::{ClientId, Moment};
 use std::sync::Arc;
 
@@ -82,13 +82,13 @@ fn take_u64(rest: &mut &[u8]) -> Option<u64> {
     take(rest, 8)?.try_into().ok().map(u64::from_le_bytes)
 }
 
-fn take_answer(rest: &mut &[u8]) -> Option<Answer> {
+fn take_answer(rest: &mut &[u8]) -> Option<StoredAnswer> {
     let (sequence, index) = (take_u64(rest)?, take_u64(rest)?);
     let results = match u32::from_le_bytes(take(rest, 4)?.try_into().ok()?) {
         NOT_KEPT => None,
         len => Some(Arc::from(take(rest, len as usize)?)),
     };
-    Some(Answer { sequence, index, results })
+    Some(StoredAnswer { sequence, index, results })
 }
 
 #[cfg(test)]
@@ -100,8 +100,8 @@ mod tests {
         let mut client = Client::new(Moment { index: 4, clock_ms: 5 }, 3);
         client.acknowledged_below = 1;
         client.lost_below = 2;
-        client.push(Answer { sequence: 7, index: 9, results: None });
-        client.push(Answer { sequence: 6, index: 8, results: Some(Arc::from(&b"ab"[..])) });
+        client.push(StoredAnswer { sequence: 7, index: 9, results: None });
+        client.push(StoredAnswer { sequence: 6, index: 8, results: Some(Arc::from(&b"ab"[..])) });
         client
     }
 

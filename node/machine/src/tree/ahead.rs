@@ -14,16 +14,16 @@ const SEEN_BYTES_MAX: usize = 512;
 const CACHE_LINE_BYTES: usize = 64;
 
 /// Looks up the nodes of one log entry's operations, a few operations ahead.
-pub struct Ahead<'a> {
+pub struct Lookahead<'a> {
     ops: Ops<'a>,
     /// Number of operations that have been looked up but not applied.
     left: usize,
 }
 
-impl<'a> Ahead<'a> {
+impl<'a> Lookahead<'a> {
     /// Starts at the first of these operations.
-    pub fn new(ops: &'a [u8]) -> Ahead<'a> {
-        Ahead { ops: packed::ops(ops), left: 0 }
+    pub fn new(ops: &'a [u8]) -> Lookahead<'a> {
+        Lookahead { ops: packed::ops(ops), left: 0 }
     }
 
     /// Call this before applying each operation.

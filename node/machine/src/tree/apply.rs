@@ -4,11 +4,11 @@
 //! An operation ignores flags that it does not know, except a TTL, which it refuses with
 //! `CLIENT_REQ_ERROR`.
 
-use super::ahead::Ahead;
+use super::ahead::Lookahead;
 use super::allowance::Allowance;
-use super::lock::Grant;
+use super::lock::LockResult;
 use super::node::{Body, NewNode, Node};
-use super::place::Place;
+use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, Tree};
 use bytes::Bytes;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_value};
@@ -46,7 +46,7 @@ fn code(result: Result<Code, Code>) -> Code {
     result.unwrap_or_else(|refused| refused)
 }
 
-fn pack_grant(grant: Result<Grant, Code>, results: &mut Vec<u8>) {
+fn pack_grant(grant: Result<LockResult, Code>, results: &mut Vec<u8>) {
     let (code, token) = grant.unwrap_or_else(|refused| (refused, 0));
     packed::pack_token_result(code, token, results);
 }
@@ -64,7 +64,7 @@ impl Tree {
     /// operations before the malformed one stay applied, on every replica alike, and have results.
     pub fn apply(&mut self, at: ApplyContext, ops: &[u8], results: &mut Vec<u8>) -> Result<(), Malformed> {
         let at = self.begin_entry(at, &Bytes::new());
-        let mut ahead = Ahead::new(ops);
+        let mut ahead = Lookahead::new(ops);
         for op in packed::ops(ops) {
             ahead.step(self);
             self.apply_op(at, &op?, results);
@@ -162,14 +162,14 @@ impl Tree {
     #[inline]
     fn put(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<Code, Code> {
         check_value(op.value)?;
-        match self.place(op.key, op.create_parents)? {
-            Place::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
-            Place::Taken(slot) => {
+        match self.write_target(op.key, op.create_parents)? {
+            WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
+            WriteTarget::Taken(slot) => {
                 self.check_expected(op, Some(slot))?;
                 self.overwrite(at, slot, op.value);
                 Ok(Code::SuccessOverwrite)
             }
-            Place::Free(above) => {
+            WriteTarget::Free(above) => {
                 self.check_expected(op, None)?;
                 self.create(at, above, op, NewNode::permanent(Some(op.value)));
                 Ok(Code::Success)
@@ -178,10 +178,10 @@ impl Tree {
     }
 
     fn mkdir(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<Code, Code> {
-        match self.place(op.key, op.create_parents)? {
-            Place::Taken(slot) if self.slab[slot].is_dir() => Ok(Code::DirExists),
-            Place::Taken(_) => Err(Code::ValueExists),
-            Place::Free(above) => {
+        match self.write_target(op.key, op.create_parents)? {
+            WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Ok(Code::DirExists),
+            WriteTarget::Taken(_) => Err(Code::ValueExists),
+            WriteTarget::Free(above) => {
                 self.create(at, above, op, NewNode::permanent(None));
                 Ok(Code::Success)
             }
@@ -199,14 +199,14 @@ impl Tree {
         if op.has_new_value {
             check_value(op.value)?;
         }
-        match (self.place(op.key, false)?, &expect) {
-            (Place::Free(parent), Expect::Absent) => {
+        match (self.write_target(op.key, false)?, &expect) {
+            (WriteTarget::Free(parent), Expect::Absent) => {
                 self.insert(at, parent, op.key, NewNode::permanent(Some(op.value)));
             }
-            (Place::Taken(slot), _) if expect.matches(&self.slab[slot]) && op.has_new_value => {
+            (WriteTarget::Taken(slot), _) if expect.matches(&self.slab[slot]) && op.has_new_value => {
                 self.overwrite(at, slot, op.value);
             }
-            (Place::Taken(slot), _) if expect.matches(&self.slab[slot]) => self.unlink(at, slot),
+            (WriteTarget::Taken(slot), _) if expect.matches(&self.slab[slot]) => self.unlink(at, slot),
             _ => return Err(Code::CasMismatch),
         }
         Ok(Code::Success)

@@ -71,7 +71,7 @@ impl Mark {
     pub(super) const CLEAN: Mark = Mark(0);
 }
 
-pub(super) struct Changes {
+pub(super) struct NodeChanges {
     /// Mark of the nodes in `dirty`.
     current: Mark,
     /// Number of sets that `frozen` consists of.
@@ -94,7 +94,7 @@ pub(super) struct ChangesLen {
     aside_bytes: u64,
 }
 
-impl Changes {
+impl NodeChanges {
     pub(super) fn len(&self) -> ChangesLen {
         ChangesLen {
             dirty: self.dirty.len(),
@@ -113,10 +113,10 @@ impl Changes {
     }
 }
 
-impl Default for Changes {
-    fn default() -> Changes {
+impl Default for NodeChanges {
+    fn default() -> NodeChanges {
         let (aside, tally) = Default::default();
-        Changes { current: Mark(1), frozen_sets: 0, dirty: Vec::new(), frozen: Vec::new(), aside, tally }
+        NodeChanges { current: Mark(1), frozen_sets: 0, dirty: Vec::new(), frozen: Vec::new(), aside, tally }
     }
 }
 

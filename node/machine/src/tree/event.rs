@@ -51,6 +51,7 @@ impl Event {
     }
 
     /// Memory that the event uses while it is kept.
+    #[inline]
     pub fn bytes(&self) -> usize {
         EVENT_BYTES + self.content_bytes()
     }
@@ -121,11 +122,13 @@ impl Events {
 impl Tree {
     /// Sets how many bytes of events the caller can keep. A directory whose removal would cause more, together with
     /// those before it in the entry, is detached without events. This affects neither results nor state, so replicas may have different limits.
+    #[inline]
     pub fn limit_events(&mut self, bytes_max: u64) {
         self.events.bytes_max = Some(bytes_max);
     }
 
     /// Whether events were left out since the last call.
+    #[inline]
     pub fn take_event_gap(&mut self) -> bool {
         std::mem::take(&mut self.events.has_gap)
     }

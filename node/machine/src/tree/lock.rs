@@ -16,7 +16,7 @@ use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::planted::{self, Mistake};
 
 /// The result code, and the fencing token of the caller's grant; 0 if the caller does not hold the lock.
-pub(super) type Grant = (Code, u64);
+pub(super) type LockResult = (Code, u64);
 
 impl Tree {
     /// Fencing token of the lock's holder; 0 if the lock is free or the key names no lock.
@@ -40,7 +40,7 @@ impl Tree {
         at: ApplyContext,
         op: &Op<'_>,
         caller: Option<ClientId>,
-    ) -> Result<Grant, Code> {
+    ) -> Result<LockResult, Code> {
         let (hold_ms, wait_ms) = lock_times(op)?;
         let held = Ttl::begin(at, caller, hold_ms)?;
         check_lock_times(hold_ms, wait_ms)?;
@@ -141,7 +141,7 @@ impl Tree {
         at: ApplyContext,
         op: &Op<'_>,
         caller: Option<ClientId>,
-    ) -> Result<Grant, Code> {
+    ) -> Result<LockResult, Code> {
         let held = Ttl::begin(at, caller, op.ttl_ms.ok_or(Code::ClientReqError)?)?;
         let (lock, own) = self.find_entry(op.key, held.owner)?;
         let holder = self.holder(lock).filter(|holder| Some(*holder) == own);

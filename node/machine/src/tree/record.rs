@@ -48,6 +48,7 @@ pub struct BadRecord {
 
 impl NodeRecord {
     /// The number of bytes that [`NodeRecord::encode`] appends.
+    #[inline]
     pub fn encoded_len(&self) -> usize {
         let ttl = if self.ttl.is_some() { TTL_BYTES } else { 0 };
         2 + META_BYTES + ttl + self.value.as_ref().map_or(0, |value| value.len())

@@ -2,8 +2,8 @@
 
 use super::ahead::LOOKED_UP_AT_ONCE;
 use super::node::NewNode;
-use super::place::Place;
 use super::slab::Slot;
+use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::{check_key, check_value};
 use dtkv_contract::packed::Op;
@@ -22,14 +22,14 @@ impl Tree {
         let ttl = Ttl::begin(at, caller, ttl_ms)?;
         check_value(op.value)?;
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
-            Place::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
-            Place::Taken(slot) => {
+            WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
+            WriteTarget::Taken(slot) => {
                 self.check_expected(op, Some(slot))?;
                 self.overwrite(at, slot, op.value);
                 self.set_ttl(slot, ttl);
                 Ok(Code::SuccessOverwrite)
             }
-            Place::Free(above) => {
+            WriteTarget::Free(above) => {
                 self.check_expected(op, None)?;
                 self.create(at, above, op, NewNode::temporary(Some(op.value), ttl));
                 Ok(Code::Success)
@@ -46,12 +46,12 @@ impl Tree {
     ) -> Result<Code, Code> {
         let ttl = Ttl::begin(at, caller, ttl_ms)?;
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
-            Place::Taken(slot) if self.slab[slot].is_dir() => {
+            WriteTarget::Taken(slot) if self.slab[slot].is_dir() => {
                 self.set_ttl(slot, ttl);
                 Ok(Code::DirExists)
             }
-            Place::Taken(_) => Err(Code::ValueExists),
-            Place::Free(above) => {
+            WriteTarget::Taken(_) => Err(Code::ValueExists),
+            WriteTarget::Free(above) => {
                 self.create(at, above, op, NewNode::temporary(None, ttl));
                 Ok(Code::Success)
             }

@@ -44,12 +44,14 @@ impl Ttl {
     }
 
     /// The last millisecond of the TTL.
+    #[inline]
     pub fn deadline_ms(&self) -> u64 {
         self.start_ms.saturating_add(self.ttl_ms)
     }
 
     /// Whether the TTL has expired. The clock counts whole milliseconds, and the TTL started somewhere within
     /// one. The full TTL has certainly passed only in the millisecond after the deadline.
+    #[inline]
     pub fn is_over(&self, clock_ms: u64) -> bool {
         is_behind(clock_ms, self.deadline_ms())
     }
@@ -128,11 +130,13 @@ impl Ttls {
 
 impl Tree {
     /// The earliest deadline of all TTLs, on the group clock.
+    #[inline]
     pub fn next_deadline(&self) -> Option<u64> {
         self.ttls.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
     /// Number of nodes with a TTL, including lock entries.
+    #[inline]
     pub fn ttl_count(&self) -> u64 {
         self.ttls.deadlines.len() as u64
     }

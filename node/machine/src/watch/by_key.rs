@@ -11,12 +11,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A map from keys to items.
 pub(super) struct ByKey<T> {
-    places: HashTable<Place<T>>,
+    table: HashTable<Keyed<T>>,
     /// Hash of the root. It is random, so that clients cannot choose keys that collide.
     root: u64,
 }
 
-struct Place<T> {
+struct Keyed<T> {
     hash: u64,
     key: Arc<[u8]>,
     item: T,
@@ -38,7 +38,7 @@ fn path(key: &[u8], root: u64) -> impl Iterator<Item = (&[u8], u64)> {
 
 impl<T> Default for ByKey<T> {
     fn default() -> ByKey<T> {
-        ByKey { places: HashTable::new(), root: RandomState::new().hash_one(()) }
+        ByKey { table: HashTable::new(), root: RandomState::new().hash_one(()) }
     }
 }
 
@@ -50,37 +50,37 @@ impl<T> ByKey<T> {
     /// The items of the key and of each directory above it.
     pub fn at_and_above(&self, key: &[u8]) -> impl Iterator<Item = &T> {
         let found = path(key, self.root)
-            .filter_map(move |(above, hash)| self.places.find(hash, |place| *place.key == *above));
-        found.map(|place| &place.item)
+            .filter_map(move |(above, hash)| self.table.find(hash, |keyed| *keyed.key == *above));
+        found.map(|keyed| &keyed.item)
     }
 
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut T> {
         let hash = self.hash(key);
-        self.places.find_mut(hash, |place| *place.key == *key).map(|place| &mut place.item)
+        self.table.find_mut(hash, |keyed| *keyed.key == *key).map(|keyed| &mut keyed.item)
     }
 
     pub fn remove(&mut self, key: &[u8]) {
         let hash = self.hash(key);
-        if let Ok(place) = self.places.find_entry(hash, |place| *place.key == *key) {
-            place.remove();
+        if let Ok(keyed) = self.table.find_entry(hash, |keyed| *keyed.key == *key) {
+            keyed.remove();
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.table.is_empty()
     }
 
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        self.places.iter().map(|place| &place.item)
+        self.table.iter().map(|keyed| &keyed.item)
     }
 
     /// Keeps the items for which `holds` returns true.
     pub fn retain(&mut self, mut holds: impl FnMut(&mut T) -> bool) {
-        self.places.retain(|place| holds(&mut place.item));
+        self.table.retain(|keyed| holds(&mut keyed.item));
     }
 
     pub fn drain(&mut self) -> impl Iterator<Item = T> {
-        self.places.drain().map(|place| place.item)
+        self.table.drain().map(|keyed| keyed.item)
     }
 }
 
@@ -88,8 +88,8 @@ impl<T: Default> ByKey<T> {
     /// The item of the key; created if it is missing.
     pub fn or_default(&mut self, key: &Arc<[u8]>) -> &mut T {
         let hash = self.hash(key);
-        let entry = self.places.entry(hash, |place| place.key == *key, |place| place.hash);
-        let new = || Place { hash, key: key.clone(), item: T::default() };
+        let entry = self.table.entry(hash, |keyed| keyed.key == *key, |keyed| keyed.hash);
+        let new = || Keyed { hash, key: key.clone(), item: T::default() };
         &mut entry.or_insert_with(new).into_mut().item
     }
 }

@@ -27,7 +27,7 @@ const SMALL_VALUE_BYTES: usize = 4 << 10;
 
 /// The events of one log entry.
 #[derive(Debug)]
-pub struct Batch {
+pub struct EntryEvents {
     /// Index of the entry.
     pub index: u64,
     /// When the leader accepted the entry.
@@ -38,10 +38,10 @@ pub struct Batch {
     at: Instant,
 }
 
-impl Batch {
-    pub(super) fn new(index: u64, time_ms: u64, events: Vec<Event>) -> Batch {
+impl EntryEvents {
+    pub(super) fn new(index: u64, time_ms: u64, events: Vec<Event>) -> EntryEvents {
         let bytes = events.iter().map(|event| event.bytes() as u64).sum();
-        Batch { index, time_ms, events, bytes, at: clock::now() }
+        EntryEvents { index, time_ms, events, bytes, at: clock::now() }
     }
 
     /// Memory that the events take while they are referenced.
@@ -56,7 +56,7 @@ impl Batch {
     }
 
     /// The same events without values of more than `value_bytes`, if they take at most `bytes_max` then.
-    fn without_values_above(&self, value_bytes: usize, bytes_max: u64) -> Option<Batch> {
+    fn without_values_above(&self, value_bytes: usize, bytes_max: u64) -> Option<EntryEvents> {
         let is_small = |value: &&Bytes| value.len() <= value_bytes;
         let values = self.events.iter().filter_map(|event| event.value.as_ref());
         let bytes =
@@ -66,7 +66,11 @@ impl Batch {
             value: event.value.as_ref().filter(is_small).map(|value| Bytes::copy_from_slice(value)),
             ..event.clone()
         };
-        (bytes <= bytes_max).then(|| Batch { events: self.events.iter().map(copy).collect(), bytes, ..*self })
+        (bytes <= bytes_max).then(|| EntryEvents {
+            events: self.events.iter().map(copy).collect(),
+            bytes,
+            ..*self
+        })
     }
 }
 
@@ -136,10 +140,10 @@ pub(super) struct Compacted {
 
 /// All events above `floor`, without gaps.
 pub(super) struct History {
-    batches: VecDeque<Arc<Batch>>,
+    batches: VecDeque<Arc<EntryEvents>>,
     bytes: u64,
     /// The entries after `batches`, which wait for their dispatch in the node's reserve.
-    waiting: VecDeque<Arc<Batch>>,
+    waiting: VecDeque<Arc<EntryEvents>>,
     floor: u64,
     applied: u64,
     bytes_max: u64,
@@ -165,7 +169,7 @@ impl History {
     }
 
     /// Adds an entry. If it awaits a dispatch, call [`History::settle`] afterwards.
-    pub(super) fn push(&mut self, batch: Batch, awaits_dispatch: bool) {
+    pub(super) fn push(&mut self, batch: EntryEvents, awaits_dispatch: bool) {
         self.applied = batch.index;
         let may_wait = awaits_dispatch && !planted::has(Mistake::DroppedBeforeDispatch);
         if may_wait && self.node.reserve(batch.bytes) {
@@ -184,7 +188,7 @@ impl History {
         }
     }
 
-    fn keep(&mut self, mut batch: Arc<Batch>) {
+    fn keep(&mut self, mut batch: Arc<EntryEvents>) {
         // The most that the group could keep if it dropped all its other entries.
         let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
         if batch.bytes > share
@@ -255,7 +259,7 @@ impl History {
     }
 
     /// Up to `limit` entries from index `from` on.
-    pub(super) fn read(&self, from: u64, limit: usize) -> Result<Vec<Arc<Batch>>, Compacted> {
+    pub(super) fn read(&self, from: u64, limit: usize) -> Result<Vec<Arc<EntryEvents>>, Compacted> {
         if from <= self.floor {
             return Err(Compacted { oldest: self.oldest() });
         }
@@ -291,7 +295,7 @@ mod tests {
             [(false, 29, true), (false, 31, false), (true, 299, true), (true, 301, false)]
         {
             let mut history = History::new(0, 1 << 20, options.history_age_max, options.node.clone());
-            let batch = Batch::new(1, 0, Vec::new());
+            let batch = EntryEvents::new(1, 0, Vec::new());
             let at = batch.at;
             history.push(batch, false);
             if is_watched {

@@ -3,7 +3,7 @@
 use crate::tree::Event;
 use crate::watch::ahead::Ahead;
 use crate::watch::by_key::ByKey;
-use crate::watch::history::{Batch, Compacted, History};
+use crate::watch::history::{Compacted, EntryEvents, History};
 use crate::watch::outbox::Outbox;
 use crate::watch::{WatchMetrics, WatchOptions};
 use dtkv_node_base::clock;
@@ -73,6 +73,7 @@ impl Hub {
     }
 
     /// The group.
+    #[inline]
     pub fn group(&self) -> GroupId {
         self.group
     }
@@ -87,7 +88,7 @@ impl Hub {
         if events.is_empty() {
             return self.history.lock().note_applied(index);
         }
-        let batch = Batch::new(index, time_ms, events);
+        let batch = EntryEvents::new(index, time_ms, events);
         let mut history = self.history.lock();
         let is_running = self.is_running.load(Ordering::SeqCst);
         history.push(batch, is_running);
@@ -258,7 +259,7 @@ impl Hub {
         batches.len() == DISPATCHED_AT_ONCE
     }
 
-    pub(super) fn read(&self, from: u64, limit: usize) -> Result<Vec<Arc<Batch>>, Compacted> {
+    pub(super) fn read(&self, from: u64, limit: usize) -> Result<Vec<Arc<EntryEvents>>, Compacted> {
         self.history.lock().read(from, limit)
     }
 
@@ -271,7 +272,7 @@ impl Hub {
 }
 
 impl Registry {
-    fn fan_out(&self, batch: &Arc<Batch>) {
+    fn fan_out(&self, batch: &Arc<EntryEvents>) {
         for (at, event) in (0..).zip(&batch.events) {
             let subscribers = self.by_key.at_and_above(&event.key).flat_map(Subscribers::values);
             subscribers.for_each(|subscriber| subscriber.outbox.offer(batch, at, &subscriber.ids));

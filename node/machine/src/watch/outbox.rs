@@ -14,7 +14,7 @@ mod catch_up;
 mod queue;
 
 use crate::watch::ahead::Ahead;
-use crate::watch::history::Batch;
+use crate::watch::history::EntryEvents;
 use crate::watch::{Hub, Source};
 use catch_up::{CatchUp, Position};
 use dtkv_contract::v1;
@@ -379,7 +379,7 @@ impl Outbox {
     }
 
     /// Offers an event to these watches.
-    pub(super) fn offer(&self, batch: &Arc<Batch>, at: u32, ids: &BTreeSet<u32>) {
+    pub(super) fn offer(&self, batch: &Arc<EntryEvents>, at: u32, ids: &BTreeSet<u32>) {
         let mut state = self.state.lock();
         let mut is_new = false;
         for id in ids {
@@ -504,7 +504,7 @@ impl State {
     }
 
     /// Offers an event to a watch. True if the stream has something new to do.
-    fn offer(&mut self, options: &OutboxOptions, batch: &Arc<Batch>, at: u32, id: u32) -> bool {
+    fn offer(&mut self, options: &OutboxOptions, batch: &Arc<EntryEvents>, at: u32, id: u32) -> bool {
         let here = Position { index: batch.index, at };
         let Some(watch) = self.watches.get_mut(&id) else { return false };
         match &mut watch.mode {

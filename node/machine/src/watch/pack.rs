@@ -1,7 +1,7 @@
 //! Packs events and states in the layout of the contract.
 
 use crate::tree::{Event, EventKind};
-use crate::watch::history::Batch;
+use crate::watch::history::EntryEvents;
 use crate::watch::{KeyState, Presence};
 use dtkv_contract::packed::delivery::{Delivery, DeliveryKind};
 
@@ -15,7 +15,13 @@ fn delivery_kind(kind: EventKind) -> DeliveryKind {
 }
 
 /// Appends an event for these watches.
-pub(super) fn pack_event(batch: &Batch, event: &Event, keys_only: bool, watches: &[u32], out: &mut Vec<u8>) {
+pub(super) fn pack_event(
+    batch: &EntryEvents,
+    event: &Event,
+    keys_only: bool,
+    watches: &[u32],
+    out: &mut Vec<u8>,
+) {
     let value = event.value.as_deref().filter(|_| !keys_only).unwrap_or_default();
     let delivery = Delivery {
         kind: delivery_kind(event.kind),

@@ -1,7 +1,7 @@
 //! An accepted connection, in TLS or plaintext.
 
 use super::census::Member;
-use super::{Origin, Place};
+use super::{ConnectionPermit, Origin};
 use bytes::Bytes;
 use std::io;
 use std::pin::Pin;
@@ -26,13 +26,13 @@ pub struct Connection {
     pub(super) awaited: Option<(usize, Pin<Box<Sleep>>)>,
     pub(super) member: Member,
     /// Declared after the stream, so that the permit is released only after the stream is closed.
-    pub(super) place: Place,
+    pub(super) permit: ConnectionPermit,
 }
 
 impl Connection {
     /// Whether the connection was accepted beyond `connections_max`.
     pub fn is_late(&self) -> bool {
-        self.place.late.is_some()
+        self.permit.late.is_some()
     }
 
     fn poll_stream(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {

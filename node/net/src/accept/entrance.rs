@@ -2,7 +2,7 @@
 
 use super::census::Census;
 use super::plaintext::ask_for_tls;
-use super::{Connection, Origin, Place, Shown};
+use super::{CallerCertificate, Connection, ConnectionPermit, Origin};
 use crate::audit::{Audit, Line};
 use crate::tls::{PortKind, Tls};
 use bytes::Bytes;
@@ -75,7 +75,7 @@ impl Entrance {
         mut socket: TcpStream,
         port: PortKind,
         from: IpAddr,
-        place: Place,
+        permit: ConnectionPermit,
         patience: Duration,
     ) -> Result<Connection, &'static str> {
         let mut first = [0];
@@ -91,7 +91,7 @@ impl Entrance {
                 (replay, None, is_http1)
             };
             let member = self.census.enter(Origin::new(port, from, true, certificate));
-            return Ok(Connection { stream: Box::new(stream), replay, awaited, is_http1, member, place });
+            return Ok(Connection { stream: Box::new(stream), replay, awaited, is_http1, member, permit });
         }
         let (replay, is_http1) = read_opening(&mut socket, port).await?;
         if !self.tls.allows_plaintext(port) {
@@ -100,7 +100,7 @@ impl Entrance {
             return Err("plaintext");
         }
         let member = self.census.enter(Origin::new(port, from, false, None));
-        Ok(Connection { stream: Box::new(socket), replay, awaited: None, is_http1, member, place })
+        Ok(Connection { stream: Box::new(socket), replay, awaited: None, is_http1, member, permit })
     }
 
     async fn accept_tls(
@@ -108,7 +108,7 @@ impl Entrance {
         socket: TcpStream,
         port: PortKind,
         from: IpAddr,
-    ) -> Result<(TlsStream<Socket>, Option<Shown>), &'static str> {
+    ) -> Result<(TlsStream<Socket>, Option<CallerCertificate>), &'static str> {
         let loaded = self.tls.loaded().ok_or("no_tls")?;
         let accepted = TlsAcceptor::from(loaded.server(port)).accept(Socket::from(socket)).await;
         let stream = accepted.map_err(|error| match tls_error(&error) {
@@ -120,7 +120,8 @@ impl Entrance {
             Some(_) => "protocol",
             None => "closed",
         })?;
-        let shown = stream.get_ref().1.peer_certificates().and_then(|chain| Shown::new(chain, loaded));
+        let shown =
+            stream.get_ref().1.peer_certificates().and_then(|chain| CallerCertificate::new(chain, loaded));
         // Clients have certificates of the same CA, and must not use up the connections of nodes.
         if port == PortKind::Peer && shown.as_ref().is_none_or(|shown| shown.nodes.is_empty()) {
             let who = shown.and_then(|shown| shown.identity);

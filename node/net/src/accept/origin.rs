@@ -24,7 +24,7 @@ pub struct Origin {
     /// Whether the connection is encrypted.
     pub is_tls: bool,
     /// Its verified certificate.
-    pub certificate: Option<Shown>,
+    pub certificate: Option<CallerCertificate>,
     pub(super) port: PortKind,
     pub(super) id: u64,
     /// The identity whose limit of connections it counts against.
@@ -36,7 +36,7 @@ pub struct Origin {
 
 /// The certificate of a caller.
 #[derive(Debug)]
-pub struct Shown {
+pub struct CallerCertificate {
     /// `None` if it has no DNS name.
     pub identity: Option<String>,
     /// The nodes of this cluster that it names.
@@ -51,7 +51,12 @@ pub struct Shown {
 
 impl Origin {
     /// The origin of a new connection.
-    pub fn new(port: PortKind, address: IpAddr, is_tls: bool, certificate: Option<Shown>) -> Origin {
+    pub fn new(
+        port: PortKind,
+        address: IpAddr,
+        is_tls: bool,
+        certificate: Option<CallerCertificate>,
+    ) -> Origin {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let (counted, is_unwanted, is_cut, reader) = Default::default();
@@ -87,16 +92,16 @@ impl Origin {
     }
 }
 
-impl Shown {
+impl CallerCertificate {
     /// For a chain that a handshake has verified with these files.
-    pub(super) fn new(chain: &[CertificateDer<'static>], loaded: Arc<Loaded>) -> Option<Shown> {
+    pub(super) fn new(chain: &[CertificateDer<'static>], loaded: Arc<Loaded>) -> Option<CallerCertificate> {
         let names = names::of_certificate(chain.first()?);
         let node = |name: &String| match loaded.role(name)? {
             Role::Node(id) => Some(id),
             Role::Operator | Role::Client(_) => None,
         };
         let identity = names::identity(&names);
-        Some(Shown {
+        Some(CallerCertificate {
             nodes: names.iter().filter_map(node).collect(),
             not_after: tls::not_after(&Certificate::from_der(chain.first()?).ok()?),
             is_insider: identity.as_ref().is_some_and(|identity| loaded.is_insider(identity)),

@@ -102,10 +102,10 @@ impl Drop for Attached {
 
 /// Answers that have arrived for a session.
 #[derive(Debug, Default)]
-pub(super) struct Inbox(Mutex<Answers>);
+pub(super) struct Inbox(Mutex<InboxState>);
 
 #[derive(Debug, Default)]
-struct Answers {
+struct InboxState {
     bodies: VecDeque<Option<Body>>,
     failure: Option<Failure>,
     reader: Option<Waker>,

@@ -7,7 +7,7 @@ use super::call::{Pending, SessionLimits, push_failure, unreachable};
 use super::dial::{Obstacle, describe, dial};
 use super::hello::{Identity, Refusal, other_release};
 use super::metrics::LaneMetrics;
-use super::queue::{BatchStream, Budget, Outbound, QueueLimits};
+use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
 use crate::tls::Loaded;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -33,7 +33,7 @@ const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(50);
 pub(super) struct Link {
     pub peer: NodeId,
     pub lane: pb::Lane,
-    pub budget: Budget,
+    pub budget: AppendBudget,
     pub session_limits: SessionLimits,
     queue_limits: QueueLimits,
     metrics: LaneMetrics,
@@ -94,7 +94,7 @@ impl Link {
         Arc::new(Link {
             peer,
             lane,
-            budget: Budget::new(options.append_bytes_max),
+            budget: AppendBudget::new(options.append_bytes_max),
             session_limits: SessionLimits {
                 requests_max: options.session_requests_max,
                 bytes_max: options.session_bytes_max,

@@ -189,15 +189,15 @@ impl Stream for Replies {
 /// Limits the bytes of append requests that are on their way to one peer, queued or unanswered. When the
 /// budget is used up, sessions wait.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(super) struct AppendBudget {
     bytes_max: usize,
     used: AtomicUsize,
     waiting: Mutex<FxHashMap<u64, Waker>>,
 }
 
-impl Budget {
-    pub fn new(bytes_max: usize) -> Budget {
-        Budget { bytes_max, used: AtomicUsize::new(0), waiting: Mutex::default() }
+impl AppendBudget {
+    pub fn new(bytes_max: usize) -> AppendBudget {
+        AppendBudget { bytes_max, used: AtomicUsize::new(0), waiting: Mutex::default() }
     }
 
     /// Ready while there is room. Otherwise `session` is woken later.
@@ -301,7 +301,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_used_up_budget_wakes_who_waits_when_it_is_given_back() {
-        let budget = Arc::new(Budget::new(100));
+        let budget = Arc::new(AppendBudget::new(100));
         budget.take(150);
         let waiting = budget.clone();
         let waiter = tokio::spawn(async move {

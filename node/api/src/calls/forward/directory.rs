@@ -20,7 +20,7 @@ const GROUPS_MAX: usize = 16_384;
 
 /// Where a group is.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct GroupLocation {
     pub leader: Option<NodeId>,
     /// A replica that has answered; a ready one if there is any.
     pub replica: NodeId,
@@ -28,18 +28,18 @@ pub struct Place {
 
 struct Lookup {
     began: Instant,
-    place: Result<Place, Failure>,
+    location: Result<GroupLocation, Failure>,
 }
 
 /// Locked during a lookup, so that the calls that wait for a group share it.
-type Entry = Arc<tokio::sync::Mutex<Option<Lookup>>>;
+type SharedLookup = Arc<tokio::sync::Mutex<Option<Lookup>>>;
 
 /// The last lookup of each group.
 #[derive(Default)]
-pub struct Directory(Mutex<HashMap<GroupId, Entry>>);
+pub struct Directory(Mutex<HashMap<GroupId, SharedLookup>>);
 
 impl Directory {
-    fn entry(&self, group: GroupId) -> Entry {
+    fn entry(&self, group: GroupId) -> SharedLookup {
         let mut groups = self.0.lock();
         if groups.len() >= GROUPS_MAX {
             groups.clear();
@@ -59,17 +59,17 @@ impl Service {
         group: GroupId,
         since: Option<Instant>,
         deadline: Instant,
-    ) -> Result<Place, Failure> {
+    ) -> Result<GroupLocation, Failure> {
         let (entry, asked) = (self.0.directory.entry(group), clock::now());
         // A group that was not found may have been created since.
         let counts =
-            |last: &&Lookup| last.began >= since.unwrap_or(asked) || since.is_none() && last.place.is_ok();
+            |last: &&Lookup| last.began >= since.unwrap_or(asked) || since.is_none() && last.location.is_ok();
         let locate = async {
             let mut last = entry.lock().await;
             if let Some(last) = last.as_ref().filter(counts) {
-                return last.place.clone();
+                return last.location.clone();
             }
-            last.insert(Lookup { began: clock::now(), place: self.look_up(group).await }).place.clone()
+            last.insert(Lookup { began: clock::now(), location: self.look_up(group).await }).location.clone()
         };
         tokio::time::timeout_at(deadline.into(), locate).await.unwrap_or_else(|_| {
             let message = format!("no leader of {group} was found before the deadline; try again");
@@ -77,13 +77,13 @@ impl Service {
         })
     }
 
-    async fn look_up(&self, group: GroupId) -> Result<Place, Failure> {
+    async fn look_up(&self, group: GroupId) -> Result<GroupLocation, Failure> {
         let mut answers = self.survey(group);
         let (mut replicas, mut obstacle) = (Vec::new(), None);
         while let Some((node, answer)) = answers.next().await {
             match answer {
                 Ok(state) if state.ready && state.leader_id == node.0 => {
-                    return Ok(Place { leader: Some(node), replica: node });
+                    return Ok(GroupLocation { leader: Some(node), replica: node });
                 }
                 Ok(state) => replicas.push((node, state)),
                 Err(failure) if failure.reason == Reason::GroupNotFound => {}
@@ -92,9 +92,10 @@ impl Service {
             }
         }
         match (replicas.into_iter().max_by_key(|(_, state)| (state.ready, state.leader_id != 0)), obstacle) {
-            (Some((replica, state)), _) => {
-                Ok(Place { leader: (state.leader_id != 0).then_some(NodeId(state.leader_id)), replica })
-            }
+            (Some((replica, state)), _) => Ok(GroupLocation {
+                leader: (state.leader_id != 0).then_some(NodeId(state.leader_id)),
+                replica,
+            }),
             (None, Some(obstacle)) => {
                 let message = format!("no node that responds has a replica of {group}, and {obstacle}");
                 Err(Failure::new(Reason::GroupNotReady, message))

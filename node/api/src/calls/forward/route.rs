@@ -103,8 +103,8 @@ impl<'a> Route<'a> {
                 self.wait(failure).await?;
             }
             failed = Some(match self.service.locate(self.group, since, self.deadline).await {
-                Ok(place) => match (self.needs, place.leader) {
-                    (Needs::AnyReplica, _) => return Ok(self.service.target(place.replica)),
+                Ok(location) => match (self.needs, location.leader) {
+                    (Needs::AnyReplica, _) => return Ok(self.service.target(location.replica)),
                     (_, Some(leader)) => return Ok(self.service.target(leader)),
                     (_, None) => Failure::not_leader(self.group, None),
                 },

@@ -1,7 +1,7 @@
 //! Merges what the replicas of each group report.
 
 use super::integrity::Integrity;
-use super::{Answer, Answers};
+use super::{ReportOutcome, ReportsByNode};
 use dtkv_contract::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -74,15 +74,15 @@ pub enum ReplicaState {
     Stopped,
 }
 
-pub(super) fn merge(answers: &Answers) -> Vec<GroupStatus> {
+pub(super) fn merge(answers: &ReportsByNode) -> Vec<GroupStatus> {
     let mut groups = BTreeMap::<u32, Vec<&v1::GroupStatus>>::new();
-    for replica in answers.values().filter_map(Answer::report).flat_map(|report| &report.replicas) {
+    for replica in answers.values().filter_map(ReportOutcome::report).flat_map(|report| &report.replicas) {
         groups.entry(replica.group_id).or_default().push(replica);
     }
     groups.values().filter_map(|reported| group(answers, reported)).collect()
 }
 
-fn group(answers: &Answers, reported: &[&v1::GroupStatus]) -> Option<GroupStatus> {
+fn group(answers: &ReportsByNode, reported: &[&v1::GroupStatus]) -> Option<GroupStatus> {
     // A replica that is cut off may have a higher term than the leader, and a new one has no configuration.
     let best = reported.iter().max_by_key(|own| {
         (!own.voters.is_empty(), own.config_index, own.ready, own.term, own.role() == v1::Role::Leader)
@@ -119,7 +119,7 @@ fn group(answers: &Answers, reported: &[&v1::GroupStatus]) -> Option<GroupStatus
 
 fn replica(
     node: u64,
-    answer: Option<&Answer>,
+    answer: Option<&ReportOutcome>,
     own: Option<&v1::GroupStatus>,
     best: &v1::GroupStatus,
 ) -> ReplicaStatus {
@@ -129,8 +129,10 @@ fn replica(
     let is_behind = lag > LAG_ENTRIES_MAX || progress.is_some_and(|peer| peer.snapshot_in_flight);
     let integrity = Integrity::of(own);
     let state = match answer {
-        None | Some(Answer::Silent) => ReplicaState::Away,
-        Some(Answer::Report(_)) if own.is_none_or(|own| !own.failure.is_empty()) => ReplicaState::Stopped,
+        None | Some(ReportOutcome::Silent) => ReplicaState::Away,
+        Some(ReportOutcome::Report(_)) if own.is_none_or(|own| !own.failure.is_empty()) => {
+            ReplicaState::Stopped
+        }
         _ if integrity == Integrity::Damaged => ReplicaState::Lagging,
         _ if is_behind || best.ready && own.is_some_and(|own| !own.ready) => ReplicaState::Lagging,
         _ if own.is_some_and(|own| own.gone_back) => ReplicaState::Lagging,

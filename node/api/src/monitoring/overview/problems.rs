@@ -2,7 +2,7 @@
 
 use super::groups::{GroupStatus, ReplicaState};
 use super::integrity::{self, Integrity};
-use super::{Answer, Answers, Report};
+use super::{Report, ReportOutcome, ReportsByNode};
 use dtkv_client::text::size;
 use dtkv_contract::v1;
 use schemars::JsonSchema;
@@ -40,7 +40,7 @@ pub(super) fn warning(text: impl Into<String>, advice: impl Into<String>) -> Fin
     Finding { severity: Severity::Warning, ..error(text, advice) }
 }
 
-pub(super) fn find(answers: &Answers, groups: &[GroupStatus]) -> Vec<Finding> {
+pub(super) fn find(answers: &ReportsByNode, groups: &[GroupStatus]) -> Vec<Finding> {
     let no_quorum = among(
         groups,
         |group| !group.has_quorum,
@@ -118,22 +118,22 @@ fn has_replica(node: u64, state: ReplicaState) -> impl Fn(&GroupStatus) -> bool 
     }
 }
 
-fn of_node(node: u64, answer: &Answer, groups: &[GroupStatus]) -> Vec<Finding> {
+fn of_node(node: u64, answer: &ReportOutcome, groups: &[GroupStatus]) -> Vec<Finding> {
     match answer {
-        Answer::Report(report) => {
+        ReportOutcome::Report(report) => {
             let of_states = integrity::of_node(node, &report.identity, groups);
             of_identity(node, &report.identity)
                 .chain(of_replicas(node, report, groups))
                 .chain(of_states)
                 .collect()
         }
-        Answer::Outdated => {
+        ReportOutcome::Outdated => {
             vec![warning(
                 format!("n{node} runs a release before 0.9.0, which does not report its state."),
                 "Finish the upgrade.",
             )]
         }
-        Answer::Silent => {
+        ReportOutcome::Silent => {
             let advice = "Check its process or pod, and the network. If its disk is lost, replace the node.";
             let with_groups = among(groups, has_replica(node, ReplicaState::Away), |named| {
                 warning(format!("n{node} does not respond, which leaves {named} one replica short."), advice)

@@ -2,7 +2,7 @@ use super::groups::GroupState;
 use super::*;
 
 /// Three nodes with 100 groups, all led by n1.
-fn cluster(change: impl Fn(&mut v1::GroupStatus)) -> Answers {
+fn cluster(change: impl Fn(&mut v1::GroupStatus)) -> ReportsByNode {
     let replica = |node_id, group_id| {
         let role = if node_id == 1 { v1::Role::Leader } else { v1::Role::Follower }.into();
         let voters = vec![1, 2, 3];
@@ -23,12 +23,12 @@ fn cluster(change: impl Fn(&mut v1::GroupStatus)) -> Answers {
         replicas: (1..=100).map(|group| replica(node, group)).collect(),
         ..Report::default()
     };
-    (1..=3).map(|node| (node, Answer::Report(Box::new(report(node))))).collect()
+    (1..=3).map(|node| (node, ReportOutcome::Report(Box::new(report(node))))).collect()
 }
 
 /// Checks the state of g1, and the beginning of every finding.
 #[track_caller]
-fn check(answers: &Answers, state: GroupState, expected: &[&str]) {
+fn check(answers: &ReportsByNode, state: GroupState, expected: &[&str]) {
     let groups = groups::merge(answers);
     let found: Vec<String> =
         problems::find(answers, &groups).into_iter().map(|finding| finding.text).collect();
@@ -40,22 +40,22 @@ fn check(answers: &Answers, state: GroupState, expected: &[&str]) {
 fn a_lost_node_is_one_finding_and_groups_that_cannot_serve_come_first() {
     let mut answers = cluster(|_| {});
     check(&answers, GroupState::Ok, &[]);
-    answers.insert(3, Answer::Silent);
+    answers.insert(3, ReportOutcome::Silent);
     check(
         &answers,
         GroupState::Degraded,
         &["n3 does not respond, which leaves 100 groups one replica short."],
     );
-    answers.insert(2, Answer::Silent);
+    answers.insert(2, ReportOutcome::Silent);
     check(&answers, GroupState::Unavailable, &["100 groups cannot serve, because too few", "n2", "n3"]);
 }
 
 #[test]
 fn a_leader_of_an_earlier_release_leads_and_a_lost_one_does_not() {
     let mut answers = cluster(|_| {});
-    answers.insert(1, Answer::Outdated);
+    answers.insert(1, ReportOutcome::Outdated);
     check(&answers, GroupState::Ok, &["n1 runs a release before"]);
-    answers.insert(1, Answer::Silent);
+    answers.insert(1, ReportOutcome::Silent);
     check(&answers, GroupState::Unavailable, &["100 groups cannot serve until", "n1 does not respond"]);
 }
 
@@ -81,7 +81,7 @@ fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
 fn replicas_that_went_back_make_no_quorum() {
     let mut answers = cluster(|replica| replica.gone_back = replica.node_id == 2);
     check(&answers, GroupState::Degraded, &["n2 is behind"]);
-    answers.insert(3, Answer::Silent);
+    answers.insert(3, ReportOutcome::Silent);
     check(
         &answers,
         GroupState::Unavailable,
@@ -98,9 +98,9 @@ fn a_damaged_replica_is_one_finding_and_still_counts_for_the_quorum() {
         }
     });
     check(&answers, GroupState::Degraded, &["n2 is damaged in g1: it lacks keys."]);
-    answers.insert(3, Answer::Silent);
+    answers.insert(3, ReportOutcome::Silent);
     check(&answers, GroupState::Degraded, &["n2 is damaged", "n3 does not respond"]);
-    answers.insert(1, Answer::Silent);
+    answers.insert(1, ReportOutcome::Silent);
     let expected =
         ["100 groups cannot", "g1 cannot serve, because every running", "n2 is damaged", "n1", "n3"];
     check(&answers, GroupState::Unavailable, &expected);
@@ -109,7 +109,7 @@ fn a_damaged_replica_is_one_finding_and_still_counts_for_the_quorum() {
 #[test]
 fn disputes_and_states_set_aside_are_findings() {
     let mut answers = cluster(|status| status.set_integrity(v1::Integrity::Disputed));
-    if let Some(Answer::Report(report)) = answers.get_mut(&3) {
+    if let Some(ReportOutcome::Report(report)) = answers.get_mut(&3) {
         report.identity.states_set_aside = 2;
     }
     check(

@@ -2,7 +2,7 @@
 
 use super::catch_up::CatchUp;
 use super::{Mode, OutboxOptions, State};
-use crate::watch::history::Batch;
+use crate::watch::history::EntryEvents;
 use crate::watch::pack::{pack_event, pack_state};
 use dtkv_contract::v1;
 use dtkv_node_base::ids::GroupId;
@@ -28,7 +28,7 @@ impl Packed {
     }
 
     /// Adds an event for these watches. The second list is for watches without values.
-    pub fn event(&mut self, batch: &Batch, at: u32, ids: &[Vec<u32>; 2]) {
+    pub fn event(&mut self, batch: &EntryEvents, at: u32, ids: &[Vec<u32>; 2]) {
         for (keys_only, ids) in [false, true].into_iter().zip(ids).filter(|(_, ids)| !ids.is_empty()) {
             pack_event(batch, &batch.events[at as usize], keys_only, ids, &mut self.bytes);
             self.deliveries += 1;

@@ -4,7 +4,7 @@ use super::build::Packed;
 use super::{Mode, State, Watch, bit, compacted};
 use crate::watch::Hub;
 use crate::watch::by_key::ByKey;
-use crate::watch::history::Batch;
+use crate::watch::history::EntryEvents;
 use dtkv_node_base::planted::{self, Mistake};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl State {
     }
 
     /// Packs the remaining events of an entry. False if the response is full before the end.
-    fn pack_batch(&mut self, catch_up: &mut CatchUp, batch: &Batch, packed: &mut Packed) -> bool {
+    fn pack_batch(&mut self, catch_up: &mut CatchUp, batch: &EntryEvents, packed: &mut Packed) -> bool {
         let mut here = Position::of_entry(batch.index).max(catch_up.cursor);
         let mut ids: [Vec<u32>; 2] = Default::default();
         for event in &batch.events[here.at as usize..] {

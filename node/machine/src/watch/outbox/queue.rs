@@ -1,6 +1,6 @@
 //! Events that wait to be sent on a stream.
 
-use crate::watch::history::Batch;
+use crate::watch::history::EntryEvents;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub(super) struct Queued {
     pub id: u32,
     pub at: u32,
-    pub batch: Arc<Batch>,
+    pub batch: Arc<EntryEvents>,
 }
 
 /// Events in order. One event keeps its whole entry in memory, so the size of the entry counts, but only once
@@ -25,7 +25,7 @@ impl Queue {
     /// Whether another event may be queued if all together may use `bytes_max` of memory. The events of one
     /// entry stay together, unless so many watches wait for them that the queue itself takes more memory than
     /// the entry.
-    pub fn has_room(&self, batch: &Arc<Batch>, bytes_max: u64) -> bool {
+    pub fn has_room(&self, batch: &Arc<EntryEvents>, bytes_max: u64) -> bool {
         let own = if is_of(self.events.back(), batch) { 2 * batch.bytes() } else { 0 };
         self.bytes <= bytes_max + own
     }
@@ -68,6 +68,6 @@ impl Queue {
     }
 }
 
-fn is_of(event: Option<&Queued>, batch: &Arc<Batch>) -> bool {
+fn is_of(event: Option<&Queued>, batch: &Arc<EntryEvents>) -> bool {
     event.is_some_and(|event| Arc::ptr_eq(&event.batch, batch))
 }

@@ -9,7 +9,7 @@ use dtkv_contract::v1::Code;
 use dtkv_node_base::planted::{self, Mistake};
 
 /// Where a write puts its node.
-pub(super) enum Place {
+pub(super) enum WriteTarget {
     /// The key has a node of the wanted kind: permanent, or temporary and owned by the caller.
     Taken(Slot),
     /// The key has no node. The slot is the parent directory or, if the operation creates missing
@@ -20,11 +20,11 @@ pub(super) enum Place {
 impl Tree {
     /// Checks whether an operation may write a permanent node at the key.
     #[inline]
-    pub(super) fn place(&self, key: &[u8], create_parents: bool) -> Result<Place, Code> {
+    pub(super) fn write_target(&self, key: &[u8], create_parents: bool) -> Result<WriteTarget, Code> {
         let Some(slot) = self.find(key) else {
             // An existing key was checked when its node was created.
             check_key(key)?;
-            return self.find_above(key, create_parents).map(Place::Free);
+            return self.find_above(key, create_parents).map(WriteTarget::Free);
         };
         let node = &self.slab[slot];
         if self.slab[node.parent].lock {
@@ -36,7 +36,7 @@ impl Tree {
         if node.ttl.is_some() {
             return Err(Code::IsTempNode);
         }
-        Ok(Place::Taken(slot))
+        Ok(WriteTarget::Taken(slot))
     }
 
     /// Checks whether `owner` may write a temporary node at the key.
@@ -45,7 +45,7 @@ impl Tree {
         key: &[u8],
         create_parents: bool,
         owner: ClientId,
-    ) -> Result<Place, Code> {
+    ) -> Result<WriteTarget, Code> {
         check_key(key)?;
         let found = self.find(key);
         let above = match found {
@@ -55,7 +55,7 @@ impl Tree {
         if self.is_temp_or_below(above) {
             return Err(Code::UnderTempDir);
         }
-        let Some(slot) = found else { return Ok(Place::Free(above)) };
+        let Some(slot) = found else { return Ok(WriteTarget::Free(above)) };
         let node = &self.slab[slot];
         if node.lock {
             return Err(Code::IsLockNode);
@@ -63,7 +63,7 @@ impl Tree {
         match &node.ttl {
             None => Err(Code::NotTempNode),
             Some(ttl) if ttl.owner != owner => Err(Code::NotOwner),
-            Some(_) => Ok(Place::Taken(slot)),
+            Some(_) => Ok(WriteTarget::Taken(slot)),
         }
     }
 

@@ -7,16 +7,16 @@ const BUCKETS: usize = 80;
 const FIRST_SECONDS: f64 = 0.000_01;
 const BUCKETS_PER_DOUBLING: f64 = 4.0;
 
-/// The operations since the last [`Tally::take`].
-pub struct Tally([AtomicU32; BUCKETS]);
+/// The operations since the last [`LatencyCounts::take`].
+pub struct LatencyCounts([AtomicU32; BUCKETS]);
 
-impl Default for Tally {
-    fn default() -> Tally {
-        Tally([const { AtomicU32::new(0) }; BUCKETS])
+impl Default for LatencyCounts {
+    fn default() -> LatencyCounts {
+        LatencyCounts([const { AtomicU32::new(0) }; BUCKETS])
     }
 }
 
-impl Tally {
+impl LatencyCounts {
     pub fn add(&self, operations: u32, seconds: f64) {
         let bucket = ((seconds / FIRST_SECONDS).log2() * BUCKETS_PER_DOUBLING) as usize;
         self.0[bucket.min(BUCKETS - 1)].fetch_add(operations, Ordering::Relaxed);
@@ -29,15 +29,15 @@ impl Tally {
 }
 
 /// The sum of the counts of several nodes.
-pub struct Sum([u64; BUCKETS]);
+pub struct LatencySum([u64; BUCKETS]);
 
-impl Sum {
-    pub fn of<'a>(tallies: impl Iterator<Item = &'a Vec<u32>>) -> Sum {
+impl LatencySum {
+    pub fn of<'a>(latencies: impl Iterator<Item = &'a Vec<u32>>) -> LatencySum {
         let mut sums = [0; BUCKETS];
-        for tally in tallies {
-            sums.iter_mut().zip(tally).for_each(|(sum, count)| *sum += u64::from(*count));
+        for latency in latencies {
+            sums.iter_mut().zip(latency).for_each(|(sum, count)| *sum += u64::from(*count));
         }
-        Sum(sums)
+        LatencySum(sums)
     }
 
     /// None without operations.
