@@ -5,7 +5,7 @@ use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_node_base::disk_format::FORMAT_VERSION;
-use dtkv_node_machine::machine::{Machine, Outcome};
+use dtkv_node_machine::machine::{EntryResult, Machine};
 use dtkv_node_machine::tree::{ApplyContext, Event, ListQuery, Tree};
 use std::collections::VecDeque;
 
@@ -177,7 +177,7 @@ fn bench_scopes(keys: usize) {
             let mut history = VecDeque::new();
             let mut apply = |ops: &Bytes| {
                 index += 1;
-                let mut outcome = Outcome::default();
+                let mut outcome = EntryResult::default();
                 let at = ApplyContext { index, time_ms: index, clock_ms: index, format: FORMAT_VERSION };
                 assert_eq!(machine.apply(at, ops, &mut outcome), Ok(()));
                 assert!(outcome.repeats.is_empty());

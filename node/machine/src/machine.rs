@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 /// The result of applying an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outcome {
+pub struct EntryResult {
     /// Packed results, one for each operation that is not part of a repeat; scopes have none.
     pub results: Vec<u8>,
     /// The frames that had been applied before, in order.
@@ -51,7 +51,7 @@ pub struct Repeat {
 /// The most that the gets of an entry may return, plus ample room for the codes of its other operations.
 const RESULTS_BYTES_MAX: usize = ANSWER_BYTES_MAX + (1 << 20);
 
-impl Outcome {
+impl EntryResult {
     /// Truncates the results to `len` bytes once they have exceeded the limit.
     #[inline]
     fn cut_to(&mut self, len: usize) {
@@ -123,7 +123,12 @@ impl Machine {
     /// # Errors
     /// When the operations are malformed, which the service prevents before replication. The operations
     /// before the malformed one stay applied, on every replica alike, and have results.
-    pub fn apply(&mut self, at: ApplyContext, ops: &Bytes, outcome: &mut Outcome) -> Result<(), Malformed> {
+    pub fn apply(
+        &mut self,
+        at: ApplyContext,
+        ops: &Bytes,
+        outcome: &mut EntryResult,
+    ) -> Result<(), Malformed> {
         let at = self.tree.begin_entry(at, ops);
         self.sessions.set_format(at.format);
         let mut ahead = Lookahead::new(ops);
@@ -147,7 +152,7 @@ impl Machine {
         op: &Op<'_>,
         ops: &mut Ops<'_>,
         ahead: &mut Lookahead<'_>,
-        outcome: &mut Outcome,
+        outcome: &mut EntryResult,
     ) -> Result<(), Malformed> {
         let scope = Scope::read(op).ok_or(Malformed { offset: ops.offset(), what: "a scope" })?;
         let moment = Moment { index: at.index, clock_ms: at.clock_ms };

@@ -43,7 +43,7 @@ impl Write<'_> {
 }
 
 /// An answer, and the memory reserved for it until it is encoded.
-pub(crate) type Held = (Answer, Option<Hold>);
+pub(crate) type HeldResult = (Answer, Option<Hold>);
 
 impl Service {
     pub(crate) async fn write_one(
@@ -144,7 +144,7 @@ impl Service {
         group_id: u32,
         deadline: Instant,
         write: &Write<'_>,
-    ) -> Result<Held, Failure> {
+    ) -> Result<HeldResult, Failure> {
         self.ask(Submission {
             group: GroupId(group_id),
             ops: write.pack().into(),
@@ -164,7 +164,7 @@ impl Service {
         deadline: Instant,
         keys: &[Bytes],
         consistency: i32,
-    ) -> Result<Held, Failure> {
+    ) -> Result<HeldResult, Failure> {
         let consistency = Consistency::try_from(consistency).map_err(|_| unknown_consistency(consistency))?;
         let mut ops = Vec::new();
         for key in keys {

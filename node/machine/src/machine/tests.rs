@@ -25,8 +25,8 @@ fn frame(scope: Option<Scope>, ops: &[Op<'_>]) -> Vec<u8> {
     bytes
 }
 
-fn apply(machine: &mut Machine, index: u64, ops: &[u8]) -> Outcome {
-    let mut outcome = Outcome::default();
+fn apply(machine: &mut Machine, index: u64, ops: &[u8]) -> EntryResult {
+    let mut outcome = EntryResult::default();
     machine.apply(at(index), &Bytes::copy_from_slice(ops), &mut outcome).unwrap();
     outcome
 }
@@ -102,7 +102,7 @@ fn a_broken_scope_ends_its_entry_alike_everywhere() {
     for broken in [frame(Some(scope(1, 2)), &[Op::new(Kind::Put, b"b", b"1")]), [&inner[..], &inner].concat()]
     {
         let mut machine = Machine::default();
-        let mut outcome = Outcome::default();
+        let mut outcome = EntryResult::default();
         assert!(machine.apply(at(1), &[&put[..], &broken].concat().into(), &mut outcome).is_err());
         assert_eq!(outcome.results[0], OK);
         assert!(outcome.repeats.is_empty());

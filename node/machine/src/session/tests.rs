@@ -23,19 +23,19 @@ fn retry(scope: Scope) -> Scope {
 
 /// A verdict without its reference to the table.
 #[derive(Debug, PartialEq)]
-enum Outcome {
+enum EntryResult {
     Applied,
     First(u64, Vec<u8>),
     Expired,
 }
 
-fn run(sessions: &mut Sessions, at: Moment, scope: Scope, results: &[u8]) -> Outcome {
+fn run(sessions: &mut Sessions, at: Moment, scope: Scope, results: &[u8]) -> EntryResult {
     match sessions.begin(at, &scope) {
-        Verdict::Repeated(index, results) => Outcome::First(index, results.to_vec()),
-        Verdict::Expired => Outcome::Expired,
+        Verdict::Repeated(index, results) => EntryResult::First(index, results.to_vec()),
+        Verdict::Expired => EntryResult::Expired,
         Verdict::Fresh => {
             sessions.record(at, &scope, results);
-            Outcome::Applied
+            EntryResult::Applied
         }
     }
 }
@@ -43,12 +43,12 @@ fn run(sessions: &mut Sessions, at: Moment, scope: Scope, results: &[u8]) -> Out
 #[test]
 fn a_frame_that_comes_again_gets_its_first_answer() {
     let mut sessions = Sessions::new(Bounds::default());
-    assert_eq!(run(&mut sessions, at(5), scope(ME, 1), b"one"), Outcome::Applied);
-    assert_eq!(run(&mut sessions, at(6), scope(ME, 2), b"two"), Outcome::Applied);
+    assert_eq!(run(&mut sessions, at(5), scope(ME, 1), b"one"), EntryResult::Applied);
+    assert_eq!(run(&mut sessions, at(6), scope(ME, 2), b"two"), EntryResult::Applied);
     for again in [scope(ME, 1), retry(scope(ME, 1))] {
-        assert_eq!(run(&mut sessions, at(9), again, b"new"), Outcome::First(5, b"one".to_vec()));
+        assert_eq!(run(&mut sessions, at(9), again, b"new"), EntryResult::First(5, b"one".to_vec()));
     }
-    assert_eq!(run(&mut sessions, at(10), retry(scope(OTHER, 1)), b"x"), Outcome::Applied);
+    assert_eq!(run(&mut sessions, at(10), retry(scope(OTHER, 1)), b"x"), EntryResult::Applied);
 }
 
 #[test]
@@ -56,10 +56,13 @@ fn frames_may_come_in_any_order() {
     let mut sessions = Sessions::new(Bounds::default());
     for sequence in [3, 1, 4, 2] {
         let results = [sequence as u8];
-        assert_eq!(run(&mut sessions, at(10 + sequence), scope(ME, sequence), &results), Outcome::Applied);
+        assert_eq!(
+            run(&mut sessions, at(10 + sequence), scope(ME, sequence), &results),
+            EntryResult::Applied
+        );
     }
     for sequence in 1..=4 {
-        let first = Outcome::First(10 + sequence, vec![sequence as u8]);
+        let first = EntryResult::First(10 + sequence, vec![sequence as u8]);
         assert_eq!(run(&mut sessions, at(20), retry(scope(ME, sequence)), b""), first);
     }
 }
@@ -72,10 +75,10 @@ fn what_was_acknowledged_is_forgotten_and_refused() {
     }
     let before = sessions.bytes();
     let acknowledging = Scope { acknowledged_below: 3, ..scope(ME, 4) };
-    assert_eq!(run(&mut sessions, at(4), acknowledging, b""), Outcome::Applied);
+    assert_eq!(run(&mut sessions, at(4), acknowledging, b""), EntryResult::Applied);
     assert!(sessions.bytes() < before - 200);
-    assert_eq!(run(&mut sessions, at(5), retry(scope(ME, 2)), b""), Outcome::Expired);
-    assert_eq!(run(&mut sessions, at(6), retry(scope(ME, 3)), b""), Outcome::First(3, vec![7; 100]));
+    assert_eq!(run(&mut sessions, at(5), retry(scope(ME, 2)), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(6), retry(scope(ME, 3)), b""), EntryResult::First(3, vec![7; 100]));
 }
 
 #[test]
@@ -84,20 +87,20 @@ fn an_answer_that_had_to_make_room_is_refused_whoever_asks() {
     for sequence in 1..=5 {
         run(&mut sessions, at(sequence), scope(ME, sequence), b"r");
     }
-    assert_eq!(run(&mut sessions, at(6), scope(ME, 1), b""), Outcome::Expired);
-    assert_eq!(run(&mut sessions, at(6), retry(scope(ME, 1)), b""), Outcome::Expired);
-    assert_eq!(run(&mut sessions, at(6), retry(scope(ME, 2)), b""), Outcome::First(2, b"r".to_vec()));
-    assert_eq!(run(&mut sessions, at(7), scope(ME, 6), &[1; 300]), Outcome::Applied);
-    assert_eq!(run(&mut sessions, at(8), retry(scope(ME, 4)), b""), Outcome::Expired, "bytes count too");
+    assert_eq!(run(&mut sessions, at(6), scope(ME, 1), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(6), retry(scope(ME, 1)), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(6), retry(scope(ME, 2)), b""), EntryResult::First(2, b"r".to_vec()));
+    assert_eq!(run(&mut sessions, at(7), scope(ME, 6), &[1; 300]), EntryResult::Applied);
+    assert_eq!(run(&mut sessions, at(8), retry(scope(ME, 4)), b""), EntryResult::Expired, "bytes count too");
 }
 
 #[test]
 fn results_too_large_to_keep_cost_only_their_own_answer() {
     let mut sessions = Sessions::new(BOUNDS);
     run(&mut sessions, at(1), scope(ME, 1), b"small");
-    assert_eq!(run(&mut sessions, at(2), scope(ME, 2), &[1; 500]), Outcome::Applied);
-    assert_eq!(run(&mut sessions, at(3), retry(scope(ME, 2)), b""), Outcome::Expired);
-    assert_eq!(run(&mut sessions, at(3), retry(scope(ME, 1)), b""), Outcome::First(1, b"small".to_vec()));
+    assert_eq!(run(&mut sessions, at(2), scope(ME, 2), &[1; 500]), EntryResult::Applied);
+    assert_eq!(run(&mut sessions, at(3), retry(scope(ME, 2)), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(3), retry(scope(ME, 1)), b""), EntryResult::First(1, b"small".to_vec()));
 }
 
 #[test]
@@ -107,13 +110,17 @@ fn the_least_recently_used_client_makes_room_and_its_retries_are_refused() {
         run(&mut sessions, at(index), scope([client; 16], index), b"r");
     }
     assert_eq!(sessions.len(), 3);
-    assert_eq!(run(&mut sessions, at(6), retry(scope(OTHER, 2)), b""), Outcome::Expired);
-    assert_eq!(run(&mut sessions, at(7), retry(scope([9; 16], 1)), b""), Outcome::Expired, "who knows");
-    assert_eq!(run(&mut sessions, at(8), scope(OTHER, 7), b""), Outcome::Applied, "a new frame is none");
-    assert_eq!(run(&mut sessions, at(9), retry(scope(OTHER, 2)), b""), Outcome::Expired, "still");
-    assert_eq!(run(&mut sessions, at(10), scope(OTHER, 6), b""), Outcome::Applied, "overtaken, sent once");
+    assert_eq!(run(&mut sessions, at(6), retry(scope(OTHER, 2)), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(7), retry(scope([9; 16], 1)), b""), EntryResult::Expired, "who knows");
+    assert_eq!(run(&mut sessions, at(8), scope(OTHER, 7), b""), EntryResult::Applied, "a new frame is none");
+    assert_eq!(run(&mut sessions, at(9), retry(scope(OTHER, 2)), b""), EntryResult::Expired, "still");
+    assert_eq!(
+        run(&mut sessions, at(10), scope(OTHER, 6), b""),
+        EntryResult::Applied,
+        "overtaken, sent once"
+    );
     // After this long, no retry can arrive any more.
-    assert_eq!(run(&mut sessions, at(1007), retry(scope([9; 16], 1)), b""), Outcome::Applied);
+    assert_eq!(run(&mut sessions, at(1007), retry(scope([9; 16], 1)), b""), EntryResult::Applied);
 }
 
 #[test]
@@ -130,8 +137,8 @@ fn all_clients_together_are_bounded_in_bytes() {
 fn large_answers_make_room_before_any_session_does() {
     // Answers that were stored before format 4 dropped sessions, and their entries still do.
     for (format, small, large) in [
-        (FORMAT_VERSION, Outcome::First(1, b"small".to_vec()), Outcome::Expired),
-        (0, Outcome::Applied, Outcome::Applied),
+        (FORMAT_VERSION, EntryResult::First(1, b"small".to_vec()), EntryResult::Expired),
+        (0, EntryResult::Applied, EntryResult::Applied),
     ] {
         let mut sessions = Sessions::new(Bounds::default());
         sessions.set_format(format);
@@ -141,25 +148,25 @@ fn large_answers_make_room_before_any_session_does() {
         assert!(sessions.bytes() <= limits::SESSIONS_BYTES_MAX as u64);
         assert_eq!(run(&mut sessions, at(301), key(1), b""), small);
         assert_eq!(run(&mut sessions, at(302), key(2), b""), large);
-        assert_eq!(run(&mut sessions, at(303), key(300), b""), Outcome::First(300, results));
+        assert_eq!(run(&mut sessions, at(303), key(300), b""), EntryResult::First(300, results));
     }
 }
 
 #[test]
 fn a_session_that_begins_again_refuses_retries_above_its_first_sequence_for_a_while() {
-    for (format, expected) in [(FORMAT_VERSION, Outcome::Expired), (0, Outcome::Applied)] {
+    for (format, expected) in [(FORMAT_VERSION, EntryResult::Expired), (0, EntryResult::Applied)] {
         let mut sessions = Sessions::new(Bounds::default());
         sessions.set_format(format);
         run(&mut sessions, at(1), scope(ME, 2), b"r");
         for number in 0..limits::SESSIONS_MAX as u128 {
             run(&mut sessions, at(2), scope(number.to_le_bytes(), 1), b"r");
         }
-        assert_eq!(run(&mut sessions, at(3), scope(ME, 1), b"r"), Outcome::Applied);
+        assert_eq!(run(&mut sessions, at(3), scope(ME, 1), b"r"), EntryResult::Applied);
         assert_eq!(run(&mut sessions, at(4), retry(scope(ME, 2)), b"r"), expected);
-        assert_eq!(run(&mut sessions, at(5), retry(scope(ME, 1)), b""), Outcome::First(3, b"r".to_vec()));
+        assert_eq!(run(&mut sessions, at(5), retry(scope(ME, 1)), b""), EntryResult::First(3, b"r".to_vec()));
         // No frame of the earlier session is repeated this late, although other sessions were dropped since.
         let late = at(1 + limits::SESSION_IDLE_MS);
-        assert_eq!(run(&mut sessions, late, retry(scope(ME, 3)), b"r"), Outcome::Applied);
+        assert_eq!(run(&mut sessions, late, retry(scope(ME, 3)), b"r"), EntryResult::Applied);
     }
 }
 
@@ -170,9 +177,12 @@ fn idle_clients_are_forgotten_without_casting_doubt_on_others() {
     run(&mut sessions, at(500), scope(OTHER, 1), b"r");
     run(&mut sessions, at(1000), scope([3; 16], 1), b"r");
     assert_eq!(sessions.len(), 3);
-    assert_eq!(run(&mut sessions, at(1001), retry(scope([4; 16], 1)), b"r"), Outcome::Applied);
+    assert_eq!(run(&mut sessions, at(1001), retry(scope([4; 16], 1)), b"r"), EntryResult::Applied);
     assert_eq!(sessions.len(), 3);
-    assert_eq!(run(&mut sessions, at(1002), retry(scope(OTHER, 1)), b""), Outcome::First(500, b"r".to_vec()));
+    assert_eq!(
+        run(&mut sessions, at(1002), retry(scope(OTHER, 1)), b""),
+        EntryResult::First(500, b"r".to_vec())
+    );
 }
 
 /// The rules in their simplest form.
@@ -205,11 +215,11 @@ impl ModelClient {
 }
 
 impl Model {
-    fn run(&mut self, now: u64, scope: Scope, results: &[u8]) -> Outcome {
+    fn run(&mut self, now: u64, scope: Scope, results: &[u8]) -> EntryResult {
         self.clients.retain(|_, client| client.used + BOUNDS.idle_ms > now);
         let suspect = now < self.suspect_until;
         if !self.clients.contains_key(&scope.client_id) && scope.is_retry && suspect {
-            return Outcome::Expired;
+            return EntryResult::Expired;
         }
         let (began, doubtful_until) = if suspect { (scope.sequence, self.suspect_until) } else { (0, 0) };
         let client = self.clients.entry(scope.client_id);
@@ -219,23 +229,23 @@ impl Model {
         client.acknowledged = client.acknowledged.max(scope.acknowledged_below);
         client.answers = client.answers.split_off(&client.acknowledged);
         if scope.sequence < client.acknowledged {
-            return Outcome::Expired;
+            return EntryResult::Expired;
         }
         match client.answers.get(&scope.sequence) {
-            Some((_, results)) if results.len() + 48 > 400 => return Outcome::Expired,
-            Some((index, results)) => return Outcome::First(*index, results.clone()),
+            Some((_, results)) if results.len() + 48 > 400 => return EntryResult::Expired,
+            Some((index, results)) => return EntryResult::First(*index, results.clone()),
             None => {}
         }
         let is_doubtful = scope.sequence < client.began || now < client.doubtful_until;
         if scope.sequence < client.lost || (scope.is_retry && is_doubtful) {
-            return Outcome::Expired;
+            return EntryResult::Expired;
         }
         client.answers.insert(scope.sequence, (now, results.to_vec()));
         while client.answers.len() > BOUNDS.answers || client.bytes() > BOUNDS.client_bytes {
             client.lose_lowest();
         }
         self.make_room();
-        Outcome::Applied
+        EntryResult::Applied
     }
 
     fn make_room(&mut self) {

@@ -152,16 +152,19 @@ pub struct NodeView<'a>(pub(super) &'a Node);
 
 impl<'a> NodeView<'a> {
     /// The full key; empty for the root.
+    #[inline]
     pub fn key(&self) -> &'a Arc<[u8]> {
         &self.0.key
     }
 
     /// Indexes and times of creation and last change.
+    #[inline]
     pub fn meta(&self) -> Meta {
         self.0.meta
     }
 
     /// None for a directory.
+    #[inline]
     pub fn value(&self) -> Option<&'a Arc<[u8]>> {
         match &self.0.body {
             Body::Value(value) => Some(value),
@@ -170,21 +173,25 @@ impl<'a> NodeView<'a> {
     }
 
     /// True for a directory, false for a value.
+    #[inline]
     pub fn is_dir(&self) -> bool {
         self.0.is_dir()
     }
 
     /// True for a lock directory and for an entry in one.
+    #[inline]
     pub fn is_lock(&self) -> bool {
         self.0.lock
     }
 
     /// Owner and TTL; only for temporary nodes and lock entries.
+    #[inline]
     pub fn ttl(&self) -> Option<&'a Ttl> {
         self.0.ttl.as_deref()
     }
 
     /// Number of direct children; 0 for values.
+    #[inline]
     pub fn child_count(&self) -> u32 {
         u32::try_from(self.0.child_count()).unwrap_or(u32::MAX)
     }

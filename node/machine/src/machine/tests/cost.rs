@@ -18,8 +18,8 @@ fn txn_codes(results: &[u8]) -> Vec<Code> {
     std::iter::from_fn(|| reader.next(Kind::Txn).ok().and_then(code)).collect()
 }
 
-fn apply_earlier(machine: &mut Machine, index: u64, ops: &[u8]) -> Outcome {
-    let (at, mut outcome) = (ApplyContext { format: 0, ..at(index) }, Outcome::default());
+fn apply_earlier(machine: &mut Machine, index: u64, ops: &[u8]) -> EntryResult {
+    let (at, mut outcome) = (ApplyContext { format: 0, ..at(index) }, EntryResult::default());
     machine.apply(at, &Bytes::copy_from_slice(ops), &mut outcome).unwrap();
     outcome
 }
@@ -73,7 +73,7 @@ fn repeats_share_the_remembered_answer() {
     apply(&mut machine, 1, &frame(None, &[Op::new(Kind::Put, b"k", &vec![1; 200_000])]));
     let read = [frame(Some(scope(1, 1)), &[]), txn(&[Op::new(Kind::Get, b"k", b"")])].concat();
     let first = apply(&mut machine, 2, &read).results;
-    let Outcome { results, repeats, .. } = apply(&mut machine, 3, &read.repeat(1000));
+    let EntryResult { results, repeats, .. } = apply(&mut machine, 3, &read.repeat(1000));
     assert_eq!((results.len(), repeats.len(), &*repeats[0].results), (0, 1000, &first[..]));
     assert!(repeats.iter().all(|repeat| Arc::ptr_eq(&repeat.results, &repeats[0].results)));
 }

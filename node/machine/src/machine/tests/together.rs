@@ -53,7 +53,7 @@ fn once_whatever_happens(course: Vec<(Step, Then)>) -> Result<(), TestCaseError>
     let mut index = 0;
     for (step, then) in course {
         index += 1;
-        let mut outcome = Outcome::default();
+        let mut outcome = EntryResult::default();
         let op = step.pack(&machine.tree);
         let scope = step.client.map(|client_id| Scope { client_id, ..scope(index, 1) });
         let entry = [&frame(scope, &[])[..], &op].concat();
@@ -64,7 +64,7 @@ fn once_whatever_happens(course: Vec<(Step, Then)>) -> Result<(), TestCaseError>
         match then {
             Then::Again(which) if !sent.is_empty() => {
                 index += 1;
-                let (first, mut outcome) = (which.get(&sent), Outcome::default());
+                let (first, mut outcome) = (which.get(&sent), EntryResult::default());
                 machine.apply(step.context(index), &first.entry(true), &mut outcome).unwrap();
                 let again = outcome.repeats.first().map(|repeat| (repeat.index, repeat.results.to_vec()));
                 prop_assert_eq!(again.as_ref(), Some(&first.answer));

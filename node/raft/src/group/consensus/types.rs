@@ -6,7 +6,7 @@ use crate::group::consensus::runtime::Runtime;
 use bytes::Bytes;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
-use dtkv_node_machine::machine::Outcome;
+use dtkv_node_machine::machine::EntryResult;
 use openraft::EmptyNode;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
@@ -62,7 +62,7 @@ pub struct Applied {
     /// Index at which the entry was applied.
     pub index: u64,
     /// Its results.
-    pub outcome: Outcome,
+    pub outcome: EntryResult,
 }
 
 impl fmt::Display for Applied {

@@ -23,7 +23,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
-use dtkv_node_machine::machine::Outcome;
+use dtkv_node_machine::machine::EntryResult;
 use futures::FutureExt;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
@@ -343,7 +343,7 @@ impl Drop for Completion {
 }
 
 fn answer_frames(frames: Vec<Waiting>, Applied { index, outcome }: Applied) {
-    let Outcome { results, repeats, is_cut } = outcome;
+    let EntryResult { results, repeats, is_cut } = outcome;
     let (all, mut repeats) = (Bytes::from(results), repeats.into_iter().peekable());
     let (mut reader, mut offset, is_alone) = (packed::results(&all), 0, frames.len() == 1);
     for frame in frames {
@@ -492,7 +492,7 @@ mod tests {
         let frames = vec![frame(0, None, 1), frame(1, Some(4), 2), frame(2, Some(5), 1)];
         let applied = |results: &[u8], repeat| Applied {
             index: 9,
-            outcome: Outcome { results: results.to_vec(), repeats: vec![repeat], is_cut: false },
+            outcome: EntryResult { results: results.to_vec(), repeats: vec![repeat], is_cut: false },
         };
         // These results belong to other operations that had the same sequence, and do not disturb the next frame.
         let repeat = Repeat { offset: frames[0].ops.len(), index: 7, results: Arc::from([0, 2, 0]) };

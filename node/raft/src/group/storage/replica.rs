@@ -31,7 +31,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::tally::Tally;
 use dtkv_node_engine::{Engine, Mark};
-use dtkv_node_machine::machine::{Machine, Outcome};
+use dtkv_node_machine::machine::{EntryResult, Machine};
 use dtkv_node_machine::tree::{ApplyContext, Due, EventKind, Spares};
 use dtkv_node_machine::watch::{Hub, WatchOptions};
 use openraft::EntryPayload;
@@ -339,7 +339,7 @@ impl Replica {
     /// Applies one committed entry. A damaged replica only notes it, and has no result.
     pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
         let _timer = self.metrics.apply_seconds.start_timer();
-        let (mut outcome, index) = (Outcome::default(), entry.log_id.index());
+        let (mut outcome, index) = (EntryResult::default(), entry.log_id.index());
         let mut state = self.state.write();
         let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
         let deadline = state.machine.tree.next_deadline();
@@ -474,7 +474,7 @@ fn apply_commands(
     machine: &mut Machine,
     index: u64,
     commands: &Commands,
-    outcome: &mut Outcome,
+    outcome: &mut EntryResult,
 ) {
     let Commands { time_ms, clock_ms, format, compares, .. } = *commands;
     // Admission rejects malformed operations. If the log contains some all the same, every replica stops at the same

@@ -14,7 +14,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_engine::WriteOp;
-use dtkv_node_machine::machine::{Machine, Outcome};
+use dtkv_node_machine::machine::{EntryResult, Machine};
 use openraft::EntryPayload;
 use std::io;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ impl Replica {
                 at = entry.log_id.index();
                 let mut bytes = 0;
                 if let EntryPayload::Normal(commands) = &entry.payload {
-                    apply_commands(self.id, machine, at, commands, &mut Outcome::default());
+                    apply_commands(self.id, machine, at, commands, &mut EntryResult::default());
                     drop((machine.tree.take_events(), machine.tree.take_event_gap()));
                     bytes = commands.ops.len();
                 }
