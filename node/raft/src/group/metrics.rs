@@ -1,4 +1,4 @@
-//! Metrics that all replicas of a node share. `service::group_gauges` has those of single groups.
+//! Metrics that all replicas of a node share. The API collects those of single groups.
 
 use prometheus::{Histogram, HistogramOpts, IntCounter, Registry};
 
