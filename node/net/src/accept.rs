@@ -158,7 +158,9 @@ impl Drop for ConnectionPermit {
 mod tests {
     use super::entrance::PREFACE;
     use super::*;
+    use dtkv_checker::wait::eventually;
     use futures::StreamExt;
+    use std::future::ready;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     /// A port, what it counts, and the connections that it let through.
@@ -218,9 +220,7 @@ mod tests {
         let mut stranger = TcpStream::connect(address).await.expect("connected");
         stranger.write_all(b"*1\r\n$4\r\nPING\r\n").await.expect("sent");
         closed(stranger).await;
-        while metrics.refused.get() < 2 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        eventually("two refusals", || ready(metrics.refused.get() >= 2)).await;
         assert_eq!(metrics.open.get(), 0);
     }
 
@@ -228,9 +228,7 @@ mod tests {
     async fn handshakes_and_connections_are_bounded() {
         let (address, metrics, mut passed) = port(2, 1, LONG).await;
         let mut slow = TcpStream::connect(address).await.expect("connected");
-        while metrics.open.get() < 1 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        eventually("an open connection", || ready(metrics.open.get() >= 1)).await;
         closed(TcpStream::connect(address).await.expect("connected")).await;
         assert_eq!(metrics.refused.get(), 1, "one handshake at a time");
         let mut open = Vec::new();

@@ -5,6 +5,7 @@ mod cases;
 
 use super::Node;
 use cases::{Case, LEAVES, Rules, marker, random_key};
+use dtkv_checker::wait::PATIENCE;
 use dtkv_client::admin::ClusterInit;
 use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
 use dtkv_contract::packed::scope::Scope;
@@ -23,10 +24,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 use tonic::transport::Channel;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const ROUNDS: u64 = 40;
 const CALLER: &str = "dtkv_caller_1";
 const ADMIN: &str = "dtkv_admin_1";

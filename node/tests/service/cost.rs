@@ -2,7 +2,8 @@
 
 use crate::harness::{GROUP, Running, failure, frame, pack, put};
 use crate::pipe::exchange;
-use dtkv_client::{Client, TxnOp};
+use dtkv_checker::wait::eventually;
+use dtkv_client::TxnOp;
 use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
@@ -11,7 +12,6 @@ use dtkv_contract::v1::{BatchPutRequest, Code, Failure, Frame, FrameReply, Ident
 use dtkv_node_base::config::ByteSize;
 use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use futures::future::try_join_all;
-use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_writes_of_one_key_keep_their_order_and_have_different_indexes() {
@@ -19,7 +19,7 @@ async fn concurrent_writes_of_one_key_keep_their_order_and_have_different_indexe
     let replies = exchange(&node, (0..300).map(|id| frame(id, &[put(b"hot", b"v")])).collect()).await;
     assert!(replies.values().map(|reply| reply.index).is_sorted_by(|a, b| 0 < *a && a < b), "{replies:?}");
 
-    let group = Client::connect([node.config.client_address()]).await.expect("a client").group(GROUP);
+    let group = node.group().await;
     let written = try_join_all((0..300).map(|_| group.put("hot", "v"))).await.expect("puts");
     let indexes: std::collections::BTreeSet<u64> = written.iter().map(|written| written.index).collect();
     assert_eq!(indexes.len(), 300);
@@ -29,7 +29,7 @@ async fn concurrent_writes_of_one_key_keep_their_order_and_have_different_indexe
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_transactions_may_read_more_than_one_frame_can_return() {
     let node = Running::start().await;
-    let group = Client::connect([node.config.client_address()]).await.expect("a client").group(GROUP);
+    let group = node.group().await;
     group.put("large", vec![1; VALUE_BYTES_MAX]).await.expect("a put");
     let reads = (0..40).map(|_| group.txn().then(TxnOp::get("large")).commit());
     assert!(try_join_all(reads).await.expect("transactions").iter().all(|outcome| outcome.succeeded));
@@ -61,7 +61,7 @@ fn with_parents(key: &str) -> Op<'_> {
 }
 
 fn deep_put(id: u64, key: &str) -> Frame {
-    Frame { timeout_ms: 60_000, ..frame(id, &[with_parents(key)]) }
+    frame(id, &[with_parents(key)])
 }
 
 fn is_overloaded(reply: &FrameReply) -> bool {
@@ -114,13 +114,10 @@ async fn answers_do_not_pile_up_when_their_value_is_written_just_before() {
     let busy = format!("busy{}", ".k".repeat(1500));
     let mut frames = vec![deep_put(0, &busy), frame(1, &[put(b"k", &vec![1; VALUE_BYTES_MAX])])];
     frames.extend((2..FRAMES).map(|id| frame(id, &[Op::new(Kind::Txn, b"", &txn)])));
-    frames.iter_mut().for_each(|frame| frame.timeout_ms = 60_000);
     let mut kv = node.kv().await;
     let mut stream = kv.pipe(tokio_stream::iter(frames)).await.expect("a stream").into_inner();
     // Nothing is read until every frame has its reply.
-    while frames_with_reply(&node).await < FRAMES {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("a reply to every frame", || async { frames_with_reply(&node).await >= FRAMES }).await;
     let in_flight = node.metric("dtkv_service_inflight_bytes").await;
     assert!(in_flight < f64::from(12 << 20), "{in_flight}");
     let mut answered = 0;
@@ -142,12 +139,11 @@ async fn answers_do_not_pile_up_when_their_value_is_written_just_before() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_removes_of_small_directories_do_not_fail_others_in_their_frame() {
     let node = Running::start().await;
-    let mut admin = node.admin().await;
-    while admin.identity(IdentityRequest::default()).await.expect("an identity").get_ref().disk_format_version
-        < FORMAT_RULES_IN_ENTRY
-    {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the newest data format", || async {
+        let identity = node.admin().await.identity(IdentityRequest::default()).await.expect("an identity");
+        identity.get_ref().disk_format_version >= FORMAT_RULES_IN_ENTRY
+    })
+    .await;
     let remove = Op { recursive: true, ..Op::new(Kind::Remove, b"dir", b"") };
     let refused = [Op { expect_index: Some(99), ..remove }; 20];
     let ops = [&[with_parents("dir.k")][..], &refused, &[remove]].concat();

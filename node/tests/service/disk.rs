@@ -2,6 +2,7 @@
 //! works.
 
 use crate::harness::{GROUP, Running, failure};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::config::ByteSize;
@@ -45,12 +46,7 @@ async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
     })
     .await;
     let mut kv = node.kv().await;
-    for _ in 0..400 {
-        if node.get("/readyz").await.0 == 200 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
     assert_refused(kv.put(put("e")).await.expect_err("it grows"));
     assert_refused(kv.compare_and_set(swap("a", Some("longer"))).await.expect_err("it grows"));
     let mkdir = v1::MkdirRequest { group_id: GROUP, key: "dir".into(), ..Default::default() };

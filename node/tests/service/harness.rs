@@ -1,8 +1,9 @@
 //! A node with one group, with its own directory and ports.
 
 use bytes::Bytes;
-use dtkv_client::Client;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_client::admin::ClusterInit;
+use dtkv_client::{Client, Group};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::admin_client::AdminClient;
 use dtkv_contract::v1::kv_client::KvClient;
@@ -12,7 +13,6 @@ use dtkv_node_base::config::{Config, Sources};
 use prost::Message;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -35,6 +35,8 @@ pub fn config(directory: &Path) -> Config {
     let mut sources = Sources::default();
     sources.flag("node.id=1");
     sources.flag("node.handover_timeout_ms=0");
+    // The node is not optimized, and the machine may be busy.
+    sources.flag(&format!("limits.request_timeout_ms={}", PATIENCE.as_millis()));
     sources.flag(&format!("node.data_dir={}", directory.display()));
     let free: Vec<_> = (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
     for (name, listener) in ["listen.peer", "listen.client", "listen.http"].into_iter().zip(free) {
@@ -51,7 +53,7 @@ impl Running {
 
     pub async fn start_with(change: impl FnOnce(&mut Config)) -> Running {
         let running = Running::start_empty(change).await;
-        let client = Client::connect([running.config.client_address()]).await.expect("a client");
+        let client = running.client().await;
         client.admin().cluster_init(ClusterInit::new(GROUP, 1), |_| {}).await.expect("a cluster");
         running
     }
@@ -70,6 +72,15 @@ impl Running {
         let stop = CancellationToken::new();
         let node = tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())));
         Running { directory, config, stop, node }
+    }
+
+    pub async fn client(&self) -> Client {
+        let builder = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
+        builder.connect([self.config.client_address()]).await.expect("a client")
+    }
+
+    pub async fn group(&self) -> Group {
+        self.client().await.group(GROUP)
     }
 
     pub async fn channel(&self) -> Channel {
@@ -99,19 +110,17 @@ impl Running {
 
     /// Waits until a metric has this value.
     pub async fn metric_becomes(&self, name: &str, expected: f64) {
-        for _ in 0..100 {
-            if self.metric(name).await == expected {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        panic!("{name} is {}, not {expected}", self.metric(name).await);
+        let check = || async {
+            let found = self.metric(name).await;
+            if found == expected { Ok(()) } else { Err(found) }
+        };
+        eventually(&format!("{name} = {expected}"), check).await;
     }
 
     /// Stops the node like SIGTERM. Its directory stays.
     pub async fn stop(self) -> TempDir {
         self.stop.cancel();
-        let ended = tokio::time::timeout(Duration::from_secs(10), self.node).await;
+        let ended = tokio::time::timeout(PATIENCE, self.node).await;
         ended.expect("it stops in time").expect("no panic").expect("no failure");
         self.directory
     }

@@ -3,11 +3,11 @@
 use crate::harness::{GROUP, Running, failure, frame, put};
 use crate::pipe::exchange;
 use bytes::Bytes;
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::kv_client::KvClient;
 use dtkv_contract::v1::{self, Code};
-use std::time::Duration;
 use tonic::transport::Channel;
 
 const ME: [u8; 16] = [1; 16];
@@ -41,16 +41,6 @@ fn try_lock(client: [u8; 16], hold_ms: u64, wait_ms: u64) -> v1::TryLockRequest 
 async fn get(kv: &mut KvClient<Channel>, key: &'static str) -> Option<v1::Node> {
     let request = v1::GetRequest { group_id: GROUP, key: bytes(key), consistency: 0 };
     kv.get(request).await.expect("an answer").into_inner().node
-}
-
-async fn is_gone(kv: &mut KvClient<Channel>, key: &'static str) {
-    for _ in 0..500 {
-        if get(kv, key).await.is_none() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("{key} is still there");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,7 +85,7 @@ async fn temporary_nodes_are_made_seen_renewed_and_expire() {
     let alive = v1::KeepAliveRequest { group_id: GROUP, session: session(ME) };
     assert_eq!(kv.keep_alive(alive).await.expect("an answer").into_inner().count, 2);
     assert_eq!(kv.update_ttl(renew).await.expect("an answer").into_inner().code(), Code::Success);
-    is_gone(&mut kv, "t").await;
+    eventually("the expiry", || async { get(&mut kv.clone(), "t").await.is_none() }).await;
     node.metric_becomes("dtkv_group_expired_nodes_total", 1.0).await;
     assert_eq!(node.metric("dtkv_group_expiry_lag_seconds_count").await, 1.0);
 

@@ -2,25 +2,22 @@
 
 use crate::harness::{GROUP, Running, failure};
 use bytes::Bytes;
-use dtkv_client::{Client, Group};
+use dtkv_checker::wait::PATIENCE;
+use dtkv_client::Group;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{
     self, Code, EventKind, WatchCursor, WatchEventsRequest, WatchStateRequest, WatchedKey,
 };
-use std::time::Duration;
 use tonic::Streaming;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn start(history_bytes: usize) -> (Running, Group) {
     let node = Running::start_with(|config| {
         config.watch.progress_interval_ms = 100;
         config.watch.history_group_bytes_max.0 = history_bytes;
-        config.limits.request_timeout_ms = PATIENCE.as_millis() as u64;
     })
     .await;
-    let client = Client::connect([node.config.client_address()]).await.expect("a client");
-    (node, client.group(GROUP).with_timeout(PATIENCE))
+    let group = node.group().await;
+    (node, group)
 }
 
 fn events_of(keys: &[&'static str], cursor: Option<WatchCursor>) -> WatchEventsRequest {

@@ -91,7 +91,7 @@ async fn administration_is_delegated_and_its_failures_typed() {
     let identity = admin.identity(v1::IdentityRequest {}).await.expect("an answer").into_inner();
     assert_eq!((identity.node_id, identity.groups, identity.leaders), (1, 1, 1));
     let limits = admin.limits(v1::LimitsRequest {}).await.expect("an answer").into_inner();
-    assert_eq!((limits.key_bytes_max, limits.frame_ops_max, limits.request_timeout_ms), (8_192, 256, 5_000));
+    assert_eq!((limits.key_bytes_max, limits.frame_ops_max, limits.request_timeout_ms), (8_192, 256, 60_000));
     let groups = admin.list_groups(v1::ListGroupsRequest {}).await.expect("an answer").into_inner().groups;
     assert_eq!(groups.iter().map(|group| group.group_id).collect::<Vec<_>>(), [GROUP]);
     let request = v1::GroupStatusRequest { group_id: GROUP, confirm: true };

@@ -181,7 +181,7 @@ async fn a_value_over_the_limit_is_answered_with_its_code() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_that_is_too_large_is_refused_and_asked_for_in_parts_by_the_client() {
     let node = Running::start().await;
-    let client = dtkv_client::Client::connect([node.config.client_address()]).await.expect("a client");
+    let client = node.client().await;
     let group = client.group(GROUP);
     let value = vec![b'v'; dtkv_contract::limits::VALUE_BYTES_MAX];
     let keys: Vec<String> = (0..20).map(|i| format!("k{i}")).collect();

@@ -1,16 +1,14 @@
 //! Watches of a real node, over real sockets.
 
 use crate::harness::{GROUP, Running};
-use dtkv_client::{Change, Client, EventKind, EventWatch, Group, Presence};
+use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_client::{Change, EventKind, EventWatch, Presence};
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, WatchCreate, WatchMode, WatchRequest, WatchResponse};
-use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A watch stream without the client library.
 struct Stream {
@@ -53,10 +51,6 @@ impl Stream {
     }
 }
 
-async fn client_group(node: &Running) -> Group {
-    Client::connect([node.config.client_address()]).await.expect("a client").group(GROUP)
-}
-
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, what).await.expect("in time")
 }
@@ -79,7 +73,7 @@ async fn events(watch: &mut EventWatch, count: usize) -> Vec<(String, EventKind,
 #[tokio::test(flavor = "multi_thread")]
 async fn the_client_library_is_told_states_and_events() {
     let node = Running::start().await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     let mut state = group.watch("a.b");
     assert_eq!(in_time(state.next()).await.expect("a state").presence, Presence::NotExists);
     let mut all = group.watch_events("").start();
@@ -112,7 +106,7 @@ async fn the_client_library_is_told_states_and_events() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_watch_gets_everything_and_hinders_no_other() {
     let node = Running::start().await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     let mut slow = group.watch_events("").start();
     let mut quick = group.watch_events("k").start();
     in_time(slow.begun()).await.expect("it begins");
@@ -138,7 +132,7 @@ async fn a_slow_watch_gets_everything_and_hinders_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn history_that_is_gone_is_made_up_for_by_what_is_there() {
     let node = Running::start_with(|config| config.watch.history_group_bytes_max.0 = 2000).await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     group.mkdir("d").await.expect("made");
     for n in 0..50 {
         group.put(format!("d.k{}", n % 3), n.to_string()).await.expect("written");
@@ -158,7 +152,7 @@ async fn history_that_is_gone_is_made_up_for_by_what_is_there() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_window_holds_on_the_wire() {
     let node = Running::start_with(|config| config.watch.window_bytes.0 = 64 << 10).await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     let mut stream = Stream::open(&node).await;
     let opened = stream.find(|response| response.opened.is_some()).await.opened.expect("an opening");
     assert_eq!((opened.window_bytes, opened.watches_max), (64 << 10, 10_000));
@@ -230,7 +224,7 @@ async fn bad_watches_are_refused_one_by_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_is_ahead_of_its_group_is_told_where_the_group_is() {
     let node = Running::start().await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     let last = group.put("k", "v").await.expect("written").index;
     let mut stream = Stream::open(&node).await;
     stream.create(1, "k", WatchMode::WatchState, Some(last + 1000));
@@ -256,7 +250,7 @@ async fn a_watch_that_is_ahead_of_its_group_is_told_where_the_group_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_says_how_far_it_is_and_when_the_node_stops() {
     let node = Running::start_with(|config| config.watch.progress_interval_ms = 100).await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     let mut stream = Stream::open(&node).await;
     stream.create(1, "none", WatchMode::WatchEvents, None);
     let written = group.put("k", "v").await.expect("written");
@@ -276,7 +270,7 @@ async fn a_stream_says_how_far_it_is_and_when_the_node_stops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_go_on_after_the_node_was_restarted() {
     let node = Running::start().await;
-    let group = client_group(&node).await;
+    let group = node.group().await;
     let mut events = group.watch_events("").start();
     in_time(events.begun()).await.expect("it begins");
     let mut state = group.watch("k");
@@ -284,14 +278,7 @@ async fn watches_go_on_after_the_node_was_restarted() {
     let config = node.config.clone();
     let directory = node.stop().await;
     let node = Running::again(directory, config).await;
-    let written = in_time(async {
-        loop {
-            if let Ok(written) = group.put("k", "v").await {
-                return written;
-            }
-        }
-    })
-    .await;
+    let written = eventually("a write", || group.put("k", "v")).await;
     assert_eq!(in_time(state.next()).await.expect("a state").index, written.index);
     // The history after the restart may begin after the last index, and then the watch reports it.
     let change = in_time(events.next()).await.expect("a change");
@@ -305,7 +292,7 @@ async fn watches_go_on_after_the_node_was_restarted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_does_not_exist_ends_a_watch() {
     let node = Running::start().await;
-    let client = Client::connect([node.config.client_address()]).await.expect("a client");
+    let client = node.client().await;
     let mut watch = client.group(99).watch("k");
     let error = in_time(watch.next()).await.expect_err("no such group");
     assert_eq!(error.reason(), Reason::GroupNotFound, "{error}");
@@ -328,7 +315,7 @@ async fn an_id_used_twice_is_refused_and_its_watch_continues() {
         refused.extend(response.refused);
     }
     assert!(refused[0].failure.as_ref().is_some_and(|failure| failure.message.contains("id 1 is in use")));
-    client_group(&node).await.put("k", "v").await.expect("written");
+    node.group().await.put("k", "v").await.expect("written");
     in_time(stream.find(|response| !response.deliveries.is_empty())).await;
     node.stop().await;
 }

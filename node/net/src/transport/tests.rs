@@ -6,17 +6,15 @@ mod tls;
 
 use super::dial::dial;
 use super::*;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::snapshot_chunk::Part;
 use futures::FutureExt;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::task::Poll;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-
-/// Generous, because the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, PartialEq)]
 enum Event {
@@ -202,23 +200,19 @@ impl Node {
 
     /// Sends requests until one is answered.
     async fn reach(&self, to: NodeId) {
-        let since = clock::now();
-        while let Err(failure) = self.ask(to).await {
-            assert!(since.elapsed() < PATIENCE, "{failure}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually("an answer", || self.ask(to)).await;
     }
 
-    /// The other lane reconnects as soon as the peer is heard on this one.
+    /// The other lane must reconnect as soon as the peer is heard on this one, so this does not wait long. It counts
+    /// attempts rather than time, because the machine may pause the test.
     async fn open_session(&self, to: NodeId) -> Session {
-        let since = clock::now();
-        loop {
-            match self.transport.session(to, GroupId(1), 0) {
-                Ok(session) => return session,
-                Err(failure) => assert!(since.elapsed() < Duration::from_millis(500), "{failure}"),
+        for _ in 0..100 {
+            if let Ok(session) = self.transport.session(to, GroupId(1), 0) {
+                return session;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+        self.transport.session(to, GroupId(1), 0).unwrap()
     }
 
     async fn ask(&self, to: NodeId) -> Result<pb::Message, Failure> {
@@ -227,13 +221,7 @@ impl Node {
 }
 
 async fn bind(address: &str) -> TcpListener {
-    for _ in 0..200 {
-        if let Ok(listener) = TcpListener::bind(address).await {
-            return listener;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("{address} stays taken");
+    eventually(address, || TcpListener::bind(address)).await
 }
 
 /// Two nodes that know each other.
@@ -372,14 +360,14 @@ async fn the_budget_of_a_peer_bounds_all_its_sessions() {
 
 #[tokio::test]
 async fn a_stopped_peer_fails_everything_at_once_and_is_found_again() {
-    let (mut a, b) = pair().await;
+    let (mut a, mut b) = pair().await;
     a.reach(NodeId(2)).await;
     b.recorder.gate.forget_permits(usize::MAX);
     let mut session = a.transport.session(NodeId(2), GroupId(1), 0).unwrap();
     session.send(append(1, 10)).unwrap();
     let asking = a.transport.call_within(PATIENCE, NodeId(2), pb::Lane::Control, park(1, 1));
     let asking = tokio::spawn(asking);
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    while !matches!(b.next_message().await.body, Some(Body::Park(_))) {}
     let address = b.stop().await;
     assert!(next_reply(&mut session).await.unwrap_err().outcome_unknown);
     assert!(asking.await.unwrap().unwrap_err().outcome_unknown);
@@ -404,14 +392,8 @@ async fn a_new_address_is_followed_and_a_tombstone_cuts() {
     a.knows(&moved);
     a.reach(NodeId(2)).await;
     a.transport.book().tombstone(NodeId(2));
-    let since = clock::now();
-    loop {
-        match a.ask(NodeId(2)).await {
-            Err(failure) if failure.message.contains("removed") => break,
-            _ => assert!(since.elapsed() < PATIENCE),
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let is_removed = |failure: Failure| failure.message.contains("removed");
+    eventually("a refusal", || async { a.ask(NodeId(2)).await.is_err_and(is_removed) }).await;
 }
 
 #[tokio::test]
@@ -428,13 +410,12 @@ async fn refusal(change: impl FnOnce(&mut Identity), prepare: impl FnOnce(&Node)
     let (a, b) = (Node::start(1, |identity, _| change(identity)).await, Node::start(2, |_, _| {}).await);
     a.knows(&b);
     prepare(&b);
-    let since = clock::now();
-    loop {
-        let failure = a.ask(NodeId(2)).await.unwrap_err();
-        if failure.message.contains("127.0.0.1") || since.elapsed() > PATIENCE {
-            return (failure.message, b);
-        }
-    }
+    let message = eventually("a refusal that names the address", || async {
+        let message = a.ask(NodeId(2)).await.unwrap_err().message;
+        if message.contains("127.0.0.1") { Ok(message) } else { Err(message) }
+    })
+    .await;
+    (message, b)
 }
 
 #[tokio::test]
@@ -535,11 +516,8 @@ async fn too_many_incoming_snapshots_are_refused_for_now() {
     a.knows(&b);
     b.recorder.snapshot_gate.forget_permits(usize::MAX);
     let first = tokio::spawn(a.transport.send_snapshot(NodeId(2), header(1), iterate(records(10))));
-    let since = clock::now();
-    while b.transport.0.snapshots_incoming.available_permits() > 0 {
-        assert!(since.elapsed() < PATIENCE);
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually("the first snapshot", || ready(b.transport.0.snapshots_incoming.available_permits() == 0))
+        .await;
     let failure = a.transport.send_snapshot(NodeId(2), header(2), iterate(records(10))).await.unwrap_err();
     assert!(failure.reason == Reason::Overloaded && failure.retry_after_ms.is_some(), "{failure}");
     b.recorder.snapshot_gate.add_permits(1);

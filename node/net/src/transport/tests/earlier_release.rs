@@ -100,10 +100,8 @@ async fn loses_its_streams_and_gets_no_snapshot_once_the_format_is_too_new_for_i
     let serving = earlier_peer_of(&a).await;
     a.transport.set_own_format(dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY);
     let is_refused = |failure: Failure| failure.message.contains("does not know data format 4");
-    let end = clock::now() + PATIENCE;
-    while !a.transport.call(NodeId(2), pb::Lane::Append, vote(7)).await.is_err_and(is_refused) {
-        assert!(clock::now() < end, "the stream stays open");
-    }
+    let call = || a.transport.call(NodeId(2), pb::Lane::Append, vote(7));
+    eventually("a refusal", || async { call().await.is_err_and(is_refused) }).await;
     let failure = a.transport.send_snapshot(NodeId(2), header(1), iterate(Vec::new())).await.unwrap_err();
     assert!(failure.message.contains("not connected"), "{failure}");
     serving.abort();
