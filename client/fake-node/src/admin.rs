@@ -1,60 +1,70 @@
-//! The `Admin` service of the fake node. It only records changes.
+//! The `Admin` service. It creates and destroys groups and transfers leadership; other changes are only recorded.
 
-use super::{CLUSTER_ID, State, Tree, status};
-use dtkv_client::limits;
-use dtkv_client::v1::admin_server::Admin;
-use dtkv_client::v1::*;
-use std::sync::Arc;
+use crate::node::{Node, Service};
+use crate::{Rpc, failure, status};
+use dtkv_contract::limits;
+use dtkv_contract::v1::admin_server::Admin;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::*;
 use std::sync::atomic::Ordering;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-pub struct Service(pub Arc<State>);
+impl Node {
+    fn note(&self, call: String) {
+        self.calls.lock().push(call);
+    }
 
-type Answer<T> = Result<Response<T>, Status>;
+    fn group_status(&self, group_id: u32, voters: Vec<u64>, leader: Option<u64>) -> GroupStatus {
+        let (index, tree_nodes) = self.world.with_tree(group_id, |tree| (tree.index, tree.node_count()));
+        GroupStatus {
+            group_id,
+            node_id: self.id,
+            role: if leader == Some(self.id) { Role::Leader } else { Role::Follower }.into(),
+            term: self.world.term(),
+            leader_id: leader.unwrap_or(0),
+            voters,
+            config_index: 1,
+            commit_index: index,
+            applied_index: index,
+            tree_nodes,
+            config_committed: true,
+            ready: leader.is_some(),
+            integrity: self.settings.lock().integrity.into(),
+            ..GroupStatus::default()
+        }
+    }
 
-fn group_status(state: &State, group_id: u32, tree: &Tree) -> GroupStatus {
-    let others = state.others.lock();
-    let others = others.iter().filter(|node| !node.tombstone).filter_map(|node| node.address.as_ref());
-    let mut voters: Vec<u64> = others.map(|address| address.node_id).chain([state.id]).collect();
-    voters.sort_unstable();
-    GroupStatus {
-        group_id,
-        node_id: state.id,
-        role: if state.id == 1 { Role::Leader } else { Role::Follower }.into(),
-        term: 2,
-        leader_id: 1,
-        voters,
-        config_index: 1,
-        commit_index: tree.index,
-        applied_index: tree.index,
-        tree_nodes: tree.node_count(),
-        confirmed: true,
-        config_committed: true,
-        ready: true,
-        integrity: (*state.integrity.lock()).into(),
-        ..GroupStatus::default()
+    /// The replicas on this node.
+    fn groups(&self) -> Vec<GroupStatus> {
+        let members = self.world.members.lock().clone();
+        let describe = |(group, voters)| {
+            let leader = self.world.leaders.lock().get(&group).copied();
+            let named = self.world.rumours.lock().get(&group).copied().or(leader);
+            self.group_status(group, voters, named)
+        };
+        members.into_iter().filter(|(_, voters)| voters.contains(&self.id)).map(describe).collect()
     }
 }
 
 #[tonic::async_trait]
 impl Admin for Service {
-    async fn identity(&self, _: Request<IdentityRequest>) -> Answer<IdentityResponse> {
-        let groups = self.0.trees.lock().len() as u32;
+    async fn identity(&self, _: Request<IdentityRequest>) -> Rpc<IdentityResponse> {
+        let (groups, settings) = (self.0.groups(), self.0.settings.lock());
         Ok(Response::new(IdentityResponse {
-            cluster_id: CLUSTER_ID.into(),
+            cluster_id: self.0.cluster_id(),
             node_id: self.0.id,
             version: "0.1.0".into(),
             durability: "fsync".into(),
-            address: Some(self.0.own_address()),
+            address: self.0.world.address(self.0.id),
             uptime_ms: 61_000,
-            groups,
-            leaders: groups,
-            states_set_aside: self.0.set_aside.lock().len() as u32,
-            ..self.0.identity.lock().clone()
+            groups: groups.len() as u32,
+            leaders: groups.iter().filter(|group| group.role() == Role::Leader).count() as u32,
+            states_set_aside: settings.set_aside.len() as u32,
+            ..settings.identity.clone()
         }))
     }
 
-    async fn limits(&self, _: Request<LimitsRequest>) -> Answer<LimitsResponse> {
+    async fn limits(&self, _: Request<LimitsRequest>) -> Rpc<LimitsResponse> {
         Ok(Response::new(LimitsResponse {
             key_bytes_max: limits::KEY_BYTES_MAX as u32,
             value_bytes_max: limits::VALUE_BYTES_MAX as u32,
@@ -63,29 +73,36 @@ impl Admin for Service {
         }))
     }
 
-    async fn list_groups(&self, _: Request<ListGroupsRequest>) -> Answer<ListGroupsResponse> {
-        let groups = self.0.trees.lock().iter().map(|(id, tree)| group_status(&self.0, *id, tree)).collect();
-        Ok(Response::new(ListGroupsResponse { groups }))
+    async fn list_groups(&self, _: Request<ListGroupsRequest>) -> Rpc<ListGroupsResponse> {
+        self.0.listen().await;
+        self.0.questions.fetch_add(1, Ordering::SeqCst);
+        Ok(Response::new(ListGroupsResponse { groups: self.0.groups() }))
     }
 
-    async fn group_status(&self, request: Request<GroupStatusRequest>) -> Answer<GroupStatus> {
-        let id = request.into_inner().group_id;
-        let found = self.0.with_tree(id, |tree| group_status(&self.0, id, tree));
-        found.map(Response::new).map_err(|failure| status(&failure))
+    async fn group_status(&self, request: Request<GroupStatusRequest>) -> Rpc<GroupStatus> {
+        let GroupStatusRequest { group_id, confirm } = request.into_inner();
+        let voters = self.0.members(group_id).map_err(status)?;
+        if confirm {
+            self.0.leads(group_id).map_err(status)?;
+        }
+        let leader = self.0.world.leaders.lock().get(&group_id).copied();
+        Ok(Response::new(GroupStatus { confirmed: confirm, ..self.0.group_status(group_id, voters, leader) }))
     }
 
-    async fn list_nodes(&self, _: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
-        let own = NodeStatus {
-            address: Some(self.0.own_address()),
+    async fn list_nodes(&self, _: Request<ListNodesRequest>) -> Rpc<ListNodesResponse> {
+        let world = &self.0.world;
+        let ids: Vec<u64> = world.addresses.lock().keys().copied().collect();
+        let describe = |id: u64| NodeStatus {
+            address: world.address(id),
+            self_: id == self.0.id,
             connected: true,
-            self_: true,
+            tombstone: world.tombstones.lock().contains(&id),
             ..Default::default()
         };
-        let nodes = self.0.others.lock().iter().cloned().chain([own]).collect();
-        Ok(Response::new(ListNodesResponse { nodes }))
+        Ok(Response::new(ListNodesResponse { nodes: ids.into_iter().map(describe).collect() }))
     }
 
-    async fn add_nodes(&self, request: Request<AddNodesRequest>) -> Answer<AddNodesResponse> {
+    async fn add_nodes(&self, request: Request<AddNodesRequest>) -> Rpc<AddNodesResponse> {
         self.0.note(format!("add_nodes {}", request.into_inner().nodes.len()));
         Ok(Response::new(AddNodesResponse {}))
     }
@@ -93,44 +110,47 @@ impl Admin for Service {
     async fn list_external_addresses(
         &self,
         _: Request<ListExternalAddressesRequest>,
-    ) -> Answer<ListExternalAddressesResponse> {
-        let addresses = self.0.external.lock().clone();
+    ) -> Rpc<ListExternalAddressesResponse> {
+        let addresses = self.0.settings.lock().external.clone();
         Ok(Response::new(ListExternalAddressesResponse { addresses }))
     }
 
     async fn set_external_addresses(
         &self,
         request: Request<SetExternalAddressesRequest>,
-    ) -> Answer<SetExternalAddressesResponse> {
+    ) -> Rpc<SetExternalAddressesResponse> {
         let wanted = request.into_inner().addresses;
-        let before = std::mem::replace(&mut *self.0.external.lock(), wanted.clone());
+        let before = std::mem::replace(&mut self.0.settings.lock().external, wanted.clone());
         Ok(Response::new(SetExternalAddressesResponse { changed: before != wanted }))
     }
 
-    async fn join_cluster(&self, request: Request<JoinClusterRequest>) -> Answer<JoinClusterResponse> {
-        self.0.note(format!("join_cluster {}", request.into_inner().cluster_id));
+    async fn join_cluster(&self, request: Request<JoinClusterRequest>) -> Rpc<JoinClusterResponse> {
+        self.0.world.cluster_ids.lock().insert(self.0.id, request.into_inner().cluster_id);
         Ok(Response::new(JoinClusterResponse {}))
     }
 
-    async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Answer<BootstrapResponse> {
+    async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Rpc<BootstrapResponse> {
         let request = request.into_inner();
         self.0.note(format!("bootstrap {} on {:?}", request.group_id, request.members));
-        let created = !self.0.trees.lock().contains_key(&request.group_id);
-        self.0.trees.lock().entry(request.group_id).or_default();
+        let world = &self.0.world;
+        if *world.members.lock().entry(request.group_id).or_insert(request.members.clone()) != request.members
+        {
+            return Err(status(failure(Reason::Precondition)));
+        }
+        let created = world.bootstrapped.lock().insert((request.group_id, self.0.id));
+        let leader = Some(request.preferred_leader).filter(|id| *id != 0).unwrap_or(self.0.id);
+        world.leaders.lock().entry(request.group_id).or_insert(leader);
         Ok(Response::new(BootstrapResponse { created }))
     }
 
-    async fn add_learner(&self, request: Request<AddLearnerRequest>) -> Answer<MembershipResponse> {
+    async fn add_learner(&self, request: Request<AddLearnerRequest>) -> Rpc<MembershipResponse> {
         let request = request.into_inner();
         let node_id = request.node.unwrap_or_default().node_id;
         self.0.note(format!("add_learner {} n{node_id} wait {}", request.group_id, request.wait));
         Ok(Response::new(MembershipResponse { config_index: 2 }))
     }
 
-    async fn change_membership(
-        &self,
-        request: Request<ChangeMembershipRequest>,
-    ) -> Answer<MembershipResponse> {
+    async fn change_membership(&self, request: Request<ChangeMembershipRequest>) -> Rpc<MembershipResponse> {
         let ChangeMembershipRequest { group_id, expected_config_index, voters, learners, .. } =
             request.into_inner();
         self.0.note(format!(
@@ -139,92 +159,90 @@ impl Admin for Service {
         Ok(Response::new(MembershipResponse { config_index: 3 }))
     }
 
-    async fn transfer_leader(
-        &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Answer<TransferLeaderResponse> {
-        let request = request.into_inner();
-        self.0.note(format!("transfer_leader {} to {}", request.group_id, request.to));
-        Ok(Response::new(TransferLeaderResponse { leader_id: 1, term: 3 }))
+    async fn transfer_leader(&self, request: Request<TransferLeaderRequest>) -> Rpc<TransferLeaderResponse> {
+        let TransferLeaderRequest { group_id, to, .. } = request.into_inner();
+        self.0.leads(group_id).map_err(status)?;
+        self.0.note(format!("transfer_leader {group_id} to {to}"));
+        let leader_id = if to == 0 { self.0.id } else { to };
+        self.0.world.lead(group_id, leader_id);
+        Ok(Response::new(TransferLeaderResponse { leader_id, term: self.0.world.term() }))
     }
 
     async fn set_leader_eviction(
         &self,
         request: Request<SetLeaderEvictionRequest>,
-    ) -> Answer<SetLeaderEvictionResponse> {
+    ) -> Rpc<SetLeaderEvictionResponse> {
         self.0.note(format!("set_leader_eviction {}", request.into_inner().ttl_ms));
         Ok(Response::new(SetLeaderEvictionResponse { leaders: 2 }))
     }
 
-    async fn set_draining(&self, request: Request<SetDrainingRequest>) -> Answer<SetDrainingResponse> {
+    async fn set_draining(&self, request: Request<SetDrainingRequest>) -> Rpc<SetDrainingResponse> {
         self.0.note(format!("set_draining {}", request.into_inner().draining));
         Ok(Response::new(SetDrainingResponse { replicas: 2 }))
     }
 
-    async fn destroy_replica(
-        &self,
-        request: Request<DestroyReplicaRequest>,
-    ) -> Answer<DestroyReplicaResponse> {
+    async fn destroy_replica(&self, request: Request<DestroyReplicaRequest>) -> Rpc<DestroyReplicaResponse> {
         let request = request.into_inner();
         self.0.note(format!("destroy_replica {} at {}", request.group_id, request.removed_at_config_index));
         Ok(Response::new(DestroyReplicaResponse { destroyed: true }))
     }
 
-    async fn destroy_group(&self, request: Request<DestroyGroupRequest>) -> Answer<DestroyGroupResponse> {
-        let destroyed = self.0.trees.lock().remove(&request.into_inner().group_id).is_some();
+    async fn destroy_group(&self, request: Request<DestroyGroupRequest>) -> Rpc<DestroyGroupResponse> {
+        let group = request.into_inner().group_id;
+        let destroyed = self.0.world.bootstrapped.lock().remove(&(group, self.0.id));
+        self.0.world.members.lock().remove(&group);
         Ok(Response::new(DestroyGroupResponse { destroyed }))
     }
 
-    async fn tombstone(&self, request: Request<TombstoneRequest>) -> Answer<TombstoneResponse> {
+    async fn tombstone(&self, request: Request<TombstoneRequest>) -> Rpc<TombstoneResponse> {
         self.0.note(format!("tombstone {}", request.into_inner().node_id));
         Ok(Response::new(TombstoneResponse {}))
     }
 
-    async fn repair_replica(&self, request: Request<RepairReplicaRequest>) -> Answer<RepairReplicaResponse> {
+    async fn repair_replica(&self, request: Request<RepairReplicaRequest>) -> Rpc<RepairReplicaResponse> {
         let RepairReplicaRequest { group_id, source_node_id } = request.into_inner();
         self.0.note(format!("repair_replica {group_id} from n{source_node_id}"));
-        let mut integrity = self.0.integrity.lock();
+        let integrity = &mut self.0.settings.lock().integrity;
         if *integrity == Integrity::Disputed {
             *integrity = Integrity::Sound;
         }
         Ok(Response::new(RepairReplicaResponse {}))
     }
 
-    async fn list_set_aside(&self, _: Request<ListSetAsideRequest>) -> Answer<ListSetAsideResponse> {
+    async fn list_set_aside(&self, _: Request<ListSetAsideRequest>) -> Rpc<ListSetAsideResponse> {
         let state = |name: &String| SetAside {
             name: name.clone(),
             reason: "it differs".into(),
             ..SetAside::default()
         };
         Ok(Response::new(ListSetAsideResponse {
-            states: self.0.set_aside.lock().keys().map(state).collect(),
+            states: self.0.settings.lock().set_aside.keys().map(state).collect(),
         }))
     }
 
     /// Three bytes at a time.
-    async fn read_set_aside(&self, request: Request<ReadSetAsideRequest>) -> Answer<ReadSetAsideResponse> {
+    async fn read_set_aside(&self, request: Request<ReadSetAsideRequest>) -> Rpc<ReadSetAsideResponse> {
         let ReadSetAsideRequest { name, offset } = request.into_inner();
-        let data = self.0.set_aside.lock()[&name].bytes().skip(offset as usize).take(3).collect();
+        let data = self.0.settings.lock().set_aside[&name].bytes().skip(offset as usize).take(3).collect();
         Ok(Response::new(ReadSetAsideResponse { data }))
     }
 
-    async fn remove_set_aside(
-        &self,
-        request: Request<RemoveSetAsideRequest>,
-    ) -> Answer<RemoveSetAsideResponse> {
-        let removed = self.0.set_aside.lock().remove(&request.into_inner().name).is_some();
+    async fn remove_set_aside(&self, request: Request<RemoveSetAsideRequest>) -> Rpc<RemoveSetAsideResponse> {
+        let removed = self.0.settings.lock().set_aside.remove(&request.into_inner().name).is_some();
         Ok(Response::new(RemoveSetAsideResponse { removed }))
     }
 
-    async fn tree_digest(&self, request: Request<TreeDigestRequest>) -> Answer<TreeDigestResponse> {
-        let fewer = |times: usize| times.checked_sub(1);
-        let is_alone = self.0.lone_digests.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer).is_ok();
-        let digest = |tree: &mut Tree| TreeDigestResponse {
-            applied_index: tree.index + u64::from(is_alone),
+    async fn tree_digest(&self, request: Request<TreeDigestRequest>) -> Rpc<TreeDigestResponse> {
+        let group = request.into_inner().group_id;
+        self.0.members(group).map_err(status)?;
+        let (index, nodes) = self.0.world.with_tree(group, |tree| (tree.index, tree.node_count()));
+        let lone = &mut self.0.settings.lock().lone_digests;
+        let applied_index = index + u64::from(*lone > 0);
+        *lone = lone.saturating_sub(1);
+        Ok(Response::new(TreeDigestResponse {
+            applied_index,
             digest: "00112233445566778899aabbccddeeff".into(),
-            nodes: tree.node_count(),
-        };
-        let found = self.0.with_tree(request.into_inner().group_id, digest);
-        found.map(Response::new).map_err(|failure| status(&failure))
+            nodes,
+        }))
     }
 }

@@ -1,7 +1,7 @@
-//! Temporary values and locks of the scripted nodes. They expire in real time.
+//! Temporary values and locks. They expire in real time.
 
-use dtkv_client::packed::{Kind, Op, PackedNode, pack_count_result, pack_refusal, pack_token_result};
-use dtkv_client::v1::{Code, Node};
+use dtkv_contract::packed::{Kind, Op, PackedNode, pack_count_result, pack_refusal, pack_token_result};
+use dtkv_contract::v1::{Code, Node};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ struct Temp {
 }
 
 #[derive(Clone)]
-struct Place {
+struct Contender {
     client: ClientId,
     hold: Duration,
     /// 0 while it waits.
@@ -27,7 +27,7 @@ struct Place {
 #[derive(Default)]
 pub struct Owners {
     temps: BTreeMap<(u32, Vec<u8>), Temp>,
-    locks: BTreeMap<(u32, Vec<u8>), VecDeque<Place>>,
+    locks: BTreeMap<(u32, Vec<u8>), VecDeque<Contender>>,
     last_token: u64,
     /// Group, key and value of entries that were granted their lock while they waited.
     granted: Vec<(u32, Vec<u8>, Vec<u8>)>,
@@ -38,8 +38,8 @@ fn hex(client: &ClientId) -> String {
 }
 
 /// The value of an entry: hold, ticket, token.
-fn value(place: &Place, ticket: usize) -> Vec<u8> {
-    let numbers = [place.hold.as_millis() as u64, ticket as u64, place.token];
+fn value(contender: &Contender, ticket: usize) -> Vec<u8> {
+    let numbers = [contender.hold.as_millis() as u64, ticket as u64, contender.token];
     numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 
@@ -113,7 +113,10 @@ impl Owners {
     /// The token of the holder; 0 if the lock is free.
     pub fn token(&mut self, group: u32, lock: &[u8]) -> u64 {
         self.expire();
-        self.locks.get(&(group, lock.to_vec())).and_then(VecDeque::front).map_or(0, |place| place.token)
+        self.locks
+            .get(&(group, lock.to_vec()))
+            .and_then(VecDeque::front)
+            .map_or(0, |contender| contender.token)
     }
 
     pub fn owned(&self, group: u32, client: &[u8]) -> Vec<Node> {
@@ -136,7 +139,7 @@ impl Owners {
         }
         let dot = key.1.iter().rposition(|byte| *byte == b'.')?;
         let queue = self.locks.get(&(key.0, key.1[..dot].to_vec()))?;
-        let at = queue.iter().position(|place| hex(&place.client).as_bytes() == &key.1[dot + 1..])?;
+        let at = queue.iter().position(|contender| hex(&contender.client).as_bytes() == &key.1[dot + 1..])?;
         Some((value(&queue[at], at), queue[at].until, queue[at].client))
     }
 
@@ -158,7 +161,7 @@ impl Owners {
             count += 1;
         }
         let holders = self.locks.values_mut().filter_map(VecDeque::front_mut);
-        for held in holders.filter(|place| place.client == client) {
+        for held in holders.filter(|contender| contender.client == client) {
             held.until = Instant::now() + held.hold;
             count += 1;
         }
@@ -181,7 +184,7 @@ impl Owners {
     ) -> (Code, u64) {
         let queue = self.locks.entry(key).or_default();
         let now = Instant::now();
-        match queue.iter().position(|place| place.client == client) {
+        match queue.iter().position(|contender| contender.client == client) {
             Some(0) => {
                 (queue[0].hold, queue[0].until) = (hold, now + hold);
                 (Code::LockBySelf, queue[0].token)
@@ -192,12 +195,12 @@ impl Owners {
             }
             None if queue.is_empty() => {
                 self.last_token = index.max(self.last_token + 1);
-                queue.push_back(Place { client, hold, token: self.last_token, until: now + hold });
+                queue.push_back(Contender { client, hold, token: self.last_token, until: now + hold });
                 (Code::Success, self.last_token)
             }
             None => {
                 if !wait.is_zero() {
-                    queue.push_back(Place { client, hold, token: 0, until: now + wait });
+                    queue.push_back(Contender { client, hold, token: 0, until: now + wait });
                 }
                 (Code::LockByOther, 0)
             }
@@ -207,17 +210,17 @@ impl Owners {
     fn update_lease(&mut self, key: &(u32, Vec<u8>), client: ClientId, hold: Duration) -> (Code, u64) {
         match self.locks.get_mut(key).and_then(|queue| queue.front_mut()) {
             None => (Code::NotFound, 0),
-            Some(place) if place.client != client => (Code::LockByOther, 0),
-            Some(place) => {
-                (place.hold, place.until) = (hold, Instant::now() + hold);
-                (Code::Success, place.token)
+            Some(contender) if contender.client != client => (Code::LockByOther, 0),
+            Some(contender) => {
+                (contender.hold, contender.until) = (hold, Instant::now() + hold);
+                (Code::Success, contender.token)
             }
         }
     }
 
     fn unlock(&mut self, key: &(u32, Vec<u8>), client: ClientId, index: u64) -> Code {
         let Some(queue) = self.locks.get_mut(key) else { return Code::NotFound };
-        let at = queue.iter().position(|place| place.client == client);
+        let at = queue.iter().position(|contender| contender.client == client);
         at.map(|at| queue.remove(at));
         self.promote(index);
         if at == Some(0) { Code::Success } else { Code::LockByOther }
@@ -230,11 +233,11 @@ impl Owners {
 
     fn promote(&mut self, index: u64) {
         for ((group, lock), queue) in &mut self.locks {
-            if let Some(place) = queue.front_mut().filter(|place| place.token == 0) {
+            if let Some(contender) = queue.front_mut().filter(|contender| contender.token == 0) {
                 self.last_token = index.max(self.last_token + 1);
-                (place.token, place.until) = (self.last_token, Instant::now() + place.hold);
-                let key = [lock.as_slice(), b".", hex(&place.client).as_bytes()].concat();
-                self.granted.push((*group, key, value(place, 0)));
+                (contender.token, contender.until) = (self.last_token, Instant::now() + contender.hold);
+                let key = [lock.as_slice(), b".", hex(&contender.client).as_bytes()].concat();
+                self.granted.push((*group, key, value(contender, 0)));
             }
         }
         self.locks.retain(|_, queue| !queue.is_empty());
@@ -243,7 +246,7 @@ impl Owners {
     fn expire(&mut self) {
         let now = Instant::now();
         self.temps.retain(|_, temp| temp.until > now);
-        self.locks.values_mut().for_each(|queue| queue.retain(|place| place.until > now));
+        self.locks.values_mut().for_each(|queue| queue.retain(|contender| contender.until > now));
         self.promote(0);
     }
 }

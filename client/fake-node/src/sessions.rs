@@ -1,7 +1,7 @@
-//! Sessions of the scripted nodes: numbered writes and their answers.
+//! Sessions: numbered writes and their answers.
 
-use dtkv_client::packed::{self, scope::Scope};
-use dtkv_client::v1::Session;
+use dtkv_contract::packed::{self, scope::Scope};
+use dtkv_contract::v1::Session;
 use std::collections::BTreeMap;
 
 pub enum Verdict {
@@ -52,7 +52,7 @@ impl Sessions {
         }
     }
 
-    /// What a refusal of these packed operations names.
+    /// The lowest number that the session of these packed operations still accepts.
     pub fn lowest_sequence(&self, group: u32, ops: &[u8]) -> Option<u64> {
         let scope = Scope::read(&packed::ops(ops).next()?.ok()?)?;
         self.clients.get(&(group, scope.client_id)).map(|client| client.acknowledged_below)

@@ -1,10 +1,8 @@
 //! A tree of keys with only the basic rules.
 
-use super::owners::Owners;
-use dtkv_client::packed::scope::Scope;
-use dtkv_client::packed::txn::{Compare, Relation, Target, Txn, TxnResult};
-use dtkv_client::packed::{Kind, Op, PackedNode, ops, pack_batch_result};
-use dtkv_client::v1::{Code, Node};
+use dtkv_contract::packed::txn::{Compare, Relation, Target};
+use dtkv_contract::packed::{Kind, Op, PackedNode};
+use dtkv_contract::v1::{Code, Node};
 use std::collections::BTreeMap;
 
 /// Time of every change.
@@ -21,8 +19,6 @@ struct Entry {
 #[derive(Default)]
 pub struct Tree {
     pub index: u64,
-    /// Temporary nodes and locks, all under group id 0.
-    pub owners: Owners,
     entries: BTreeMap<Vec<u8>, Entry>,
 }
 
@@ -92,7 +88,7 @@ impl Tree {
         op.expect_index.is_none_or(|expected| expected == index)
     }
 
-    fn change(&mut self, op: &Op<'_>) -> Code {
+    pub fn change(&mut self, op: &Op<'_>) -> Code {
         let done = match op.kind {
             Kind::Put | Kind::Remove if !self.is_expected(op) => Err(Code::CasMismatch),
             Kind::Put if self.is_dir(op.key) == Some(true) => Err(Code::DirExists),
@@ -104,71 +100,23 @@ impl Tree {
             },
             Kind::Remove => self.remove(op),
             Kind::CompareAndSet => self.compare_and_set(op),
-            _ => Err(Code::ClientReqError),
+            other => panic!("the fake node does not know {other:?}"),
         };
         done.unwrap_or_else(|code| code)
     }
 
-    /// Applies packed operations as one entry. A scope in front names their client.
-    pub fn apply(&mut self, packed: &[u8], out: &mut Vec<u8>) {
-        self.index += 1;
-        let mut client = None;
-        for op in ops(packed) {
-            let op = op.unwrap();
-            if let Some(scope) = Scope::read(&op) {
-                client = Some(scope.client_id);
-            } else {
-                let client = op.session.map(|(client, _)| client).or(client);
-                self.apply_one(client, &op, out);
-            }
-        }
-    }
-
-    fn apply_one(&mut self, client: Option<[u8; 16]>, op: &Op<'_>, out: &mut Vec<u8>) {
-        let is_done = self.owners.apply(0, self.index, client, op, out);
-        // There are no watches to notify.
-        drop(self.owners.take_granted());
-        if is_done {
-            return;
-        }
-        match op.kind {
-            Kind::Batch => {
-                let codes: Vec<u8> = ops(op.value).map(|op| self.change(&op.unwrap()) as u8).collect();
-                pack_batch_result(Code::Success, &codes, out);
-            }
-            Kind::Get => self.read_one(op.key, out),
-            Kind::Txn => self.apply_txn(client, &Txn::read(op.value).unwrap(), out),
-            _ => out.push(self.change(op) as u8),
-        }
-    }
-
-    /// Supports only equality, and no rollback.
-    fn apply_txn(&mut self, client: Option<[u8; 16]>, txn: &Txn<'_>, out: &mut Vec<u8>) {
-        let holds = |compare: &Compare<'_>| {
-            let entry = self.entries.get(compare.key);
-            let is_equal = match compare.target {
-                Target::Value => entry.and_then(|entry| entry.value.as_deref()) == Some(compare.operand),
-                Target::UpdateIndex => compare.number() == Some(entry.map_or(0, |entry| entry.update_index)),
-                _ => compare.number() == Some(entry.map_or(0, |entry| entry.create_index)),
-            };
-            is_equal == (compare.relation == Relation::Equal)
+    /// Supports only equality and inequality.
+    pub fn satisfies(&self, compare: &Compare<'_>) -> bool {
+        let entry = self.entries.get(compare.key);
+        let is_equal = match compare.target {
+            Target::Value => entry.and_then(|entry| entry.value.as_deref()) == Some(compare.operand),
+            Target::UpdateIndex => compare.number() == Some(entry.map_or(0, |entry| entry.update_index)),
+            _ => compare.number() == Some(entry.map_or(0, |entry| entry.create_index)),
         };
-        let succeeded = txn.compares.iter().all(holds);
-        let mut results = Vec::new();
-        txn.branch(succeeded).for_each(|op| self.apply_one(client, &op.unwrap(), &mut results));
-        TxnResult { code: Code::Success, succeeded, failed_op: None, results: &results }.pack(out);
+        is_equal == (compare.relation == Relation::Equal)
     }
 
-    pub fn read(&mut self, packed: &[u8], out: &mut Vec<u8>) {
-        for op in ops(packed) {
-            let op = op.unwrap();
-            if !self.owners.apply(0, self.index, None, &op, out) {
-                self.read_one(op.key, out);
-            }
-        }
-    }
-
-    fn read_one(&self, key: &[u8], out: &mut Vec<u8>) {
+    pub fn read(&self, key: &[u8], out: &mut Vec<u8>) {
         match self.node(key) {
             None => out.push(Code::NotFound as u8),
             Some(node) => PackedNode {
@@ -196,7 +144,7 @@ impl Tree {
             update_index: entry.update_index,
             update_time_ms: TIME_MS,
             dir: entry.value.is_none(),
-            child_count: self.children(key).count() as u32,
+            child_count: entry.value.as_ref().map_or_else(|| self.children(key).count() as u32, |_| 0),
             ..Node::default()
         })
     }

@@ -1,15 +1,14 @@
-//! Streams of watches of a scripted node, which periodically reads the log of all puts.
+//! Streams of watches, which periodically read the log of all puts.
 
-use crate::fake::Node;
-use dtkv_client::packed::delivery::{Delivery, DeliveryKind};
-use dtkv_client::v1::*;
+use crate::node::Node;
+use dtkv_contract::packed::delivery::{Delivery, DeliveryKind};
+use dtkv_contract::v1::*;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 use tonic::{Status, Streaming};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Clients leave the node after two intervals without a response.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -81,7 +80,7 @@ pub async fn serve_watches(
     };
     let _ = out.send(Ok(WatchResponse { opened: Some(opened), ..Default::default() })).await;
     let mut stream = Stream { node, watches_max, watches: Vec::new(), delivered: 0 };
-    let mut look = tokio::time::interval(LOOK_INTERVAL);
+    let mut poll = tokio::time::interval(POLL_INTERVAL);
     loop {
         let mut response = WatchResponse::default();
         tokio::select! {
@@ -89,7 +88,7 @@ pub async fn serve_watches(
                 Ok(Some(request)) => stream.take(request, &mut response),
                 _ => return,
             },
-            _ = look.tick() => stream.look(&mut response),
+            _ = poll.tick() => stream.poll(&mut response),
         }
         let script = stream.node.watching.lock().script;
         if script == WatchScript::Mute {
@@ -117,7 +116,7 @@ impl Stream {
                 response.ended.push(WatchEnded { watch_ids, failure: Some(failure), ..Default::default() });
                 continue;
             }
-            let index = self.node.world.index.load(Ordering::SeqCst);
+            let index = self.node.world.with_tree(create.group_id, |tree| tree.index);
             let generation = self.node.world.sessions.lock().generation;
             response.created.push(WatchCreated { watch_id: create.watch_id, index, generation });
             let from = create.index.unwrap_or(index + 1);
@@ -157,7 +156,7 @@ impl Stream {
         }
     }
 
-    fn look(&mut self, response: &mut WatchResponse) {
+    fn poll(&mut self, response: &mut WatchResponse) {
         let script = self.node.watching.lock().script;
         let limit = match script {
             WatchScript::BreakAfter(limit) => limit,

@@ -1,9 +1,9 @@
 //! Administration.
 
-use crate::fake::{FakeNode, World};
 use dtkv_client::admin::{ClusterInit, InitProgress};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind};
+use dtkv_fake_node::{FakeNode, World};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Results of calls.
 
-use crate::fake::{FakeNode, World};
 use dtkv_client::v1::Code;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{CasOutcome, Client, Consistency, ErrorKind, Expect, Group, ListOptions, New};
+use dtkv_fake_node::{FakeNode, World};
 use futures::TryStreamExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,8 @@ async fn codes_for_success_are_not_errors() {
     assert!(!second.created && second.index > 0);
     let node = group.get("a").await.unwrap().unwrap();
     assert_eq!((node.key.as_ref(), node.value.as_deref()), (&b"a"[..], Some(&b"2"[..])));
-    assert!(!group.mkdir("a").await.unwrap().created);
+    assert!(group.mkdir("d").await.unwrap().created);
+    assert!(!group.mkdir("d").await.unwrap().created);
     assert!(group.remove("a").await.unwrap().existed);
     assert!(!group.remove("a").await.unwrap().existed);
     assert_eq!(group.get("a").await.unwrap(), None);
@@ -119,7 +120,7 @@ async fn stale_reads_go_to_any_replica_and_return_their_lag() {
     let stale = group.with_consistency(Consistency::Stale);
     assert!(stale.read("a").await.unwrap().node.is_some());
     let lag_ms = stale.read("a").await.unwrap().lag_ms.expect("the lag of a stale read");
-    // The scripted nodes answer with their id.
+    // The fake nodes answer with their id.
     let served_by = &nodes[lag_ms as usize - 1];
     assert!(served_by.seen().iter().any(|frame| frame.read));
     // They do not need a leader.

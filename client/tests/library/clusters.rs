@@ -1,8 +1,9 @@
 //! Nodes of another cluster that take over an address.
 
-use crate::fake::{FakeNode, World};
+use crate::until;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Change, Client, Consistency, Error, ErrorKind, ListOptions};
+use dtkv_fake_node::{FakeNode, World};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +21,7 @@ fn cluster(id: &str, nodes: u64) -> (Arc<World>, Vec<FakeNode>) {
 async fn replace(old: &mut FakeNode, world: &Arc<World>) -> FakeNode {
     old.kill();
     let address: SocketAddr = old.address.parse().unwrap();
-    while TcpListener::bind(address).is_err() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until("a free port", || TcpListener::bind(address).is_ok()).await;
     FakeNode::start(1, world, address.port())
 }
 

@@ -1,10 +1,11 @@
 //! Errors and retries when nodes fail.
 
-use crate::fake::{Act, FakeNode, World, failure};
+use crate::until;
 use dtkv_client::packed::{Kind, Op};
 use dtkv_client::v1::Failure;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind};
+use dtkv_fake_node::{Act, FakeNode, World, failure};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -210,7 +211,7 @@ async fn dropped_calls_affect_no_others_and_release_their_room() {
             .map(|i| {
                 let group = group.clone();
                 tokio::spawn(async move {
-                    let call = group.put(format!("dropped.{i}"), "x");
+                    let call = group.put(format!("dropped{i}"), "x");
                     let patience = Duration::from_micros((i * 37 + round * 911) % 40_000);
                     let _ = tokio::time::timeout(patience, call).await;
                 })
@@ -256,10 +257,8 @@ async fn dropped_client_calls_every_callback_exactly_once() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     drop((client, group));
     let begun = Instant::now();
-    while called.load(Ordering::SeqCst) < 1000 {
-        assert!(begun.elapsed() < Duration::from_secs(2), "{} called", called.load(Ordering::SeqCst));
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until("all callbacks", || called.load(Ordering::SeqCst) >= 1000).await;
+    assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(called.load(Ordering::SeqCst), 1000);
 }

@@ -1,9 +1,9 @@
 //! Frames, limits and concurrent calls.
 
-use crate::fake::{Act, FakeNode, World};
 use dtkv_client::packed::{Kind, Op};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind};
+use dtkv_fake_node::{Act, FakeNode, World};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -172,7 +172,7 @@ async fn each_caller_gets_its_own_answer_while_leaders_move() {
         let group = client.group(caller % 4 + 1);
         tokio::spawn(async move {
             for i in 0..200 {
-                let key = format!("c{caller}.k{i}");
+                let key = format!("c{caller}-k{i}");
                 group.put(&key, &key).await.unwrap();
                 let node = group.get(&key).await.unwrap().unwrap();
                 assert_eq!(node.value.unwrap(), key.as_bytes());

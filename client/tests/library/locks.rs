@@ -1,10 +1,12 @@
 //! Locks and leader election.
 
-use crate::fake::{Act, FakeNode, World, failure};
+use crate::until;
+use dtkv_checker::wait::eventually;
 use dtkv_client::packed::Kind;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{Code, Failure, Frame};
 use dtkv_client::{AutoRenewalLock, Client, ErrorKind, Leadership, Lock, LockState};
+use dtkv_fake_node::{Act, FakeNode, World, failure};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,15 +22,6 @@ async fn lock(nodes: &[FakeNode]) -> Lock {
     client(nodes).await.group(1).lock("l").unwrap()
 }
 
-async fn until(what: impl Fn() -> bool) {
-    let met = async {
-        while !what() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), met).await.unwrap();
-}
-
 #[tokio::test]
 async fn one_holder_at_a_time_in_the_order_of_asking() {
     let (world, nodes) = World::start(1, 1);
@@ -42,9 +35,9 @@ async fn one_holder_at_a_time_in_the_order_of_asking() {
         tokio::spawn(async move { lock.try_lock(LONG, LONG).await })
     };
     let second_waits = waits(&second);
-    until(|| world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
     let third_waits = waits(&third);
-    until(|| world.owners.lock().places(1, "l") == 3).await;
+    until("a second waiter", || world.owners.lock().places(1, "l") == 3).await;
     assert!(first.unlock().await.unwrap());
     assert_eq!((first.state(), first.lease_left()), (LockState::NotLocked, Duration::ZERO));
     let second_token = second_waits.await.unwrap().unwrap().unwrap();
@@ -64,12 +57,12 @@ async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
     assert_eq!((world.owners.lock().places(1, "l"), waiter.state()), (1, LockState::NotLocked));
     let dropped = tokio::time::timeout(Duration::from_millis(300), waiter.try_lock(LONG, LONG)).await;
     assert!(dropped.is_err());
-    until(|| world.owners.lock().places(1, "l") == 1).await;
+    until("the waiter to leave", || world.owners.lock().places(1, "l") == 1).await;
     let waits = tokio::spawn({
         let waiter = waiter.clone();
         async move { waiter.try_lock(LONG, LONG).await }
     });
-    until(|| world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
     assert!(waiter.try_lock(LONG, LONG).await.is_err(), "one operation at a time");
     waiter.unlock().await.unwrap();
     assert_eq!(waits.await.unwrap().unwrap(), None);
@@ -83,10 +76,10 @@ async fn client_that_waits_longer_than_its_hold_keeps_its_place() {
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let short = Duration::from_secs(1);
     let early_waits = tokio::spawn(async move { early.try_lock(short, LONG).await.map(|_| early) });
-    until(|| world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
     let late_waits = tokio::spawn(async move { late.try_lock(LONG, LONG).await.map(|_| late) });
-    until(|| world.owners.lock().places(1, "l") == 3).await;
-    tokio::time::sleep(3 * short).await;
+    until("a second waiter", || world.owners.lock().places(1, "l") == 3).await;
+    tokio::time::sleep(2 * short).await;
     assert_eq!(world.owners.lock().places(1, "l"), 3, "both still wait");
     holder.unlock().await.unwrap();
     let early = early_waits.await.unwrap().unwrap();
@@ -103,7 +96,7 @@ async fn queue(
     let (holder, waiter) = (lock(nodes).await, lock(nodes).await);
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let waits = tokio::spawn(async move { waiter.try_lock(LONG, LONG).await.unwrap() });
-    until(|| world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
     (holder, waits)
 }
 
@@ -111,7 +104,7 @@ async fn queue(
 async fn grant_arrives_without_polling() {
     let (world, nodes) = World::start(1, 1);
     let (holder, waits) = queue(&world, &nodes).await;
-    until(|| !nodes[0].watches_seen().is_empty()).await;
+    until("a watch", || !nodes[0].watches_seen().is_empty()).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let reads = || nodes[0].seen().iter().filter(|frame| frame.read).count();
     assert_eq!(reads(), 0);
@@ -123,7 +116,7 @@ async fn grant_arrives_without_polling() {
 #[tokio::test]
 async fn grant_is_found_without_a_working_watch() {
     let (world, nodes) = World::start(1, 1);
-    nodes[0].script_watches(crate::fake_watch::WatchScript::Mute);
+    nodes[0].script_watches(dtkv_fake_node::WatchScript::Mute);
     let (holder, waits) = queue(&world, &nodes).await;
     holder.unlock().await.unwrap();
     assert!(waits.await.unwrap().is_some());
@@ -146,7 +139,7 @@ async fn hold_ends_by_the_local_clock_and_is_reported_once() {
     nodes[0].script(|_| Act::Swallow);
     lock.released().await;
     assert_eq!((lock.state(), lock.token()), (LockState::NotLocked, None));
-    until(|| lost.load(Ordering::SeqCst) == 1).await;
+    until("the loss", || lost.load(Ordering::SeqCst) == 1).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(lost.load(Ordering::SeqCst), 1);
     assert_eq!(lock.update_lease(LONG).await.unwrap_err().kind(), ErrorKind::InvalidRequest);
@@ -244,7 +237,7 @@ async fn late_unlock_does_not_release_the_next_grant() {
     drop(first);
     let second = client.group(1).lock("l").unwrap();
     let next = second.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
-    until(|| unlocks.load(Ordering::SeqCst) == 4).await;
+    until("four unlocks", || unlocks.load(Ordering::SeqCst) == 4).await;
     client.group(1).put("a", "1").await.unwrap();
     assert_eq!(world.owners.lock().token(1, b"l"), next.fencing_token());
     assert!(next.fencing_token() > token.fencing_token());
@@ -257,7 +250,7 @@ async fn lock_is_released_after_its_client_is_dropped() {
         let lock = lock(&nodes).await;
         lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
         drop(lock);
-        until(|| world.owners.lock().places(1, "l") == 0).await;
+        until("the release", || world.owners.lock().places(1, "l") == 0).await;
     }
 }
 
@@ -279,7 +272,7 @@ async fn each_lock_has_one_object_until_it_is_closed_or_dropped() {
     assert_eq!(client.group(1).lock("l").unwrap_err().kind(), ErrorKind::InvalidRequest);
     lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     drop(lock);
-    until(|| world.owners.lock().places(1, "l") == 0).await;
+    until("the release", || world.owners.lock().places(1, "l") == 0).await;
     let lock = client.group(1).lock("l").unwrap();
     let clone = lock.clone();
     lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
@@ -308,13 +301,13 @@ async fn leadership_is_kept_by_renewals_and_handed_over_by_stopping() {
     let (_world, nodes) = World::start(1, 1);
     let hold = Duration::from_secs(2);
     let (first, first_events) = elect(lock(&nodes).await, hold);
-    until(|| first_events.lock().len() == 1).await;
+    until("leadership", || first_events.lock().len() == 1).await;
     let (second, second_events) = elect(lock(&nodes).await, hold);
-    tokio::time::sleep(hold * 2).await;
+    tokio::time::sleep(hold * 3 / 2).await;
     assert_eq!((first_events.lock().len(), second_events.lock().len()), (1, 0));
     first.stop().await.unwrap();
     assert_eq!(first_events.lock().len(), 2);
-    until(|| second_events.lock().len() == 1).await;
+    until("leadership", || second_events.lock().len() == 1).await;
     second.stop().await.unwrap();
     assert!(alternate(&first_events.lock()) && alternate(&second_events.lock()));
 }
@@ -323,14 +316,14 @@ async fn leadership_is_kept_by_renewals_and_handed_over_by_stopping() {
 async fn lost_leadership_is_reported_and_acquired_again() {
     let (world, nodes) = World::start(1, 1);
     let (election, reported) = elect(lock(&nodes).await, Duration::from_secs(1));
-    until(|| reported.lock().len() == 1).await;
+    until("the next change of leadership", || reported.lock().len() == 1).await;
     nodes[0].script(|_| Act::Fail(failure(Reason::GroupNotReady)));
-    until(|| reported.lock().len() == 2).await;
+    until("the next change of leadership", || reported.lock().len() == 2).await;
     assert_eq!(election.lock().state(), LockState::NotLocked);
     nodes[0].serve();
-    until(|| reported.lock().len() == 3).await;
+    until("the next change of leadership", || reported.lock().len() == 3).await;
     world.owners.lock().steal(1, "l");
-    until(|| reported.lock().len() >= 5).await;
+    until("the next change of leadership", || reported.lock().len() >= 5).await;
     election.stop().await.unwrap();
     let reported = reported.lock();
     assert!(alternate(&reported) && reported.len() % 2 == 0, "{reported:?}");
@@ -352,15 +345,15 @@ async fn next_grant_is_requested_after_the_callback_for_the_loss() {
             }
         }
     });
-    until(|| reported.lock().len() == 1).await;
+    until("the next change of leadership", || reported.lock().len() == 1).await;
     world.owners.lock().steal(1, "l");
     for count in 1..=2 {
-        until(|| reported.lock().len() == count).await;
+        until("the next change of leadership", || reported.lock().len() == count).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!((reported.lock().len(), world.owners.lock().places(1, "l")), (count, 0));
         resume.send(()).unwrap();
     }
-    until(|| reported.lock().len() == 3).await;
+    until("the next change of leadership", || reported.lock().len() == 3).await;
     election.unwrap().stop().await.unwrap();
     let reported = reported.lock();
     for (event, held) in reported.iter() {
@@ -379,7 +372,7 @@ async fn panicking_callback_ends_the_election() {
     let election = AutoRenewalLock::start(lock(&nodes).await, LONG, |_| panic!("on purpose")).unwrap();
     let error = tokio::time::timeout(LONG, election.failed()).await.unwrap();
     assert!(error.message().contains("panicked"), "{error}");
-    until(|| world.owners.lock().places(1, "l") == 0).await;
+    until("the release", || world.owners.lock().places(1, "l") == 0).await;
 }
 
 #[tokio::test]
@@ -390,12 +383,10 @@ async fn election_reports_why_it_cannot_acquire_its_lock() {
     let refused = tokio::time::timeout(LONG, election.failed()).await.unwrap();
     assert_eq!(refused.code(), Some(Code::ParentDirNotExists));
     lock.close().await.unwrap();
-    let closed = async {
-        while election.failed().await.kind() != ErrorKind::InvalidRequest {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(LONG, closed).await.unwrap();
+    let is_closed = || async { election.failed().await.kind() == ErrorKind::InvalidRequest };
+    tokio::time::timeout(LONG, eventually("the election to report the closed lock", is_closed))
+        .await
+        .unwrap();
     assert!(reported.lock().is_empty());
 }
 
@@ -411,7 +402,7 @@ async fn election_renews_a_late_grant_in_time_and_reports_its_loss_when_the_hold
     let election =
         AutoRenewalLock::start(lock(&nodes).await, hold, move |event| drop(sender.send(event))).unwrap();
     let Some(Leadership::Acquired(token)) = events.recv().await else { panic!("it is acquired first") };
-    until(|| election.lock().lease_left() > hold / 2).await;
+    until("a renewal", || election.lock().lease_left() > hold / 2).await;
     assert_eq!(election.lock().token().as_ref(), Some(&token), "the first grant was renewed");
     nodes[0].script(|_| Act::Swallow);
     let lost = tokio::time::timeout(election.lock().lease_left() + hold / 4, events.recv()).await;

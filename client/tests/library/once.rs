@@ -1,10 +1,10 @@
 //! Exactly-once writes.
 
-use crate::fake::{Act, FakeNode, World, failure};
+use crate::until;
 use dtkv_client::packed::scope::Scope;
-use dtkv_client::v1::Failure;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind};
+use dtkv_fake_node::{Act, FakeNode, World, failure, unknown};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -27,10 +27,6 @@ fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
 
 fn scopes(node: &FakeNode) -> Vec<Scope> {
     node.seen().into_iter().filter_map(|seen| seen.scope).collect()
-}
-
-fn unknown(reason: Reason) -> Failure {
-    Failure { outcome_unknown: true, ..failure(reason) }
 }
 
 fn puts(world: &World, key: &str) -> usize {
@@ -239,9 +235,7 @@ async fn one_unanswered_frame_limits_the_numbers_of_others() {
         let group = group.clone();
         async move { group.put("stuck", "1").await }
     });
-    while nodes[0].seen().is_empty() {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until("the first frame", || !nodes[0].seen().is_empty()).await;
     // Each fills a frame.
     let others = (0..800).map(|i| {
         let group = group.clone();
@@ -249,9 +243,7 @@ async fn one_unanswered_frame_limits_the_numbers_of_others() {
     });
     let others: Vec<_> = others.collect();
     let highest = || scopes(&nodes[0]).iter().map(|scope| scope.sequence).max().unwrap();
-    while highest() < 512 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until("512 frames", || highest() >= 512).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(highest(), 512);
     // After the end of a stream, the client repeats the unanswered frames.
@@ -314,7 +306,7 @@ async fn writes_happen_once_while_leaders_move_and_answers_get_lost() {
         tokio::spawn(async move {
             for i in 0..25u64 {
                 world.lead(1, (i % 3) + 1);
-                assert!(group.put(format!("w{writer}.{i}"), "1").await.unwrap().created);
+                assert!(group.put(format!("w{writer}-{i}"), "1").await.unwrap().created);
             }
         })
     });

@@ -1,11 +1,12 @@
 //! Temporary nodes, guards and transactions.
 
-use crate::fake::{Act, FakeNode, World, failure};
+use crate::until;
 use dtkv_client::v1::Code;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{
     Client, Compare, ErrorKind, Group, ListOptions, LockToken, OpAnswer, PutOptions, Relation, TxnOp,
 };
+use dtkv_fake_node::{Act, FakeNode, World, failure};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ async fn renewals_continue_until_the_handle_is_dropped() {
     let ttl = Duration::from_secs(2);
     group.put_temp("t", "1", ttl).await.unwrap();
     let alive = group.keep_alive_every(Duration::from_millis(100), ttl).unwrap();
-    tokio::time::sleep(ttl * 2).await;
+    tokio::time::sleep(ttl * 3 / 2).await;
     assert!(group.get("t").await.unwrap().is_some(), "{:?}", alive.status());
     let status = alive.status();
     assert_eq!((status.nodes, status.is_lost), (1, false));
@@ -83,12 +84,7 @@ async fn failing_renewals_are_reported_after_the_ttl() {
     let error = tokio::time::timeout(Duration::from_secs(20), alive.lost()).await.unwrap();
     assert!(!error.message().is_empty());
     nodes[0].serve();
-    let renewed = async {
-        while alive.status().error.is_some() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), renewed).await.unwrap();
+    until("a renewal", || alive.status().error.is_none()).await;
     assert!(alive.status().is_lost, "a loss remains reported");
 }
 
@@ -97,9 +93,7 @@ async fn a_loss_is_reported_at_the_ttl_while_a_renewal_is_under_way() {
     let (_world, nodes, _client, group) = start().await;
     let (period, ttl) = (Duration::from_millis(2900), Duration::from_secs(3));
     let alive = group.keep_alive_every(period, ttl).unwrap();
-    while alive.status().renewed_at.is_none() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until("a renewal", || alive.status().renewed_at.is_some()).await;
     nodes[0].script(|_| Act::Swallow);
     assert_eq!(alive.lost().await.reason(), Reason::Timeout);
     let after = alive.status().renewed_at.unwrap().elapsed();

@@ -1,7 +1,8 @@
 //! Nodes that keep their connections, but answer late or never.
 
-use crate::fake::{Act, FakeNode, World};
+use crate::until;
 use dtkv_client::{Client, Consistency};
+use dtkv_fake_node::{Act, FakeNode, World};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,9 +33,7 @@ async fn calls_leave_a_hanging_leader_once_another_node_leads() {
     let calls = tokio::spawn(async move {
         tokio::join!(group.put("b", "1"), group.get("a"), group.list("", Default::default()))
     });
-    while nodes[1].questions() < 3 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until("three questions", || nodes[1].questions() >= 3).await;
     assert!(!calls.is_finished(), "nobody else leads");
     world.lead(1, 2);
     let (written, read, page) = in_time(calls).await.unwrap();
@@ -95,7 +94,7 @@ async fn an_answer_that_arrives_after_all_is_ignored() {
     nodes[0].script(|_| Act::Delay(SLOW));
     world.lead(1, 2);
     let written = in_time(group.put("b", "1")).await.unwrap();
-    tokio::time::sleep(SLOW).await;
+    until("the late answer", || nodes[0].pending() == 0).await;
     assert!(group.put("b", "2").await.unwrap().index > written.index);
     assert_eq!((nodes[0].seen().len(), nodes[1].seen().len()), (2, 2));
 }

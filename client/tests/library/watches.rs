@@ -1,10 +1,10 @@
 //! Watches when nodes stall, lag, stop or lose streams.
 
-use crate::fake::{Act, FakeNode, World, failure};
-use crate::fake_watch::WatchScript;
+use crate::until;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{Code, Consistency};
 use dtkv_client::{Change, Client, Error, EventWatch, StateWatch, StateWatchOptions};
+use dtkv_fake_node::{Act, FakeNode, WatchScript, World, failure};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -130,12 +130,8 @@ async fn watches_leave_a_replica_without_its_leader() {
     in_time(events.begun()).await.unwrap();
     let first = home(&nodes);
     nodes[first].script_watches(WatchScript::Lagging);
-    in_time(async {
-        while nodes.iter().filter(|node| !node.watches_seen().is_empty()).count() < 2 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    let asked = || nodes.iter().filter(|node| !node.watches_seen().is_empty()).count();
+    in_time(until("watches at a second node", || asked() >= 2)).await;
     group.put("k", "1").await.unwrap();
     assert_eq!(values(&mut events, 1).await, ["1"]);
 }
@@ -326,9 +322,7 @@ async fn watches_restart_after_their_group_was_created_again() {
     assert_eq!(value(&mut states).await.unwrap(), "1");
     in_time(events.begun()).await.unwrap();
     world.sessions.lock().begin_anew();
-    world.log.lock().clear();
-    world.data.lock().clear();
-    world.index.store(0, std::sync::atomic::Ordering::SeqCst);
+    world.clear();
     group.put("k", "2").await.unwrap();
     nodes.iter().for_each(|node| node.script_watches(WatchScript::Stop));
     tokio::time::sleep(Duration::from_millis(100)).await;

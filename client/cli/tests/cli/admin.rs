@@ -1,42 +1,41 @@
 //! Commands on groups, nodes and the cluster.
 
-use super::World;
-use super::fake::{CLUSTER_ID, Fake};
+use super::{CLUSTER_ID, User};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 #[test]
 fn cluster_is_shown() {
-    let world = World::new();
-    world.done("put k v");
+    let user = User::new();
+    user.done("put k v");
     let groups = "\
 GROUP  LEADER  TERM  VOTERS  LEARNERS  COMMIT  LAG  KEYS  TREE  LOG  STATE
     1  n1         2  n1      -              1    0     1   0 B  0 B  ok
     2  n1         2  n1      -              0    0     0   0 B  0 B  ok
 ";
-    assert_eq!(world.done("groups"), groups);
-    let status = world.done("status");
+    assert_eq!(user.done("groups"), groups);
+    let status = user.done("status");
     assert!(
         status.starts_with("cluster cluster-of-tests: 1 of 1 node up, 2 of 2 groups with a leader"),
         "{status}"
     );
     assert!(status.contains(groups), "{status}");
-    assert_eq!(world.run("nodes -o json").json()[0]["state"], "up");
-    assert_eq!(world.run("status -o json").json()["warnings"], serde_json::json!([]));
-    assert!(world.done("group members 1").contains("n1    voter   leader"));
-    assert_eq!(world.run("group members 7").code, 1);
-    assert!(world.done("limits").contains("key_bytes_max"));
-    assert!(world.done("digest 1").contains("00112233445566778899aabbccddeeff  same"));
-    assert_eq!(world.run("digest 7").code, 1);
+    assert_eq!(user.run("nodes -o json").json()[0]["state"], "up");
+    assert_eq!(user.run("status -o json").json()["warnings"], serde_json::json!([]));
+    assert!(user.done("group members 1").contains("n1    voter   leader"));
+    assert_eq!(user.run("group members 7").code, 1);
+    assert!(user.done("limits").contains("key_bytes_max"));
+    assert!(user.done("digest 1").contains("00112233445566778899aabbccddeeff  same"));
+    assert_eq!(user.run("digest 7").code, 1);
 }
 
 #[test]
 fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
-    let world = World::new();
+    let user = User::new();
     // The operating system accepts connections, but no process reads from them.
     let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = hanging.local_addr().unwrap().to_string();
-    world.fake.knows(3, &address, false);
+    user.world.add_member(3, &address);
     let cases = [
         ("status", 1, &*address),
         ("nodes", 0, &address),
@@ -48,18 +47,18 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
         ("group create 9", 2, "2 replicas need 2 nodes"),
         ("node tombstone 5", 3, "n3: "),
     ];
-    let alone = world.run(&format!("--timeout 300ms -e {address} nodes"));
+    let alone = user.run(&format!("--timeout 300ms -e {address} nodes"));
     assert!(alone.code == 3 && alone.err.contains("did not answer within 300 ms"), "{alone:?}");
     std::thread::scope(|scope| {
         for (line, code, words) in cases {
-            let world = &world;
+            let user = &user;
             scope.spawn(move || {
                 let began = Instant::now();
-                let left = world.run(&format!("--timeout 300ms {line}"));
+                let ran = user.run(&format!("--timeout 300ms {line}"));
                 // The keep-alives of each connection would give it up after 5 s.
                 assert!(began.elapsed() < Duration::from_secs(4), "{line}: {:?}", began.elapsed());
-                assert_eq!(left.code, code, "{line}: {left:?}");
-                assert!(format!("{}{}", left.out, left.err).contains(words), "{line}: {left:?}");
+                assert_eq!(ran.code, code, "{line}: {ran:?}");
+                assert!(format!("{}{}", ran.out, ran.err).contains(words), "{line}: {ran:?}");
             });
         }
     });
@@ -67,43 +66,41 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
 
 #[test]
 fn replicas_are_the_same_only_at_the_same_index() {
-    let (world, other) = (World::new(), Fake::start_as(2));
-    world.fake.knows(2, other.address(), false);
-    other.knows(1, world.fake.address(), false);
-    other.digest_alone(2);
-    assert_eq!(world.done("digest 1").matches("  same\n").count(), 2);
-    other.digest_alone(usize::MAX);
-    let left = world.run("--timeout 300ms digest 1 -o json");
-    assert_eq!((left.code, &left.json()["groups"]["1"]), (3, &"unknown".into()), "{left:?}");
-    assert_eq!(left.json()["replicas"][1]["verdict"], "unknown");
-    assert!(world.run("--timeout 300ms digest 1").out.contains("only replicas at the same index"));
+    let user = User::new();
+    let other = user.start_node(2);
+    other.settings().lone_digests = 2;
+    assert_eq!(user.done("digest 1").matches("  same\n").count(), 2);
+    other.settings().lone_digests = usize::MAX;
+    let ran = user.run("--timeout 300ms digest 1 -o json");
+    assert_eq!((ran.code, &ran.json()["groups"]["1"]), (3, &"unknown".into()), "{ran:?}");
+    assert_eq!(ran.json()["replicas"][1]["verdict"], "unknown");
+    assert!(user.run("--timeout 300ms digest 1").out.contains("only replicas at the same index"));
 }
 
 #[test]
 fn a_node_that_refuses_writes_is_no_healthy_cluster() {
-    let world = World::new();
-    world.fake.identity(|identity| identity.disk_low = true);
-    let status = world.run("status");
+    let user = User::new();
+    user.fake.settings().identity.disk_low = true;
+    let status = user.run("status");
     assert_eq!(status.code, 1, "{status:?}");
     assert!(status.out.contains("has a nearly full disk and refuses writes that grow"), "{status:?}");
-    world.fake.identity(|identity| {
-        (identity.disk_low, identity.problems) = (false, vec!["has a stalled disk: check it".into()]);
-    });
-    assert_eq!(world.run("status -o json").code, 1);
+    user.fake.settings().identity.disk_low = false;
+    user.fake.settings().identity.problems = vec!["has a stalled disk: check it".into()];
+    assert_eq!(user.run("status -o json").code, 1);
     let warnings = serde_json::json!(["has a stalled disk: check it"]);
-    assert_eq!(world.run("nodes -o json").json()[0]["warnings"], warnings);
-    assert!(world.done("nodes").contains("n1 has a stalled disk"));
+    assert_eq!(user.run("nodes -o json").json()[0]["warnings"], warnings);
+    assert!(user.done("nodes").contains("n1 has a stalled disk"));
 }
 
 #[test]
 fn groups_are_created_changed_and_destroyed() {
-    let world = World::new();
-    assert_eq!(world.done("group create 9 --members 1"), "group 9 is ready on n1\n");
-    assert_eq!(world.done("group create 10"), "group 10 is ready on n1\n");
-    assert_eq!(world.done("group transfer 9"), "n1 leads group 9 in term 3\n");
-    assert_eq!(world.done("group change 9 --voters 2"), "group 9: voters n2, learners - (config index 3)\n");
+    let user = User::new();
+    assert_eq!(user.done("group create 9 --members 1"), "group 9 is ready on n1\n");
+    assert_eq!(user.done("group create 10"), "group 10 is ready on n1\n");
+    assert_eq!(user.done("group transfer 9"), "n1 leads group 9 in term 3\n");
+    assert_eq!(user.done("group change 9 --voters 2"), "group 9: voters n2, learners - (config index 3)\n");
     assert_eq!(
-        world.done("group add-learner 9 1"),
+        user.done("group add-learner 9 1"),
         "n1 receives the log of group 9 and has caught up (config index 2)\n"
     );
     let calls = [
@@ -114,27 +111,28 @@ fn groups_are_created_changed_and_destroyed() {
         "destroy_replica 9 at 3",
         "add_learner 9 n1 wait true",
     ];
-    assert_eq!(world.fake.calls(), calls);
-    let refused = world.run("group destroy 9 --confirm another");
+    assert_eq!(user.fake.calls(), calls);
+    let refused = user.run("group destroy 9 --confirm another");
     assert_eq!(refused.code, 2);
     assert!(refused.err.contains(CLUSTER_ID) && refused.err.contains("nothing was destroyed"), "{refused:?}");
-    let destroyed = world.done(&format!("group destroy 9 --confirm {CLUSTER_ID}"));
+    let destroyed = user.done(&format!("group destroy 9 --confirm {CLUSTER_ID}"));
     assert_eq!(destroyed, "group 9 destroyed (1 replica)\n");
-    assert_eq!(world.run(&format!("group destroy 9 --confirm {CLUSTER_ID}")).code, 1);
+    assert_eq!(user.run(&format!("group destroy 9 --confirm {CLUSTER_ID}")).code, 1);
 }
 
 #[test]
 fn nodes_are_drained_and_removed() {
-    let world = World::new();
-    assert_eq!(world.done("node drain 1"), "n1 accepts no new replicas; it has 2 replicas\n");
-    assert_eq!(world.done("node undrain 1"), "n1 accepts new replicas again; it has 2 replicas\n");
-    let evicted = world.done("node evict-leaders 1 --for 2m");
+    let user = User::new();
+    assert_eq!(user.done("node drain 1"), "n1 accepts no new replicas; it has 2 replicas\n");
+    assert_eq!(user.done("node undrain 1"), "n1 accepts new replicas again; it has 2 replicas\n");
+    let evicted = user.done("node evict-leaders 1 --for 2m");
     assert_eq!(evicted, "n1 will not lead for 120 s; it still has to transfer 2 groups\n");
-    assert_eq!(world.done("node evict-leaders 1 --stop"), "n1 may lead again; it leads 2 groups now\n");
+    assert_eq!(user.done("node evict-leaders 1 --stop"), "n1 may lead again; it leads 2 groups now\n");
     // Nodes that were removed before are not asked.
-    world.fake.knows(4, "127.0.0.1:1", true);
-    assert_eq!(world.done("node tombstone 5"), "n5 removed for good; 1 node will refuse it\n");
-    assert_eq!(world.run("node tombstone 1").code, 1);
+    user.world.addresses.lock().insert(4, "127.0.0.1:1".parse().unwrap());
+    user.world.tombstones.lock().insert(4);
+    assert_eq!(user.done("node tombstone 5"), "n5 removed for good; 1 node will refuse it\n");
+    assert_eq!(user.run("node tombstone 1").code, 1);
     let calls = [
         "set_draining true",
         "set_draining false",
@@ -142,46 +140,45 @@ fn nodes_are_drained_and_removed() {
         "set_leader_eviction 0",
         "tombstone 5",
     ];
-    assert_eq!(world.fake.calls(), calls);
-    let unknown = world.run("node drain 7");
+    assert_eq!(user.fake.calls(), calls);
+    let unknown = user.run("node drain 7");
     assert_eq!(unknown.code, 3);
     assert!(unknown.err.contains("n7 is not a node of this cluster"), "{unknown:?}");
 }
 
 #[test]
 fn external_addresses_are_set_on_every_node_shown_and_removed() {
-    let (world, other) = (World::new(), Fake::start_as(2));
-    world.fake.knows(2, other.address(), false);
-    other.knows(1, world.fake.address(), false);
-    assert_eq!(world.done("cluster external-addresses"), "there are no external addresses\n");
+    let user = User::new();
+    let other = user.start_node(2);
+    assert_eq!(user.done("cluster external-addresses"), "there are no external addresses\n");
     let both = "cluster external-addresses 1=kv1.example.com:9334 2=[2001:db8::2]:443";
-    assert_eq!(world.done(both), "external addresses of 2 nodes set on 2 nodes\n");
-    for endpoint in [world.fake.address(), other.address()] {
-        let shown = world.run(&format!("-e {endpoint} cluster external-addresses"));
+    assert_eq!(user.done(both), "external addresses of 2 nodes set on 2 nodes\n");
+    for endpoint in [&user.fake.address, &other.address] {
+        let shown = user.run(&format!("-e {endpoint} cluster external-addresses"));
         assert_eq!(shown.out, "n1 kv1.example.com:9334\nn2 [2001:db8::2]:443\n", "{shown:?}");
     }
-    let json = world.run("cluster external-addresses -o json").json();
+    let json = user.run("cluster external-addresses -o json").json();
     assert_eq!(json["external_addresses"]["1"], "kv1.example.com:9334");
-    let unknown = world.run("cluster external-addresses 7=kv7:1");
+    let unknown = user.run("cluster external-addresses 7=kv7:1");
     assert!(unknown.code == 2 && unknown.err.contains("n7 is not a node"), "{unknown:?}");
     for bad in ["1", "x=kv1:1", "0=kv1:1", "1=kv1"] {
-        let refused = world.run(&format!("cluster external-addresses {bad}"));
+        let refused = user.run(&format!("cluster external-addresses {bad}"));
         assert!(refused.code == 2 && refused.err.contains("use ID=HOST:PORT"), "{bad}: {refused:?}");
     }
-    assert_eq!(world.done("cluster external-addresses --clear"), "external addresses removed from 2 nodes\n");
-    assert_eq!(world.done("cluster external-addresses"), "there are no external addresses\n");
+    assert_eq!(user.done("cluster external-addresses --clear"), "external addresses removed from 2 nodes\n");
+    assert_eq!(user.done("cluster external-addresses"), "there are no external addresses\n");
 }
 
 #[test]
 fn cluster_is_made_and_making_it_again_is_fine() {
-    let world = World::new();
-    let left = world.run("cluster init --groups 3");
-    assert_eq!(left.code, 0, "{left:?}");
-    assert_eq!(left.out, format!("cluster {CLUSTER_ID} is ready, with 3 groups\n"));
-    assert!(left.err.contains("group 3 created") && left.err.contains("group 1 already exists"), "{left:?}");
-    let json = world.run("cluster init --groups 3 -o json").json();
+    let user = User::new();
+    let ran = user.run("cluster init --groups 3");
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert_eq!(ran.out, format!("cluster {CLUSTER_ID} is ready, with 3 groups\n"));
+    assert!(ran.err.contains("group 3 created") && ran.err.contains("group 1 already exists"), "{ran:?}");
+    let json = user.run("cluster init --groups 3 -o json").json();
     assert_eq!(json["created"], false);
     assert_eq!(json["groups"][2]["leader"], 1);
-    let same = world.run(&format!("cluster add-nodes {}", world.fake.address()));
+    let same = user.run(&format!("cluster add-nodes {}", user.fake.address));
     assert_eq!(same.code, 0, "{same:?}");
 }

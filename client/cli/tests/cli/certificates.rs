@@ -1,47 +1,47 @@
 //! `dtkv cert` and `dtkv token`.
 
-use super::World;
+use super::User;
 use dtkv_credentials::access_file::AccessFile;
 use dtkv_credentials::{Credentials, Files, token};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-fn files(world: &World, directory: &str) -> Files {
-    Files::read(&world.path(directory)).unwrap()
+fn files(user: &User, directory: &str) -> Files {
+    Files::read(&user.path(directory)).unwrap()
 }
 
 #[test]
 fn certificates_name_their_holder_and_are_renewed() {
-    let world = World::new();
-    let ca = world.run("cert ca ca --cluster-id c --days 10 -o json").json();
+    let user = User::new();
+    let ca = user.run("cert ca ca --cluster-id c --days 10 -o json").json();
     for (command, name) in
         [("node --id 3", "n3"), ("client --name ci", "ci.client"), ("operator", "operator")]
     {
         let (line, identity) =
             (format!("cert {command} {name} --ca ca"), format!("cert:{name}.c.dtkv.internal"));
-        let first = world.run(&format!("{line} --days 1"));
+        let first = user.run(&format!("{line} --days 1"));
         assert!(first.out.contains(&identity) && first.err.is_empty(), "{first:?}");
-        let old = files(&world, name);
-        let renewed = world.run(&format!("{line} -o json"));
+        let old = files(&user, name);
+        let renewed = user.run(&format!("{line} -o json"));
         assert_eq!(renewed.json()["not_after_ms"], ca["not_after_ms"]);
         assert!(renewed.err.contains("expires with its CA"), "{renewed:?}");
-        assert_ne!(files(&world, name), old);
-        assert_eq!(Credentials::new(files(&world, name)).unwrap().identity(), Some(identity));
+        assert_ne!(files(&user, name), old);
+        assert_eq!(Credentials::new(files(&user, name)).unwrap().identity(), Some(identity));
     }
     for (flags, host) in [("--host a.test", "a.test"), ("", "a.test"), ("--host b.test", "b.test")] {
-        let made = world.run(&format!("cert node n3 --ca ca --id 3 -o json {flags}")).json();
+        let made = user.run(&format!("cert node n3 --ca ca --id 3 -o json {flags}")).json();
         assert_eq!(made["hosts"], json!(["127.0.0.1", "::1", host, "localhost"]));
     }
 }
 
 #[test]
 fn mistakes_are_named_and_change_no_file() {
-    let world = World::new();
+    let user = User::new();
     for line in ["cert ca ca", "cert node n1 --ca ca --id 1", "token t t"] {
-        world.done(line);
+        user.done(line);
     }
-    let all = || ["ca", "n1", "t"].map(|directory| files(&world, directory));
+    let all = || ["ca", "n1", "t"].map(|directory| files(&user, directory));
     let before = all();
     for (line, text) in [
         ("cert ca ca", "exists"),
@@ -59,43 +59,41 @@ fn mistakes_are_named_and_change_no_file() {
         ("token t t", "has a token already"),
         ("token t new --ca t", "ca.crt is missing"),
     ] {
-        world.fails(line, 2, text);
+        user.fails(line, 2, text);
     }
-    assert!(all() == before && !world.path("new").exists());
+    assert!(all() == before && !user.path("new").exists());
 }
 
 #[test]
 fn a_new_ca_passes_on_all_trusted_ones() {
-    let world = World::new();
+    let user = User::new();
     let [old, new] = ["old", "new"].map(|ca| {
-        world.done(&format!("cert ca {ca} --cluster-id c"));
-        files(&world, ca).ca.unwrap()
+        user.done(&format!("cert ca {ca} --cluster-id c"));
+        files(&user, ca).ca.unwrap()
     });
-    world.done("cert operator admin --ca old");
-    fs::write(world.path("new/ca.crt"), &old).unwrap();
-    world.fails("cert operator admin --ca new", 2, "not signed by a CA in ca.crt");
-    fs::write(world.path("new/ca.crt"), old + &new).unwrap();
-    world.done("cert operator admin --ca new");
-    let admin = Credentials::new(files(&world, "admin")).unwrap();
+    user.done("cert operator admin --ca old");
+    fs::write(user.path("new/ca.crt"), &old).unwrap();
+    user.fails("cert operator admin --ca new", 2, "not signed by a CA in ca.crt");
+    fs::write(user.path("new/ca.crt"), old + &new).unwrap();
+    user.done("cert operator admin --ca new");
+    let admin = Credentials::new(files(&user, "admin")).unwrap();
     assert_eq!(admin.issuer_of(admin.chain()).unwrap(), admin.authorities()[1]);
 }
 
 #[test]
 fn only_the_hash_of_a_token_is_printed_and_secrets_are_private() {
-    let world = World::new();
-    world.done("cert ca ca");
+    let user = User::new();
+    user.done("cert ca ca");
     for (name, layout) in [("shop", "json"), ("shop.eu", "table")] {
-        let made = world.run(&format!("token {name} {name} --ca ca -o {layout}"));
-        let Files { token: Some(secret), ca, key: None, .. } = files(&world, name) else {
-            panic!("{made:?}")
-        };
+        let made = user.run(&format!("token {name} {name} --ca ca -o {layout}"));
+        let Files { token: Some(secret), ca, key: None, .. } = files(&user, name) else { panic!("{made:?}") };
         assert!(!format!("{made:?}").contains(&secret[secret.len() - 32..]));
-        assert_eq!(ca, files(&world, "ca").ca);
+        assert_eq!(ca, files(&user, "ca").ca);
         let line = if layout == "json" { made.json()["line"].as_str().unwrap().to_owned() } else { made.out };
         let access = AccessFile::parse(&format!("mode = 'enforce'\n[tokens]\n{line}")).unwrap();
         assert_eq!(access.tokens[name].all(), [token::hash(&secret)]);
     }
     for secret in ["shop/token", "ca/tls.key"] {
-        assert_eq!(fs::metadata(world.path(secret)).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::metadata(user.path(secret)).unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

@@ -1,17 +1,17 @@
 //! Commands that use credentials. The fake node is on loopback, so a token needs no TLS.
 
-use super::World;
+use super::User;
 use super::owners::OWNER;
 use dtkv_client::v1::TlsState;
 use std::fs;
 
 #[test]
 fn an_owner_is_mapped_to_the_identity_but_an_id_is_not() {
-    let world = World::new();
-    world.done("token a a");
-    world.done("token b b");
+    let user = User::new();
+    user.done("token a a");
+    user.done("token b b");
     let run = |who: &str, line: &str| {
-        world.run(&format!("--credentials {who} --owner {OWNER} -o json {line}")).json()
+        user.run(&format!("--credentials {who} --owner {OWNER} -o json {line}")).json()
     };
     let owner = run("a", "put k 1 --ttl 1h")["owner"].take();
     assert_ne!(owner, OWNER);
@@ -23,30 +23,30 @@ fn an_owner_is_mapped_to_the_identity_but_an_id_is_not() {
 
 #[test]
 fn the_command_under_a_lock_gets_the_credentials_of_flag_or_file() {
-    let world = World::new();
-    world.done("token a a");
-    world.done("token b etc/b");
-    fs::write(world.path("etc/near.toml"), "credentials = 'b'").unwrap();
-    fs::write(world.path("etc/home.toml"), "credentials = '~/a'").unwrap();
+    let user = User::new();
+    user.done("token a a");
+    user.done("token b etc/b");
+    fs::write(user.path("etc/near.toml"), "credentials = 'b'").unwrap();
+    fs::write(user.path("etc/home.toml"), "credentials = '~/a'").unwrap();
     let line = "lock l -- printenv DTKV_CREDENTIALS";
     let is = |printed: String, name: &str| {
-        assert_eq!(fs::canonicalize(printed.trim()).unwrap(), world.path(name).canonicalize().unwrap())
+        assert_eq!(fs::canonicalize(printed.trim()).unwrap(), user.path(name).canonicalize().unwrap())
     };
-    is(world.done(&format!("--config etc/near.toml {line}")), "etc/b");
-    is(world.done(&format!("--config etc/home.toml {line}")), "a");
-    is(world.done(&format!("--config etc/near.toml --credentials a {line}")), "a");
-    let shell = world
+    is(user.done(&format!("--config etc/near.toml {line}")), "etc/b");
+    is(user.done(&format!("--config etc/home.toml {line}")), "a");
+    is(user.done(&format!("--config etc/near.toml --credentials a {line}")), "a");
+    let shell = user
         .run_with_input(&["shell", "--credentials", "a"], format!("ls --credentials b\n{line}\n").as_bytes());
     assert!(shell.err.contains("cannot be changed in a shell"), "{shell:?}");
     is(shell.out, "a");
-    world.fails("--credentials missing ls", 2, "Check the credentials in missing");
+    user.fails("--credentials missing ls", 2, "Check the credentials in missing");
 }
 
 #[test]
 fn status_warns_of_a_certificate_near_its_end() {
-    let world = World::new();
+    let user = User::new();
     let not_after = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 60 * 3_600;
-    world.fake.identity(|identity| identity.tls = Some(TlsState { not_after, ..TlsState::default() }));
-    let status = world.run("status");
+    user.fake.settings().identity.tls = Some(TlsState { not_after, ..TlsState::default() });
+    let status = user.run("status");
     assert!(status.code == 1 && status.out.contains("certificate that expires in 2 d"), "{status:?}");
 }

@@ -6,7 +6,6 @@ mod admin;
 mod bench;
 mod certificates;
 mod credentials;
-mod fake;
 mod integrity;
 mod keys;
 mod lock;
@@ -14,36 +13,51 @@ mod owners;
 mod settings;
 mod texts;
 
-use fake::Fake;
+use dtkv_fake_node::{FakeNode, World};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::Write;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
-/// A fake node, and a home directory.
-struct World {
-    fake: Fake,
+const CLUSTER_ID: &str = "cluster-of-tests";
+
+/// A home directory, and a cluster with the groups 1 and 2 on one fake node.
+struct User {
+    world: Arc<World>,
+    fake: FakeNode,
     home: tempfile::TempDir,
 }
 
 /// The exit code and outputs of a command.
 #[derive(Debug)]
-struct Left {
+struct Finished {
     code: i32,
     out: String,
     err: String,
 }
 
-impl Left {
+impl Finished {
     fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
 }
 
-impl World {
-    fn new() -> World {
-        World { fake: Fake::start(), home: tempfile::tempdir().unwrap() }
+impl User {
+    fn new() -> User {
+        let (world, mut nodes) = World::start(1, 2);
+        world.cluster_ids.lock().insert(1, CLUSTER_ID.into());
+        let fake = nodes.remove(0);
+        fake.settings().page_max = Some(3);
+        User { world, fake, home: tempfile::tempdir().unwrap() }
+    }
+
+    /// Starts another member of every group.
+    fn start_node(&self, id: u64) -> FakeNode {
+        let node = FakeNode::start(id, &self.world, 0);
+        self.world.cluster_ids.lock().insert(id, CLUSTER_ID.into());
+        self.world.add_member(id, &node.address);
+        node
     }
 
     /// The program in the home directory, with no other environment.
@@ -54,29 +68,29 @@ impl World {
         command
     }
 
-    fn run_with_input(&self, line: &[&str], input: &[u8]) -> Left {
+    fn run_with_input(&self, line: &[&str], input: &[u8]) -> Finished {
         let mut command = self.bare(line);
-        command.env("DTKV_ENDPOINTS", self.fake.address());
-        left(command, input)
+        command.env("DTKV_ENDPOINTS", &self.fake.address);
+        finish(command, input)
     }
 
     /// Runs a line, split at blanks.
-    fn run(&self, line: &str) -> Left {
+    fn run(&self, line: &str) -> Finished {
         let words: Vec<&str> = line.split_whitespace().collect();
         self.run_with_input(&words, b"")
     }
 
-    /// As [`World::run`], for commands that must succeed. Returns the standard output.
+    /// As [`User::run`], for commands that must succeed. Returns the standard output.
     fn done(&self, line: &str) -> String {
-        let left = self.run(line);
-        assert_eq!(left.code, 0, "{line}: {left:?}");
-        left.out
+        let ran = self.run(line);
+        assert_eq!(ran.code, 0, "{line}: {ran:?}");
+        ran.out
     }
 
-    /// As [`World::run`], for commands that must fail with this exit code and text.
+    /// As [`User::run`], for commands that must fail with this exit code and text.
     fn fails(&self, line: &str, code: i32, text: &str) {
-        let left = self.run(line);
-        assert!(left.code == code && left.err.contains(text), "{line}: {left:?}");
+        let ran = self.run(line);
+        assert!(ran.code == code && ran.err.contains(text), "{line}: {ran:?}");
     }
 
     /// A path in the home directory.
@@ -85,23 +99,15 @@ impl World {
     }
 }
 
-fn left(mut command: Command, input: &[u8]) -> Left {
+fn finish(mut command: Command, input: &[u8]) -> Finished {
     let mut child = command.spawn().unwrap();
     // A program that reads no input may have ended already.
     let _ = child.stdin.take().unwrap().write_all(input);
     let Output { status, stdout, stderr } = child.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    Left { code: status.code().unwrap(), out: text(&stdout), err: text(&stderr) }
+    Finished { code: status.code().unwrap(), out: text(&stdout), err: text(&stderr) }
 }
 
 fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id() as i32), signal).unwrap();
-}
-
-fn wait_for(mut what: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !what() {
-        assert!(begun.elapsed() < Duration::from_secs(60));
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

@@ -1,18 +1,18 @@
 //! Where settings come from, and completions.
 
-use super::{World, left};
+use super::{User, finish};
 
 #[test]
 fn flags_override_the_environment_which_overrides_the_file() {
-    let world = World::new();
-    world.done("put k one");
-    world.done("-g 2 put k two");
-    let config = world.home.path().join("dtkv.toml");
-    std::fs::write(&config, format!("endpoints = ['{}']\ngroup = 2\n", world.fake.address())).unwrap();
+    let user = User::new();
+    user.done("put k one");
+    user.done("-g 2 put k two");
+    let config = user.home.path().join("dtkv.toml");
+    std::fs::write(&config, format!("endpoints = ['{}']\ngroup = 2\n", user.fake.address)).unwrap();
     let run = |line: &[&str], env: &[(&str, &str)]| {
-        let mut command = world.bare(line);
+        let mut command = user.bare(line);
         command.env("DTKV_CONFIG", &config).envs(env.iter().copied());
-        left(command, b"").out
+        finish(command, b"").out
     };
     assert_eq!(run(&["get", "k"], &[]), "two\n");
     assert_eq!(run(&["get", "k"], &[("DTKV_GROUP", "1")]), "one\n");
@@ -22,11 +22,11 @@ fn flags_override_the_environment_which_overrides_the_file() {
 
 #[test]
 fn empty_variables_are_ignored_and_invalid_ones_are_named() {
-    let world = World::new();
+    let user = User::new();
     let run = |line: &[&str], variables: &[(&str, &str)]| {
-        let mut command = world.bare(line);
-        command.env("DTKV_ENDPOINTS", world.fake.address()).envs(variables.iter().copied());
-        left(command, b"")
+        let mut command = user.bare(line);
+        command.env("DTKV_ENDPOINTS", &user.fake.address).envs(variables.iter().copied());
+        finish(command, b"")
     };
     let names = ["ADDRESS_MAP", "GROUP", "TIMEOUT", "CONSISTENCY", "OUTPUT", "OWNER", "CONFIG"];
     let names = names.map(|name| format!("DTKV_{name}"));
@@ -43,12 +43,12 @@ fn empty_variables_are_ignored_and_invalid_ones_are_named() {
 
 #[test]
 fn nodes_are_reached_where_the_address_map_says() {
-    let world = World::new();
-    let map = format!("store.invalid:9332={}", world.fake.address());
+    let user = User::new();
+    let map = format!("store.invalid:9332={}", user.fake.address);
     let run = |line: &[&str], map: &str| {
-        let mut command = world.bare(line);
+        let mut command = user.bare(line);
         command.env("DTKV_ENDPOINTS", "store.invalid:9332").env("DTKV_ADDRESS_MAP", map);
-        left(command, b"")
+        finish(command, b"")
     };
     assert_eq!(run(&["put", "k", "v"], &map).code, 0);
     let refused = run(&["get", "k"], "store.invalid:9332");
@@ -58,32 +58,32 @@ fn nodes_are_reached_where_the_address_map_says() {
 
 #[test]
 fn file_in_the_home_directory_is_found() {
-    let world = World::new();
-    let folder = world.home.path().join(".config/dtkv");
+    let user = User::new();
+    let folder = user.home.path().join(".config/dtkv");
     std::fs::create_dir_all(&folder).unwrap();
-    let text = format!("endpoints = ['{}']\noutput = 'json'\n", world.fake.address());
+    let text = format!("endpoints = ['{}']\noutput = 'json'\n", user.fake.address);
     std::fs::write(folder.join("config.toml"), text).unwrap();
-    let left = left(world.bare(&["put", "k", "v"]), b"");
-    assert_eq!(left.json()["code"], "SUCCESS");
+    let ran = finish(user.bare(&["put", "k", "v"]), b"");
+    assert_eq!(ran.json()["code"], "SUCCESS");
 }
 
 #[test]
 fn mistakes_in_the_file_are_named() {
-    let world = World::new();
-    let config = world.home.path().join("bad.toml");
+    let user = User::new();
+    let config = user.home.path().join("bad.toml");
     std::fs::write(&config, "timeout = '5 days'\n").unwrap();
     let config = config.to_str().unwrap();
-    let left = left(world.bare(&["--config", config, "get", "k"]), b"");
-    assert_eq!(left.code, 2);
-    assert!(left.err.contains("bad.toml") && left.err.contains("500ms"), "{left:?}");
+    let ran = finish(user.bare(&["--config", config, "get", "k"]), b"");
+    assert_eq!(ran.code, 2);
+    assert!(ran.err.contains("bad.toml") && ran.err.contains("500ms"), "{ran:?}");
 }
 
 #[test]
 fn every_shell_has_completions() {
-    let world = World::new();
+    let user = User::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let left = left(world.bare(&["completions", shell]), b"");
-        assert_eq!(left.code, 0);
-        assert!(left.out.contains("add-learner") && left.out.contains("consistency"), "{shell}");
+        let ran = finish(user.bare(&["completions", shell]), b"");
+        assert_eq!(ran.code, 0);
+        assert!(ran.out.contains("add-learner") && ran.out.contains("consistency"), "{shell}");
     }
 }

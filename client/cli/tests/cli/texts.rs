@@ -1,6 +1,6 @@
 //! Values and texts are read and written without silent changes.
 
-use super::{Left, World, left};
+use super::{Finished, User, finish};
 use std::process::Command;
 
 /// A value with characters that are easily lost.
@@ -12,7 +12,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 
 #[test]
 fn quoted_words_are_read_as_in_a_shell() {
-    let world = World::new();
+    let user = User::new();
     let text = r#"put re "^\d+$"
 put path "C:\data\new"
 put lines $'one\ntwo'
@@ -20,21 +20,21 @@ put more 'three
 four'
 "#;
     for command in ["batch", "shell"] {
-        let left = world.run_with_input(&[command], text.as_bytes());
-        assert_eq!(left.code, 0, "{left:?}");
-        assert_eq!(world.done("get re"), "^\\d+$\n");
-        assert_eq!(world.done("get path"), "C:\\data\\new\n");
-        assert_eq!(world.done("get lines"), "one\ntwo\n");
-        assert_eq!(world.done("get more"), "three\nfour\n");
+        let ran = user.run_with_input(&[command], text.as_bytes());
+        assert_eq!(ran.code, 0, "{ran:?}");
+        assert_eq!(user.done("get re"), "^\\d+$\n");
+        assert_eq!(user.done("get path"), "C:\\data\\new\n");
+        assert_eq!(user.done("get lines"), "one\ntwo\n");
+        assert_eq!(user.done("get more"), "three\nfour\n");
     }
-    let left = world.run_with_input(&["txn"], b"then put a \"\\d\"\nthen put b 'x\ny'\n");
-    assert_eq!((left.code, world.done("get a"), world.done("get b")), (0, "\\d\n".into(), "x\ny\n".into()));
+    let ran = user.run_with_input(&["txn"], b"then put a \"\\d\"\nthen put b 'x\ny'\n");
+    assert_eq!((ran.code, user.done("get a"), user.done("get b")), (0, "\\d\n".into(), "x\ny\n".into()));
 }
 
 #[test]
 fn text_is_read_in_all_common_encodings() {
-    let world = World::new();
-    let file = world.home.path().join("text");
+    let user = User::new();
+    let file = user.home.path().join("text");
     for (command, text) in [
         ("batch", "put a caf\u{e9}\r\nrm b\r\n"),
         ("txn", "then put a caf\u{e9}\r\n"),
@@ -42,27 +42,27 @@ fn text_is_read_in_all_common_encodings() {
     ] {
         let marked = format!("\u{feff}{text}");
         for bytes in [marked.into_bytes(), utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)] {
-            world.run("rm a");
-            world.done("put b 1");
-            let left = world.run_with_input(&[command], &bytes);
-            assert_eq!((left.code, world.done("get a").as_str()), (0, "caf\u{e9}\n"), "{command}: {left:?}");
+            user.run("rm a");
+            user.done("put b 1");
+            let ran = user.run_with_input(&[command], &bytes);
+            assert_eq!((ran.code, user.done("get a").as_str()), (0, "caf\u{e9}\n"), "{command}: {ran:?}");
         }
         if command == "shell" {
             continue;
         }
         std::fs::write(&file, b"# caf\xE9\n").unwrap();
-        let refused = world.run(&format!("{command} {}", file.display()));
+        let refused = user.run(&format!("{command} {}", file.display()));
         assert!(refused.code == 2 && refused.err.contains("text: line 1 is not UTF-8"), "{refused:?}");
     }
-    let settings = format!("endpoints = ['{}']\r\n", world.fake.address());
+    let settings = format!("endpoints = ['{}']\r\n", user.fake.address);
     std::fs::write(&file, utf16(&settings, u16::to_le_bytes)).unwrap();
-    let left = left(world.bare(&["get", "a", "--config", file.to_str().unwrap()]), b"");
-    assert_eq!((left.code, left.out.as_str()), (0, "caf\u{e9}\n"), "{left:?}");
+    let ran = finish(user.bare(&["get", "a", "--config", file.to_str().unwrap()]), b"");
+    assert_eq!((ran.code, ran.out.as_str()), (0, "caf\u{e9}\n"), "{ran:?}");
 }
 
 #[test]
 fn endless_input_is_refused() {
-    let world = World::new();
+    let user = User::new();
     for (line, code, wanted) in [
         ("put k @/dev/zero", 1, "VALUE_TOO_LONG"),
         ("cas k --absent --set @/dev/zero", 1, "VALUE_TOO_LONG"),
@@ -70,49 +70,49 @@ fn endless_input_is_refused() {
         ("txn /dev/zero", 2, "longer than 16 MiB"),
         ("get k --config /dev/zero", 2, "longer than 16 MiB"),
     ] {
-        let left = world.run(line);
-        assert!(left.code == code && left.err.contains(wanted), "{line}: {left:?}");
+        let ran = user.run(line);
+        assert!(ran.code == code && ran.err.contains(wanted), "{line}: {ran:?}");
     }
-    let left = world.run_with_input(&["put", "k", "-"], &vec![b'x'; 3 << 20]);
-    assert!(left.code == 1 && left.err.contains("VALUE_TOO_LONG"), "{left:?}");
+    let ran = user.run_with_input(&["put", "k", "-"], &vec![b'x'; 3 << 20]);
+    assert!(ran.code == 1 && ran.err.contains("VALUE_TOO_LONG"), "{ran:?}");
 }
 
 #[test]
 fn pipes_get_the_exact_values() {
-    let world = World::new();
-    assert_eq!(world.run_with_input(&["put", "k", "-"], COLOURED.as_bytes()).code, 0);
-    let read = world.run("get k");
+    let user = User::new();
+    assert_eq!(user.run_with_input(&["put", "k", "-"], COLOURED.as_bytes()).code, 0);
+    let read = user.run("get k");
     assert_eq!((read.out, read.err.as_str()), (format!("{COLOURED}\n"), ""));
-    assert_eq!(world.run("get k --raw").out, COLOURED);
-    assert_eq!(world.run("get k -o json").json()["node"]["value"], COLOURED);
-    let table = world.run("ls");
+    assert_eq!(user.run("get k --raw").out, COLOURED);
+    assert_eq!(user.run("get k -o json").json()["node"]["value"], COLOURED);
+    let table = user.run("ls");
     assert!(table.out.contains(r"\x1b[31mred\x1b[0m C:\new  end"), "{table:?}");
     assert!(table.err.contains("--raw"), "{table:?}");
 }
 
 /// Runs a line at a terminal, which shows both outputs.
-fn at_a_terminal(world: &World, line: &str) -> Left {
+fn at_a_terminal(user: &User, line: &str) -> Finished {
     let mut terminal = Command::new("script");
     terminal.args(["-qec", &format!("{} {line}", env!("CARGO_BIN_EXE_dtkv")), "/dev/null"]).env_clear();
-    terminal.env("DTKV_ENDPOINTS", world.fake.address()).stdin(std::process::Stdio::piped());
+    terminal.env("DTKV_ENDPOINTS", &user.fake.address).stdin(std::process::Stdio::piped());
     terminal.stdout(std::process::Stdio::piped());
-    left(terminal, b"")
+    finish(terminal, b"")
 }
 
 #[test]
 fn terminal_gets_escaped_control_characters() {
-    let world = World::new();
-    world.run_with_input(&["put", "k", "-"], COLOURED.as_bytes());
-    let shown = at_a_terminal(&world, "get k");
+    let user = User::new();
+    user.run_with_input(&["put", "k", "-"], COLOURED.as_bytes());
+    let shown = at_a_terminal(&user, "get k");
     assert!(shown.code == 0 && shown.out.starts_with(r"\x1b[31mred\x1b[0m"), "{shown:?}");
     assert!(shown.out.contains("note: ") && shown.out.contains("--raw"), "{shown:?}");
-    world.done("put k plain");
-    assert_eq!(at_a_terminal(&world, "get k").out, "plain\r\n");
+    user.done("put k plain");
+    assert_eq!(at_a_terminal(&user, "get k").out, "plain\r\n");
 }
 
 #[test]
 fn dots_are_explained_when_a_parent_is_missing() {
-    let world = World::new();
+    let user = User::new();
     for (line, input) in [
         ("put 10.0.0.7 up", ""),
         ("mkdir application.yml", ""),
@@ -120,7 +120,7 @@ fn dots_are_explained_when_a_parent_is_missing() {
         ("batch", "put 10.0.0.7 up"),
     ] {
         let words: Vec<&str> = line.split(' ').collect();
-        let refused = world.run_with_input(&words, input.as_bytes());
+        let refused = user.run_with_input(&words, input.as_bytes());
         assert_eq!(refused.code, 1, "{line}: {refused:?}");
         let explained = ["PARENT_DIR_NOT_EXISTS", "dot separates levels", "-p", "another character"];
         assert!(explained.iter().all(|word| refused.err.contains(word)), "{line}: {refused:?}");
