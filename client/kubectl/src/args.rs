@@ -8,9 +8,10 @@ mod volumes;
 
 pub use cluster::{ClusterArg, ClusterOption, NodeArg, Scope};
 pub use dtkv_cli::report::Layout;
+pub use dtkv_client::text::parse_duration;
 pub use nodes::{DrainArgs, MoveArgs, RestartArgs};
 pub use rebalance::{Mode, RebalanceCommand};
-pub use values::{NodeName, parse_duration};
+pub use values::NodeName;
 pub use volumes::{DeleteArgs, VolumesArgs, VolumesCommand};
 
 use clap::{Args, Parser, Subcommand};

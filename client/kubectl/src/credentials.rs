@@ -1,7 +1,7 @@
 //! Finds the credentials for a cluster. Forwarded ports arrive on a node's loopback address, from where everybody may
 //! operate, so the public CA is enough for all but keys.
 
-use crate::error::CommandError;
+use crate::error::{CommandError, from_api};
 use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_crds::{TlsStage, names};
 use dtkv_credentials::{CA, CERTIFICATE, Files, KEY, TOKEN};
@@ -24,11 +24,11 @@ pub async fn find(
     }
     let name = names::trust(objects.name());
     let advice = format!("TLS needs the CA in the ConfigMap {name}, or a directory with {CA} in {VARIABLE}.");
-    let trust =
-        kubernetes.api::<ConfigMap>().get(&name).await.map_err(|e| CommandError::from(e).then(advice))?;
+    let trust = kubernetes.api::<ConfigMap>().get(&name).await.map_err(|e| from_api(e).then(advice))?;
     let mut files = Files { ca: trust.data.and_then(|mut data| data.remove(CA)), ..Files::default() };
     if let Some(secret) = secret {
-        let mut data = kubernetes.api::<Secret>().get(secret).await?.data.unwrap_or_default();
+        let mut data =
+            kubernetes.api::<Secret>().get(secret).await.map_err(from_api)?.data.unwrap_or_default();
         let mut take = |key| String::from_utf8(data.remove(key)?.0).ok();
         (files.certificate, files.key, files.token) = (take(CERTIFICATE), take(KEY), take(TOKEN));
         if files.certificate.is_none() && files.token.is_none() {

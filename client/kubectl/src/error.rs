@@ -1,67 +1,14 @@
-//! Failures of commands and their exit codes.
+//! Turns errors of the API server into failures of commands.
 
+pub use dtkv_cli::error::CommandError;
 pub use dtkv_cli::exit::Exit;
-use dtkv_client::Error;
-use std::fmt;
 
-/// A command that did not succeed.
-#[derive(Debug)]
-pub struct CommandError {
-    pub exit: Exit,
-    pub message: String,
-}
-
-impl CommandError {
-    pub fn refused(message: impl Into<String>) -> CommandError {
-        CommandError { exit: Exit::Refused, message: message.into() }
-    }
-
-    pub fn usage(message: impl Into<String>) -> CommandError {
-        CommandError { exit: Exit::Usage, message: message.into() }
-    }
-
-    pub fn failed(message: impl Into<String>) -> CommandError {
-        CommandError { exit: Exit::Failed, message: message.into() }
-    }
-
-    /// Puts the place of the failure in front of the message.
-    #[must_use]
-    pub fn at(self, place: impl fmt::Display) -> CommandError {
-        CommandError { message: format!("{place}: {}", self.message), ..self }
-    }
-
-    /// Appends advice on a new line.
-    #[must_use]
-    pub fn then(self, advice: impl fmt::Display) -> CommandError {
-        CommandError { message: format!("{}\n{advice}", self.message), ..self }
-    }
-}
-
-impl fmt::Display for CommandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl From<Error> for CommandError {
-    fn from(error: Error) -> CommandError {
-        CommandError { exit: Exit::from(&error), message: error.to_string() }
-    }
-}
-
-impl From<std::io::Error> for CommandError {
-    fn from(error: std::io::Error) -> CommandError {
-        CommandError::failed(format!("input or output failed: {error}"))
-    }
-}
-
-impl From<kube::Error> for CommandError {
-    fn from(error: kube::Error) -> CommandError {
-        match error {
-            kube::Error::Api(status) => from_server(&status),
-            other => CommandError::failed(format!("cannot reach the API server: {}", deepest(&other)))
-                .then("Check it with kubectl version. Use --context or --kubeconfig to select another one."),
-        }
+/// The message and exit code for a failed request to the API server.
+pub fn from_api(error: kube::Error) -> CommandError {
+    match error {
+        kube::Error::Api(status) => from_server(&status),
+        other => CommandError::failed(format!("cannot reach the API server: {}", deepest(&other)))
+            .then("Check it with kubectl version. Use --context or --kubeconfig to select another one."),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Connects to the API server, and reads and changes the objects of a cluster.
 
 use crate::args::{Global, NodeName};
-use crate::error::{CommandError, deepest};
+use crate::error::{CommandError, deepest, from_api};
 use dtkv_client::input::{self, Unreadable};
 use dtkv_crds::{DtKvCluster, DtKvNode, names};
 use k8s_openapi::NamespaceResourceScope;
@@ -122,7 +122,7 @@ impl Kubernetes {
         match self.api_of::<DtKvCluster>(all_namespaces).list(&ListParams::default()).await {
             Ok(list) => Ok(list.items),
             Err(kube::Error::Api(status)) if status.code == 404 => Err(CommandError::failed(NOT_INSTALLED)),
-            Err(other) => Err(other.into()),
+            Err(other) => Err(from_api(other)),
         }
     }
 
@@ -167,7 +167,7 @@ impl Kubernetes {
                 .labels(&names::node_selector_text(cluster.metadata.name.as_deref().unwrap_or_default())),
         );
         let (node_api, pod_api) = (self.api::<DtKvNode>(), self.api::<Pod>());
-        let (nodes, pods) = tokio::try_join!(node_api.list(&ours), pod_api.list(&pods))?;
+        let (nodes, pods) = tokio::try_join!(node_api.list(&ours), pod_api.list(&pods)).map_err(from_api)?;
         let mut nodes = nodes.items;
         nodes.sort_by_key(|node| node.spec.node_id);
         Ok(Objects { cluster, nodes, pods: pods.items })
@@ -180,7 +180,7 @@ impl Kubernetes {
         K::DynamicType: Default,
     {
         let how = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        Ok(self.api::<K>().patch(name, &how, &Patch::Merge(change)).await?)
+        self.api::<K>().patch(name, &how, &Patch::Merge(change)).await.map_err(from_api)
     }
 }
 

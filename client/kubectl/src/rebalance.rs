@@ -3,7 +3,7 @@
 mod page;
 
 use crate::args::{ClusterOption, Global, Mode, NodeName, RebalanceCommand};
-use crate::error::{CommandError, Exit};
+use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::{Kubernetes, MANAGER, cluster_of};
 use crate::output::{self, Outcome};
 use dtkv_crds::{
@@ -49,7 +49,8 @@ pub async fn run(
             Ok(Exit::Done)
         }
         RebalanceCommand::Show { name: None } => {
-            let objects = kubernetes.api::<DtKvRebalance>().list(&ListParams::default()).await?.items;
+            let objects =
+                kubernetes.api::<DtKvRebalance>().list(&ListParams::default()).await.map_err(from_api)?.items;
             output::print(&ListPage(&objects), global.output)?;
             Ok(Exit::Done)
         }
@@ -88,7 +89,7 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
     };
     let object = DtKvRebalance { metadata, spec, status: None };
     let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-    let made = kubernetes.api().create(&how, &object).await?;
+    let made = kubernetes.api().create(&how, &object).await.map_err(from_api)?;
     let name = made.metadata.name.unwrap_or_default();
     if wanted.wait {
         let object = proposed(kubernetes, &name).await?;
@@ -196,7 +197,7 @@ async fn stop(kubernetes: &Kubernetes, global: &Global, name: &str) -> Result<Ex
 }
 
 async fn get(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, CommandError> {
-    let found = kubernetes.api::<DtKvRebalance>().get_opt(name).await?;
+    let found = kubernetes.api::<DtKvRebalance>().get_opt(name).await.map_err(from_api)?;
     found.ok_or_else(|| {
         CommandError::usage(format!(
             "there is no DtKvRebalance {name} in the namespace {}",

@@ -5,7 +5,7 @@ mod delete;
 mod tests;
 
 use crate::args::{Global, VolumesArgs, VolumesCommand};
-use crate::error::{CommandError, Exit};
+use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Report};
 use dtkv_client::text::{age, table};
@@ -69,10 +69,15 @@ impl Inventory {
     /// use.
     async fn read(kubernetes: &Kubernetes, all_namespaces: bool) -> Result<Inventory, CommandError> {
         let all = ListParams::default();
-        let claims = kubernetes.api_of(all_namespaces).list(&all.clone().labels(SELECTOR)).await?.items;
+        let claims = kubernetes
+            .api_of(all_namespaces)
+            .list(&all.clone().labels(SELECTOR))
+            .await
+            .map_err(from_api)?
+            .items;
         let (nodes, pods) = (kubernetes.api_of(all_namespaces), kubernetes.api_of(all_namespaces));
         let clusters = kubernetes.clusters(all_namespaces).await?;
-        let (nodes, pods) = tokio::try_join!(nodes.list(&all), pods.list(&all))?;
+        let (nodes, pods) = tokio::try_join!(nodes.list(&all), pods.list(&all)).map_err(from_api)?;
         Ok(Inventory { clusters, nodes: nodes.items, pods: pods.items, claims })
     }
 

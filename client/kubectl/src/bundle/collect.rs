@@ -4,7 +4,7 @@
 use super::archive::Archive;
 use super::redact;
 use crate::args::Global;
-use crate::error::CommandError;
+use crate::error::{CommandError, from_api};
 use crate::forward::http_get;
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::output::Report;
@@ -100,7 +100,7 @@ impl<'a> Collector<'a> {
         self.add_list("machines", Api::<Node>::all(kubernetes.client.clone()), &all, anything).await?;
         match kubernetes.client.apiserver_version().await {
             Ok(version) => self.add_json("objects/server-version.json", &version)?,
-            Err(e) => self.leave_out("the version of the API server", &CommandError::from(e).message),
+            Err(e) => self.leave_out("the version of the API server", &from_api(e).message),
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl<'a> Collector<'a> {
         let list = match api.list(which).await {
             Ok(list) => list.items,
             Err(e) => {
-                self.leave_out(&format!("objects/{what}.json"), &CommandError::from(e).message);
+                self.leave_out(&format!("objects/{what}.json"), &from_api(e).message);
                 return Ok(());
             }
         };
@@ -183,7 +183,7 @@ impl<'a> Collector<'a> {
                 let file = format!("logs/{name}.{container}{suffix}.log");
                 match pods.logs(&name, &which).await {
                     Ok(log) => self.archive.add(&file, log.as_bytes())?,
-                    Err(e) => self.leave_out(&file, &CommandError::from(e).message),
+                    Err(e) => self.leave_out(&file, &from_api(e).message),
                 }
             }
         }
@@ -215,7 +215,7 @@ impl<'a> Collector<'a> {
         let pods = match pods {
             Ok(pods) => pods.items,
             Err(e) => {
-                self.leave_out("the operator's logs", &CommandError::from(e).message);
+                self.leave_out("the operator's logs", &from_api(e).message);
                 return Ok(());
             }
         };

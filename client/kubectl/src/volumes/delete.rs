@@ -2,7 +2,7 @@
 
 use super::{Inventory, State, VolumeRow};
 use crate::args::{DeleteArgs, Global};
-use crate::error::{CommandError, Exit};
+use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Outcome};
 use dtkv_client::text::count;
@@ -96,6 +96,6 @@ fn confirm(chosen: &Chosen<'_>) -> Result<(), CommandError> {
 async fn delete(kubernetes: &Kubernetes, claim: &PersistentVolumeClaim) -> Result<(), CommandError> {
     let seen = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
     let how = DeleteParams { preconditions: Some(seen), ..DeleteParams::default() };
-    kubernetes.api::<PersistentVolumeClaim>().delete(&claim.name_any(), &how).await?;
+    kubernetes.api::<PersistentVolumeClaim>().delete(&claim.name_any(), &how).await.map_err(from_api)?;
     Ok(())
 }
