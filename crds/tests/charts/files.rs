@@ -1,6 +1,6 @@
 //! What the charts hold of other files, and what they name that is defined elsewhere.
 
-use crate::helm::{chart, root};
+use super::helm::{chart, root};
 use dtkv_crds::{chart_values, definitions};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! What the charts render, compared with files; `DTKV_UPDATE_GOLDEN=1` writes them.
 
-use crate::helm::{chart, objects, of_kind, run, template, value_files};
+use super::helm::{chart, objects, of_kind, run, template, value_files};
 use crate::schema::{definition, schema, store};
 use dtkv_crds::definitions;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Running Helm.
 
-use crate::oldest::OLDEST;
-use crate::tools::find;
+use super::oldest::OLDEST;
+use super::tools::find;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! The monitoring objects of the charts: PodMonitors, and the alerts and the dashboard, which `promtool` checks.
 
-use crate::helm::{chart, objects, of_kind, template};
-use crate::tools::find;
+use super::helm::{chart, objects, of_kind, template};
+use super::tools::find;
 use dtkv_crds::names;
 use serde_json::{Value, json};
 use std::io::Write;

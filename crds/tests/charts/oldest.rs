@@ -1,7 +1,7 @@
 //! The oldest Kubernetes that DtKV runs on. The types that it is built with are of a newer one, so what is newer than
 //! the oldest is named here.
 
-use crate::helm::{chart, objects, root, template, value_files};
+use super::helm::{chart, objects, root, template, value_files};
 use dtkv_crds::definitions;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};

@@ -1,6 +1,6 @@
 //! The charts as parts of another chart, and on Kubernetes clusters with rules of their own.
 
-use crate::helm::{chart, objects, of_kind, render, template};
+use super::helm::{chart, objects, of_kind, render, template};
 use serde_json::{Value, json};
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -41,7 +41,7 @@ fn a_parent_chart_decides_which_parts_there_are() {
 #[test]
 fn nothing_is_rendered_when_not_enabled() {
     for name in CHARTS {
-        for values in crate::helm::value_files(name) {
+        for values in super::helm::value_files(name) {
             let values = values.to_str().expect("text");
             let rendered = render(&chart(name), &["--values", values, "--set", "enabled=false"]);
             assert_eq!(kinds(&rendered.expect("is rendered")), Vec::<Value>::new(), "{name} with {values}");

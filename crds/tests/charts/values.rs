@@ -1,6 +1,6 @@
 //! Values that are refused before anything reaches a Kubernetes cluster.
 
-use crate::helm::template;
+use super::helm::template;
 use std::io::Write;
 
 fn refusal(chart: &str, values: &str) -> String {

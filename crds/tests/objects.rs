@@ -3,5 +3,4 @@
 mod definitions;
 mod examples;
 mod rules;
-mod schema;
 mod status;

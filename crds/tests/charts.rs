@@ -6,8 +6,5 @@ mod helm;
 mod monitoring;
 mod oldest;
 mod parent;
-#[path = "../objects/schema.rs"]
-#[allow(dead_code, reason = "shared with the tests of the objects")]
-mod schema;
 mod tools;
 mod values;
