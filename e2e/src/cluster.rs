@@ -6,8 +6,8 @@
 
 pub mod cut;
 mod fault;
+pub mod host;
 mod observe;
-pub mod place;
 mod process;
 mod program;
 mod security;
@@ -159,7 +159,7 @@ impl Cluster {
         let mut proxied = Vec::new();
         for id in 1..=options.nodes {
             let mut options = options.clone();
-            let proxy_port = place::free_ports(1)?[0];
+            let proxy_port = host::free_ports(1)?[0];
             if options.can_be_cut {
                 options = options.with("listen.advertised_peer", format!("\"127.0.0.1:{proxy_port}\""));
             }
@@ -441,7 +441,7 @@ fn show_logs(nodes: &BTreeMap<u64, NodeProcess>) {
             "  n{}: {}\n{}",
             node.id,
             node.log_path().display(),
-            place::end_of_log(&node.log_path(), 15)
+            host::end_of_log(&node.log_path(), 15)
         );
     }
 }
@@ -460,7 +460,7 @@ fn start_node(id: u64, directory: &Path, keys: &Keys, mut options: ClusterOption
             .with("access.file", format!("{:?}", keys.access_file()))
             .with("access.reload_interval_ms", RELOAD_MS);
     }
-    let ports = place::free_ports(if options.has_external_ports { 4 } else { 3 })?;
+    let ports = host::free_ports(if options.has_external_ports { 4 } else { 3 })?;
     let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: ports.get(3).copied() };
     NodeProcess::start(id, ports, directory.join(format!("n{id}")), &options)
 }
@@ -483,7 +483,7 @@ async fn wait_started(node: &mut NodeProcess) -> Result<()> {
             return Ok(());
         }
         if tokio::time::Instant::now() > deadline {
-            let end = place::end_of_log(&node.log_path(), 30);
+            let end = host::end_of_log(&node.log_path(), 30);
             bail!("n{} did not respond within {START_TIMEOUT:?} of its start:\n{end}", node.id);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,7 +1,7 @@
 //! A node that runs as a separate process.
 
 use super::wall_clock::WallClock;
-use super::{ClusterOptions, place};
+use super::{ClusterOptions, host};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -164,7 +164,7 @@ impl NodeProcess {
         }
         let log =
             OpenOptions::new().create(true).append(true).open(self.log_path()).context("open the log")?;
-        let program = self.program.clone().map_or_else(|| place::program("dtkv-node"), Ok)?;
+        let program = self.program.clone().map_or_else(|| host::program("dtkv-node"), Ok)?;
         let mut command = limited(program, self.open_files);
         command.arg("run").arg("--config").arg(self.config_path()).stdin(Stdio::null());
         command.stdout(log.try_clone()?).stderr(log);
@@ -195,7 +195,7 @@ impl NodeProcess {
             None => Ok(()),
             Some(status) => {
                 self.child = None;
-                let end = place::end_of_log(&self.log_path(), 30);
+                let end = host::end_of_log(&self.log_path(), 30);
                 bail!("n{} exited unexpectedly ({status}):\n{end}", self.id)
             }
         }
@@ -244,7 +244,7 @@ impl NodeProcess {
             }
             sleep(Duration::from_millis(10)).await;
         }
-        let end = place::end_of_log(&self.log_path(), 30);
+        let end = host::end_of_log(&self.log_path(), 30);
         self.kill()?;
         bail!("n{} did not stop within {within:?} of SIGTERM:\n{end}", self.id)
     }

@@ -1,6 +1,6 @@
 //! Runs command-line programs and captures their output.
 
-use super::{Cluster, place};
+use super::{Cluster, host};
 use anyhow::{Context, Result};
 use std::path::Path;
 use std::process::Stdio;
@@ -85,6 +85,6 @@ impl Cluster {
         let endpoints = self.endpoints().join(",");
         let all: Vec<&str> = ["-e", &endpoints].into_iter().chain(arguments.iter().copied()).collect();
         let credentials = self.credentials().map(|directory| ("DTKV_CREDENTIALS", directory));
-        run_program_with(&place::program("dtkv")?, &all, input, TIMEOUT, credentials.as_slice()).await
+        run_program_with(&host::program("dtkv")?, &all, input, TIMEOUT, credentials.as_slice()).await
     }
 }

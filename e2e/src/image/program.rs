@@ -112,7 +112,7 @@ mod tests {
     #[test]
     #[cfg_attr(not(debug_assertions), ignore = "needs a node with debug assertions: e2e/test --quick")]
     fn a_node_with_planted_mistakes_gets_into_no_image() {
-        let node = crate::cluster::place::program("dtkv-node").expect("a node");
+        let node = crate::cluster::host::program("dtkv-node").expect("a node");
         let error = add_program(&mut Layer::default(), &node, "/usr/bin/dtkv-node").expect_err("refused");
         assert!(error.to_string().contains("mistakes that tests plant"), "{error}");
     }

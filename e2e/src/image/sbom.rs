@@ -170,7 +170,7 @@ mod tests {
         if let Some(config) = users.map(|users| users.join("config.toml")).filter(|config| config.is_file()) {
             std::fs::copy(config, home.join("config.toml")).expect("the settings of cargo");
         }
-        let mut command = Command::new(crate::cluster::place::program("dtkv-image").expect("it was built"));
+        let mut command = Command::new(crate::cluster::host::program("dtkv-image").expect("it was built"));
         command.args(["operator", "--bill-only", "--out"]).arg(directory.path()).env("CARGO_HOME", &home);
         let output = command.output().expect("it starts");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -4,7 +4,7 @@ use super::guard::{UP_WITHIN, is_locked, try_lock};
 use super::layout::{NODES_MAX, Settings, State};
 use super::{cleanup, ready, tools};
 use crate::checker::wait::wait_until;
-use crate::cluster::place::program;
+use crate::cluster::host::program;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};

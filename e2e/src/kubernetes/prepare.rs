@@ -3,7 +3,7 @@
 use super::managed::workspace;
 use super::shared::Kubernetes;
 use super::tools;
-use crate::cluster::place;
+use crate::cluster::host;
 use crate::image::{Kind, Recipe};
 use anyhow::{Context, Result};
 use tokio::sync::{Mutex, OnceCell};
@@ -75,8 +75,8 @@ impl Kubernetes {
             return Ok(format!("{repository}/{}:{tag}", kind.name()));
         }
         let recipe = Recipe {
-            bin_dir: place::build_directory()?,
-            out: place::scratch_directory()?.join("images"),
+            bin_dir: host::build_directory()?,
+            out: host::scratch_directory()?.join("images"),
             repository: "localhost/dtkv".to_owned(),
             tag,
             revision: None,

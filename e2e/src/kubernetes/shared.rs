@@ -4,7 +4,7 @@ use super::layout::{Running, Settings, State, node_name};
 use super::local::{Options, up};
 use super::prepare::Prepared;
 use super::{component::Component, ready, tools};
-use crate::cluster::{Output, place, run_program_with};
+use crate::cluster::{Output, host, run_program_with};
 use anyhow::{Context, Result, bail, ensure};
 use kube::Client;
 use std::io::Write;
@@ -84,7 +84,7 @@ impl Kubernetes {
     /// # Errors
     /// When the build directory is unknown.
     pub fn start(name: &str) -> Result<Start> {
-        let directory = place::scratch_directory()?;
+        let directory = host::scratch_directory()?;
         let (state, logs) = (directory.join(name), directory.join(format!("{name}-logs")));
         let zones = ["z1", "z2", "z3"].map(str::to_owned).to_vec();
         Ok(Start { options: Options { nodes: NODES, zones, state, logs } })
@@ -119,7 +119,7 @@ impl Kubernetes {
             "kubectl is missing: add it to PATH, or run e2e/kubernetes/install.sh"
         );
         let (kubeconfig, logs) =
-            (kubeconfig.to_path_buf(), place::scratch_directory()?.join("kubernetes-logs"));
+            (kubeconfig.to_path_buf(), host::scratch_directory()?.join("kubernetes-logs"));
         Ok(Kubernetes {
             kubeconfig,
             logs,

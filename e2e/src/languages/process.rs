@@ -1,7 +1,7 @@
 //! A program whose output a test reads while it runs.
 
 use crate::checker::wait::wait_until;
-use crate::cluster::{Output, place};
+use crate::cluster::{Output, host};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::{Child, Command, Stdio};
@@ -94,8 +94,8 @@ impl Process {
     }
 
     fn describe(&self) -> String {
-        let output = place::end_of_log(self.stdout.path(), 5);
-        format!("{}\n{output:.1000}\n{}", self.command, place::end_of_log(self.stderr.path(), 25))
+        let output = host::end_of_log(self.stdout.path(), 5);
+        format!("{}\n{output:.1000}\n{}", self.command, host::end_of_log(self.stderr.path(), 25))
     }
 }
 

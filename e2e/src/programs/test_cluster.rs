@@ -1,6 +1,6 @@
 //! Starts a cluster that many tests share. Run by `dtkv-run-tests`, or by hand while you work on a test.
 
-use crate::cluster::{Cluster, ClusterOptions, SHARED, place};
+use crate::cluster::{Cluster, ClusterOptions, SHARED, host};
 use crate::kubernetes::{Kubernetes, PREPARED};
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
@@ -56,7 +56,7 @@ async fn store() -> Result<()> {
 }
 
 async fn kubernetes() -> Result<()> {
-    std::fs::create_dir_all(place::scratch_directory()?)?;
+    std::fs::create_dir_all(host::scratch_directory()?)?;
     let cluster = Kubernetes::start("kubernetes")?.launch().await?;
     cluster.prepare().await?;
     serve(PREPARED, cluster.state()?.directory()).await?;

@@ -1,6 +1,6 @@
 //! The help texts of the programs, taken apart.
 
-use crate::cluster::place;
+use crate::cluster::host;
 use anyhow::{Context, Result, ensure};
 use std::process::{Command, Output};
 
@@ -45,7 +45,7 @@ impl Help {
     /// # Errors
     /// When the program cannot be started.
     pub fn run(program: &str, arguments: &[&str]) -> Result<Output> {
-        let mut command = Command::new(place::program(program)?);
+        let mut command = Command::new(host::program(program)?);
         // The result must not depend on the terminal, or on variables, whose values the help shows.
         command.args(arguments).arg("--help").env_clear().env("COLUMNS", "10000");
         command.output().with_context(|| format!("run {program}"))

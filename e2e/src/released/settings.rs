@@ -1,6 +1,6 @@
 //! The settings of nodes, as `dtkv-node config --print-default` prints them.
 
-use crate::cluster::place;
+use crate::cluster::host;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -32,7 +32,7 @@ pub struct Setting {
 /// # Errors
 /// When `dtkv-node` does not print them.
 pub fn sections() -> Result<Vec<Section>> {
-    let output = Command::new(place::program("dtkv-node")?).args(["config", "--print-default"]).output()?;
+    let output = Command::new(host::program("dtkv-node")?).args(["config", "--print-default"]).output()?;
     let text = String::from_utf8(output.stdout).context("the default file is text")?;
     let mut sections: Vec<Section> = Vec::new();
     let mut comment = Vec::new();

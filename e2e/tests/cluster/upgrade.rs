@@ -8,7 +8,7 @@ use dtkv_client::v1::{GetRequest, Integrity};
 use dtkv_client::{Client, Compare, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, place};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, host};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use flate2::read::GzDecoder;
 use std::io::Write;
@@ -31,7 +31,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
         let directory = tempfile::tempdir()?;
         tar::Archive::new(GzDecoder::new(format)).unpack(directory.path())?;
         let data = directory.path().join("data");
-        let ports = place::free_ports(3)?;
+        let ports = host::free_ports(3)?;
         let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
         let options = ClusterOptions::new(1, 2);
         // The second start reads what the first one has written in the newest format.

@@ -4,7 +4,7 @@ use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvRebalance, NodeState, RebalanceMode, RebalancePhase, condition, names};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{Output, place};
+use dtkv_e2e::cluster::{Output, host};
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace, tools};
@@ -165,7 +165,7 @@ async fn a_cluster_is_paused_and_gets_groups_replicas_and_larger_volumes_while_i
 
 /// Runs `kubectl dtkv` like a user: kubectl finds the plugin in `PATH`.
 fn plugin(managed: &Managed, arguments: &[&str]) -> Result<Command> {
-    let program = place::program("kubectl-dtkv")?;
+    let program = host::program("kubectl-dtkv")?;
     let directory = program.parent().context("a directory")?.display().to_string();
     let mut command = Command::new(tools::cached("kubectl"));
     command.args(["dtkv", "--namespace", managed.namespace.name()]).args(arguments).kill_on_drop(true);
@@ -430,7 +430,7 @@ async fn the_command_line_reaches_the_store_through_it(managed: &Managed, value:
     // Without a program it forwards until it is interrupted.
     let mut forwarding = plugin(managed, &["connect"])?.spawn().context("kubectl dtkv connect")?;
     let exports = exports(forwarding.stdout.take().context("standard output")?).await?;
-    let mut get = Command::new(place::program("dtkv")?);
+    let mut get = Command::new(host::program("dtkv")?);
     get.args(["-g", "2", "get", "note.alice"]).envs(exports).kill_on_drop(true);
     let read = run(get).await?.success()?;
     ensure!(read.trim_end() == value, "{read}");

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, External, ExternalType, names};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::place;
+use dtkv_e2e::cluster::host;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
@@ -17,7 +17,7 @@ const NAMELESS: &str = "mount --bind /dev/null /etc/resolv.conf && exec \"$0\" \
 /// Runs `dtkv` on a node, outside the pod network.
 fn outside(cluster: &Kubernetes, endpoint: &str, arguments: &[&str]) -> Result<String> {
     let mut command = cluster.inside(1, "sh")?;
-    command.args(["-c", NAMELESS]).arg(place::program("dtkv")?);
+    command.args(["-c", NAMELESS]).arg(host::program("dtkv")?);
     let output = command.args(["--timeout", "20s", "-e", endpoint]).args(arguments).output()?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "dtkv {}: {said}", arguments.join(" "));
@@ -66,7 +66,7 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
 
     // The certificates name the external addresses.
     let trust: ConfigMap = managed.namespace.get(&names::trust(managed.name())).await?;
-    let directory = tempfile::tempdir_in(place::scratch_directory()?)?;
+    let directory = tempfile::tempdir_in(host::scratch_directory()?)?;
     std::fs::write(directory.path().join("ca.crt"), &trust.data.context("a CA")?["ca.crt"])?;
     let credentials = directory.path().display().to_string();
     for address in &addresses {

@@ -65,7 +65,7 @@ impl Process {
     /// Starts an operator that crashes when it reaches the boundary `die_at`.
     fn start(managed: &Managed, lease: &str, name: &str, die_at: &str) -> Result<Process> {
         let cluster = managed.namespace.cluster();
-        let program = dtkv_e2e::cluster::place::program("dtkv-operator")?;
+        let program = dtkv_e2e::cluster::host::program("dtkv-operator")?;
         let mut command = Command::from(cluster.inside(1, &program.display().to_string())?);
         let path = cluster.logs().join(format!("{}-{name}.log", managed.namespace.name()));
         let log = File::create(&path).with_context(|| format!("make {}", path.display()))?;

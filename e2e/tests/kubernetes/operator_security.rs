@@ -5,7 +5,7 @@ mod rights;
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
-use dtkv_e2e::cluster::place;
+use dtkv_e2e::cluster::host;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_settled};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -29,9 +29,9 @@ async fn wait_tls(managed: &Managed, reason: &str, part: &str) -> Result<DtKvClu
 
 /// `kubectl dtkv` with the words of a line, and `dtkv` in its `PATH`.
 fn plugin_command(managed: &Managed, line: &str) -> Result<Command> {
-    let mut command = Command::new(place::program("kubectl-dtkv")?);
+    let mut command = Command::new(host::program("kubectl-dtkv")?);
     command.args(["--timeout", "30s", "--namespace", managed.namespace.name()]).args(line.split(' '));
-    let programs = place::program("dtkv")?.with_file_name("");
+    let programs = host::program("dtkv")?.with_file_name("");
     command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH")?));
     command.env("KUBECONFIG", managed.namespace.cluster().kubeconfig()).kill_on_drop(true);
     Ok(command)

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{http_get, place};
+use dtkv_e2e::cluster::{host, http_get};
 use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::Duration;
@@ -15,7 +15,7 @@ async fn a_node_that_listens_on_all_ipv6_addresses_is_reached_by_both_families()
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    let ports = place::free_ports(3)?;
+    let ports = host::free_ports(3)?;
     let (data, config) = (directory.path().join("data"), directory.path().join("dtkv.toml"));
     // As in the ConfigMap of a cluster, where all values are strings.
     let text = format!(
@@ -25,7 +25,7 @@ async fn a_node_that_listens_on_all_ipv6_addresses_is_reached_by_both_families()
     );
     std::fs::write(&config, text)?;
     let log = directory.path().join("node.log");
-    let mut node = Command::new(place::program("dtkv-node")?)
+    let mut node = Command::new(host::program("dtkv-node")?)
         .args(["run", "--config"])
         .arg(&config)
         .env("DTKV_NODE_ID", "1")
@@ -41,7 +41,7 @@ async fn a_node_that_listens_on_all_ipv6_addresses_is_reached_by_both_families()
         let address = format!("{host}:{}", ports[1]);
         let answer = wait_until("the node to answer", Duration::from_secs(30), async || {
             if let Some(status) = node.try_wait()? {
-                anyhow::bail!("the node exited with {status}:\n{}", place::end_of_log(&log, 30));
+                anyhow::bail!("the node exited with {status}:\n{}", host::end_of_log(&log, 30));
             }
             Ok(http_get(&address, "/healthz").await.map_err(|error| error.to_string()))
         });

@@ -6,7 +6,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Change, Client, Consistency, Error};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -60,7 +60,7 @@ async fn connect(cluster: &Cluster) -> Result<Client> {
 
 /// Starts a shell, waits until it has printed the value of `key`, and returns it with the rest of its output.
 async fn start_shell(cluster: &Cluster) -> Result<(Child, Lines<BufReader<ChildStdout>>)> {
-    let mut shell = Command::new(place::program("dtkv")?);
+    let mut shell = Command::new(host::program("dtkv")?);
     shell.args(["-e", &cluster.endpoints().join(","), "shell"]).kill_on_drop(true);
     // The shell writes its history there.
     shell.env("HOME", cluster.node(1).directory());
@@ -105,12 +105,12 @@ async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -
     unchanged(&other, &before).await?;
 
     // Both clusters run again, on different addresses.
-    let port = place::free_ports(1)?[0];
+    let port = host::free_ports(1)?[0];
     cluster.node_mut(1).serve_clients_at(port)?;
     cluster.restart(1).await?;
     let endpoints = [cluster.endpoints(), other.endpoints()].concat().join(",");
     wait_until("the endpoints to be refused", PATIENCE, async || {
-        let output = run_program(&place::program("dtkv")?, &["-e", &endpoints, "get", "key"], "").await?;
+        let output = run_program(&host::program("dtkv")?, &["-e", &endpoints, "get", "key"], "").await?;
         let is_told = output.code == Some(2) && output.stderr.contains("belong to different clusters");
         Ok(if is_told { Ok(()) } else { Err(output) })
     })

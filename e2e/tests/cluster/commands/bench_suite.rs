@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{place, run_program_with};
+use dtkv_e2e::cluster::{host, run_program_with};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::Path;
@@ -31,12 +31,12 @@ fn ensure_nothing_is_left(directory: &Path) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn suite_compares_two_programs_and_leaves_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let node = place::program("dtkv-node")?.display().to_string();
+    let node = host::program("dtkv-node")?.display().to_string();
     let options = "--only put 1-group --rounds 2 -d 300ms -w 100ms -q -o json";
     let line = ["bench", "suite", "--node", &node, "--against", &node];
     let line: Vec<&str> = line.into_iter().chain(options.split(' ')).collect();
     let place = [("TMPDIR", directory.path())];
-    let output = run_program_with(&place::program("dtkv")?, &line, "", WITHIN, &place).await?;
+    let output = run_program_with(&host::program("dtkv")?, &line, "", WITHIN, &place).await?;
     let report: Value = serde_json::from_str(&output.success()?)?;
     let loads = report["loads"].as_array().context("no loads")?;
     let names: Vec<_> = loads.iter().filter_map(|load| load["name"].as_str()).collect();
@@ -55,8 +55,8 @@ async fn suite_compares_two_programs_and_leaves_nothing() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_suite_leaves_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let node = place::program("dtkv-node")?;
-    let mut command = tokio::process::Command::new(place::program("dtkv")?);
+    let node = host::program("dtkv-node")?;
+    let mut command = tokio::process::Command::new(host::program("dtkv")?);
     command.args(["bench", "suite", "-q", "-d", "1h", "--node"]);
     command.arg(node).env("TMPDIR", directory.path()).kill_on_drop(true);
     let mut suite = command.spawn()?;

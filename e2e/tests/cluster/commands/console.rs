@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, place};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use dtkv_e2e::relay::Relay;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ const KEY: &str = "/v1/groups/1/keys/shop?timeout=30s";
 
 /// The command with one endpoint, on a machine without a browser.
 fn console(cluster: &Cluster, node: u64) -> Result<Command> {
-    let mut command = Command::new(place::program("dtkv")?);
+    let mut command = Command::new(host::program("dtkv")?);
     command.args(["console", "--timeout", "30s", "-e", &cluster.node(node).client_address()]);
     command.env("BROWSER", "no-such-browser").kill_on_drop(true);
     Ok(command)

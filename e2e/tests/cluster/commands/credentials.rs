@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{ClusterOptions, NodeProcess, Output, Ports, place, run_program_with};
+use dtkv_e2e::cluster::{ClusterOptions, NodeProcess, Output, Ports, host, run_program_with};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ impl User {
     async fn run(&self, who: &str, line: &str) -> Result<Output> {
         let script =
             format!("cd && DTKV_ENDPOINTS={} DTKV_TIMEOUT=30s exec \"$PROGRAM\" {line}", self.endpoints);
-        let program = place::program("dtkv")?.canonicalize()?;
+        let program = host::program("dtkv")?.canonicalize()?;
         let variables =
             [("HOME", self.home.path()), ("PROGRAM", &program), ("DTKV_CREDENTIALS", Path::new(who))];
         run_program_with(Path::new("sh"), &["-c", &script], "", PATIENCE, &variables).await
@@ -74,7 +74,7 @@ impl User {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_nothing_to_tls_and_rights() -> Result<()> {
-    let ports = place::free_ports(6)?;
+    let ports = host::free_ports(6)?;
     let user = User::new(&[ports[1], ports[4]])?;
     let ca = user.done("", "cert ca ca").await?;
     user.done("", "cert operator admin --ca ca").await?;
@@ -129,11 +129,11 @@ async fn from_nothing_to_tls_and_rights() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_to_try_out_prints_its_credentials() -> Result<()> {
-    let ports = place::free_ports(8)?;
+    let ports = host::free_ports(8)?;
     let first =
         ports.windows(3).find(|ports| ports[0] + 2 == ports[2]).context("no three ports in a row")?[0];
     let user = User::new(&[first + 1])?;
-    let mut dev = tokio::process::Command::new(place::program("dtkv-node")?);
+    let mut dev = tokio::process::Command::new(host::program("dtkv-node")?);
     dev.args(["dev", "--tls", "--nodes", "1", "--groups", "1", "--port", &first.to_string(), "--data"]);
     let _dev =
         dev.arg(user.path("data")).stdout(File::create(user.path("out"))?).kill_on_drop(true).spawn()?;

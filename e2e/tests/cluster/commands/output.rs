@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use serde_json::Value;
 
 /// Arguments, standard input, exit code, and text that the output must contain.
@@ -115,7 +115,7 @@ async fn commands_under_a_lock_run_one_after_the_other_for_every_owner() -> Resu
     let cluster = Cluster::share("command-line-lock", 1).await?;
     let file = tempfile::NamedTempFile::new()?;
     let (path, endpoints) = (file.path().display().to_string(), cluster.endpoints().join(","));
-    let program = place::program("dtkv")?.display().to_string();
+    let program = host::program("dtkv")?.display().to_string();
     let group = cluster.group().to_string();
     let line = ["-g", &group, "lock", "l", "--wait", "50s", "--owner", OWNER, "--", "sh", "-c", TURN];
     let line: Vec<&str> = line.into_iter().chain([path.as_str(), &program, &endpoints, &group]).collect();
@@ -196,10 +196,10 @@ async fn cluster_init_makes_a_cluster_of_started_nodes_and_can_be_repeated() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_cluster_the_command_line_says_so() -> Result<()> {
-    let port = place::free_ports(1)?[0];
+    let port = host::free_ports(1)?[0];
     let endpoint = format!("127.0.0.1:{port}");
     let arguments = ["-e", &endpoint, "--timeout", "1s", "-g", "1", "put", "key", "value"];
-    let output = run_program(&place::program("dtkv")?, &arguments, "").await?;
+    let output = run_program(&host::program("dtkv")?, &arguments, "").await?;
     ensure!(output.code == Some(3), "{output:?}");
     ensure!(output.stderr.contains(&endpoint), "the message does not name the endpoint: {output:?}");
     Ok(())

@@ -2,7 +2,7 @@
 //! their output.
 
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, place, run_program, run_program_with};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program, run_program_with};
 use std::path::Path;
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let steps = steps(&console(page));
     ensure!(steps.len() > 20, "only {} commands were found", steps.len());
-    let programs = place::program("dtkv")?;
+    let programs = host::program("dtkv")?;
     let programs = programs.parent().context("programs are in a directory")?.display().to_string();
     let mut script = format!(
         "exec 2>&1\ncd '{}'\nexport PATH='{programs}':$PATH no_proxy='*'\n",
@@ -113,7 +113,7 @@ async fn the_first_steps_of_the_readme_work() -> Result<()> {
     let group = cluster.group().to_string();
     let endpoints = cluster.endpoints().join(",");
     let arguments = ["-e", &endpoints, "-g", &group, "shell"];
-    let printed = run_program(&place::program("dtkv")?, &arguments, &typed).await?.success()?;
+    let printed = run_program(&host::program("dtkv")?, &arguments, &typed).await?.success()?;
     for expected in ["user.alice created", "hello", "only one at a time"] {
         ensure!(printed.contains(expected), "no {expected:?} in\n{printed}");
     }

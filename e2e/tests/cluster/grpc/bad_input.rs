@@ -407,13 +407,13 @@ async fn an_operator_with_an_older_epoch_is_refused() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_a_bad_configuration_says_everything_that_is_wrong_and_binds_nothing() -> Result<()> {
-    use dtkv_e2e::cluster::{place, run_program};
+    use dtkv_e2e::cluster::{host, run_program};
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("dtkv.toml");
     std::fs::write(&file, "[node]\nid = 0\n[raft]\nheartbeat_interval_ms = 99999\n[lisen]\nx = 1\n")?;
     let path = file.to_string_lossy();
     for command in [&["run", "--config", &path][..], &["check-config", &path]] {
-        let output = run_program(&place::program("dtkv-node")?, command, "").await?;
+        let output = run_program(&host::program("dtkv-node")?, command, "").await?;
         ensure!(output.code.is_some_and(|code| code != 0), "{command:?}: {output:?}");
         let all = format!("{}{}", output.stdout, output.stderr);
         for word in ["node.id", "heartbeat_interval_ms", "lisen"] {

@@ -73,7 +73,7 @@ async fn nothing_is_left_of_a_cluster_that_was_stopped_or_whose_guard_was_killed
     // Start the shared cluster first, because its kubelets change sysctls.
     Kubernetes::shared().await?;
     let name = "kubernetes-brief";
-    let state = State::new(&dtkv_e2e::cluster::place::scratch_directory()?.join(name))?;
+    let state = State::new(&dtkv_e2e::cluster::host::scratch_directory()?.join(name))?;
     down(state.directory())?;
     let before = look(&state);
     let cluster = Kubernetes::start(name)?.nodes(1).launch().await?;

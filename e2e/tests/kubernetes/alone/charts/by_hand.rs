@@ -3,7 +3,7 @@
 use super::{LONG, Managed, Result, claims, ensure};
 use anyhow::Context;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::place;
+use dtkv_e2e::cluster::host;
 use dtkv_e2e::released::check_output;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 /// Runs `kubectl dtkv` and returns its JSON output.
 async fn dtkv(managed: &Managed, arguments: &[&str]) -> Result<Value> {
-    let mut command = Command::new(place::program("kubectl-dtkv")?);
+    let mut command = Command::new(host::program("kubectl-dtkv")?);
     command.args(["-o", "json", "--namespace", managed.namespace.name()]).args(arguments).kill_on_drop(true);
     command.env("KUBECONFIG", managed.namespace.cluster().kubeconfig());
     let output =

@@ -1,4 +1,4 @@
-//! Paths of the programs under test, free ports, and excerpts of logs.
+//! The machine that runs the tests: paths of the programs under test, free ports, and excerpts of logs.
 
 use anyhow::{Context, Result, bail};
 use std::fs::File;
