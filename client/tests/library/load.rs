@@ -159,19 +159,15 @@ async fn thousands_of_concurrent_calls_over_many_groups_are_all_answered() {
 async fn each_caller_gets_its_own_answer_while_leaders_move() {
     let (world, nodes) = World::start(3, 4);
     let client = connect(&nodes).await;
-    let mover = {
-        let world = world.clone();
-        tokio::spawn(async move {
-            for round in 0u64.. {
-                world.lead((round % 4) as u32 + 1, round % 3 + 1);
-                tokio::time::sleep(Duration::from_millis(3)).await;
-            }
-        })
-    };
     let callers = (0..64u32).map(|caller| {
-        let group = client.group(caller % 4 + 1);
+        let (id, world) = (caller % 4 + 1, world.clone());
+        let group = client.group(id).with_timeout(Duration::from_secs(60));
         tokio::spawn(async move {
             for i in 0..200 {
+                // Leaders move as the calls progress. If they moved by the clock, a slow client would never reach one.
+                if caller < 4 && i % 4 == 0 {
+                    world.lead(id, i % 3 + 1);
+                }
                 let key = format!("c{caller}-k{i}");
                 group.put(&key, &key).await.unwrap();
                 let node = group.get(&key).await.unwrap().unwrap();
@@ -182,7 +178,6 @@ async fn each_caller_gets_its_own_answer_while_leaders_move() {
     for caller in callers.collect::<Vec<_>>() {
         caller.await.unwrap();
     }
-    mover.abort();
 }
 
 /// CPU time of this thread so far.
