@@ -54,7 +54,7 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
             let user = &user;
             scope.spawn(move || {
                 let began = Instant::now();
-                let ran = user.run(&format!("--timeout 1s {line}"));
+                let ran = user.run(&format!("--timeout 500ms {line}"));
                 // The keep-alives of each connection would give it up after 5 s.
                 assert!(began.elapsed() < Duration::from_secs(4), "{line}: {:?}", began.elapsed());
                 assert_eq!(ran.code, code, "{line}: {ran:?}");
