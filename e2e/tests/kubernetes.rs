@@ -13,6 +13,7 @@ mod kubernetes {
         mod tear_down;
     }
     mod cluster;
+    mod impatient;
     mod languages;
     mod operator_day_two;
     mod operator_external;
@@ -25,6 +26,7 @@ mod kubernetes {
     mod operator_rollout;
     mod operator_scale;
     mod operator_security;
+    mod operator_volumes;
     mod store;
     mod workload;
 }

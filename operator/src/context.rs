@@ -39,6 +39,8 @@ pub struct Context {
     pub node_image: String,
     /// Time that clients get for each step when a CA or a static token is replaced.
     pub ca_overlap: Seconds,
+    /// The longest grace period, in tests.
+    pub grace_limit: Option<Seconds>,
     /// User ids of store pods.
     pub pod_users: Mutex<PodUsers>,
     /// Cancelled when another operator has taken over.

@@ -1,7 +1,7 @@
 //! Features of the Kubernetes cluster that other tests rely on: nodes, zones, networks, DNS, volumes, evictions and Pod
 //! Security Standards.
 
-use super::workload::{RESTRICTED, RESTRICTED_CONTAINER, SERVICES, web};
+use super::workload::{RESTRICTED, RESTRICTED_CONTAINER, SERVICES, restarts, web};
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::image::Kind;
@@ -161,5 +161,20 @@ spec: {containers: [{name: a, image: none, securityContext: {privileged: true}}]
 ";
     let refused = namespace.try_apply(greedy).await?;
     ensure!(refused.code != Some(0) && refused.stderr.contains("restricted"), "{refused:?}");
+    namespace.finish().await
+}
+
+#[tokio::test]
+async fn a_killed_container_comes_back() -> Result<()> {
+    if Kubernetes::skips("it kills a process").await? {
+        return Ok(());
+    }
+    let namespace = Namespace::create("kill").await?;
+    let image = namespace.cluster().image(Kind::Busybox).await?;
+    namespace.apply(&web("a", &image, 1)).await?;
+    namespace.wait_ready("a", LONG).await?;
+    namespace.signal_container("a", "web", "KILL").await?;
+    let again = |pod: &Pod| restarts(pod) == 1 && dtkv_e2e::kubernetes::is_pod_ready(pod);
+    namespace.wait_for("a", LONG, again).await?;
     namespace.finish().await
 }

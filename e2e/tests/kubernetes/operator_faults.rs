@@ -1,5 +1,6 @@
 //! Faults that the operator repairs while a service writes.
 
+use super::impatient;
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
 use dtkv_e2e::checker::wait::wait_until;
@@ -25,7 +26,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
     if Kubernetes::skips("it kills a process").await? {
         return Ok(());
     }
-    let managed = Managed::install(Namespace::create("faults").await?, "store", &[]).await?;
+    let managed = Managed::install(Namespace::create("faults").await?, "store", impatient::VALUES).await?;
     let mut spec = managed.spec(4, 8);
     spec.recovery.replace_lost_nodes = dtkv_crds::ReplaceLostNodes::WhenVolumeLost;
     managed.create(spec).await?;

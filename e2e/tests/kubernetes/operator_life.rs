@@ -1,5 +1,6 @@
 //! The operator crashes at every step, two operators run at once, and a cluster is deleted and created again.
 
+use super::impatient;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_crds::{DtKvCluster, Retention, names};
@@ -72,7 +73,7 @@ impl Process {
         let namespace = managed.namespace.name();
         command
             .args(["run", "--namespace", namespace, "--lease-namespace", namespace])
-            .args(["--lease-name", lease, "--http", "127.0.0.1:0"])
+            .args(["--lease-name", lease, "--http", "127.0.0.1:0", impatient::OPTION])
             .env("KUBECONFIG", cluster.inside_kubeconfig()?)
             .env("POD_NAME", name.to_lowercase())
             .env("DTKV_OPERATOR_DIE_AT", die_at)

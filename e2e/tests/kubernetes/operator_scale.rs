@@ -1,5 +1,6 @@
 //! Creates a cluster, and changes its size while a service writes.
 
+use super::impatient;
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvNode, names};
@@ -107,7 +108,7 @@ async fn plain_grpc_outlives_a_leader(managed: &Managed) -> Result<()> {
 async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grows_and_shrinks() -> Result<()>
 {
     let namespace = Namespace::create("scale").await?;
-    let managed = Managed::install(namespace, "store", &[]).await?;
+    let managed = Managed::install(namespace, "store", impatient::VALUES).await?;
     let began = Instant::now();
     managed.create(managed.spec(3, 16)).await?;
     managed.wait(LONG, |object| has_condition(object, "Available", "True")).await?;

@@ -1,5 +1,10 @@
 //! Pods and Services for tests.
 
+use k8s_openapi::api::core::v1::Pod;
+
+/// Values for a small cluster from the chart.
+pub const SMALL: &str = "spec.groups.count=4,spec.storage.size=1Gi,spec.upgrade.minReadySeconds=1";
+
 /// Fields of a pod's specification that the Pod Security Standard `restricted` requires.
 pub const RESTRICTED: &str = "automountServiceAccountToken: false
   securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}";
@@ -46,3 +51,9 @@ spec:
   selector: {app: web}
   ports: [{port: 8080}]
 ";
+
+/// How often the containers of a pod have restarted.
+pub fn restarts(pod: &Pod) -> i32 {
+    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_ref());
+    statuses.into_iter().flatten().map(|status| status.restart_count).sum()
+}

@@ -150,8 +150,10 @@ fn balanced(draft: &Draft, operation: Option<&Operation>) -> Condition {
             says(Truth::Unknown, "NotLookedAt", "checked after the current operation".into())
         }
         None => {
-            let message =
-                format!("checked once all nodes and groups have been healthy for {} s", policy.calm);
+            let message = format!(
+                "checked once all nodes and groups have been healthy for {} s",
+                draft.cluster().policy.grace(policy.calm)
+            );
             says(Truth::Unknown, "Unhealthy", message)
         }
     }

@@ -113,8 +113,10 @@ impl<'a> Draft<'a> {
     /// Whether every group and node is healthy, and has been for the specified time.
     pub fn is_calm(&self) -> bool {
         let (facts, cluster) = (self.facts, self.cluster());
-        let is_rested =
-            self.memory.last_fault.is_none_or(|at| cluster.now >= at + cluster.policy.rebalance.calm);
+        let is_rested = self
+            .memory
+            .last_fault
+            .is_none_or(|at| cluster.now >= at + cluster.policy.grace(cluster.policy.rebalance.calm));
         is_rested && !facts.is_faulty() && facts.ghosts.is_empty()
     }
 

@@ -28,6 +28,16 @@ pub struct Policy {
     /// Names the specified pod template: a hash over everything that the user specified, which does not depend on the
     /// operator's version.
     pub revision: String,
+    /// For tests: the longest grace period, see [`Policy::grace`].
+    pub grace_limit: Option<Seconds>,
+}
+
+impl Policy {
+    /// A grace period: how long the operator waits for a situation to pass by itself before it reacts. No invariant
+    /// depends on these periods, so tests may shorten them.
+    pub fn grace(&self, usual: Seconds) -> Seconds {
+        self.grace_limit.map_or(usual, |limit| limit.min(usual))
+    }
 }
 
 /// How voters of a group are spread over zones.

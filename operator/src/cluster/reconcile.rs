@@ -131,7 +131,7 @@ impl Reconcile<'_> {
         let mut wanted = wanted(&self.api, live, self.context).await?;
         let mut objects = Objects::read(&self.api, wanted.cluster.clone()).await?;
         self.check_owners(&objects)?;
-        let mut policy = wanted.policy.clone();
+        let mut policy = Policy { grace_limit: self.context.grace_limit, ..wanted.policy.clone() };
         let refusals = self.context.remembered(objects.uid()).refusals;
         let mut refusals = if policy.paused { refusals.while_paused() } else { refusals };
         let security =

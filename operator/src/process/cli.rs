@@ -98,6 +98,9 @@ pub struct RunArgs {
     /// ones are refused: 90s, 30m, 24h.
     #[arg(long, value_name = "TIME", default_value = "24h", env = "DTKV_OPERATOR_CA_OVERLAP")]
     ca_overlap: String,
+    /// For tests: the longest time to wait for a problem to pass by itself.
+    #[arg(long, value_name = "SECONDS", hide = true)]
+    grace_limit: Option<u64>,
     /// Log level: error, warn, info, or a list like "info,kube=debug".
     #[arg(long, value_name = "FILTER", default_value = "info", env = "DTKV_OPERATOR_LOG_LEVEL")]
     log_level: String,
@@ -136,6 +139,8 @@ pub struct Options {
     pub concurrency: u16,
     /// Seconds that clients get for each step when a CA or a static token is replaced.
     pub ca_overlap: u64,
+    /// The longest grace period in seconds, in tests.
+    pub grace_limit: Option<u64>,
     /// Log filter.
     pub log_level: String,
     /// Whether to log JSON.
@@ -208,6 +213,7 @@ impl RunArgs {
                 user_ids,
                 concurrency,
                 ca_overlap: ca_overlap.unwrap_or_default().unsigned_abs().as_secs(),
+                grace_limit: self.grace_limit,
                 log_level: self.log_level,
                 is_log_json: self.log_format == "json",
                 failpoints,
@@ -304,7 +310,7 @@ mod tests {
         assert_eq!(options.lease_namespace, "ops");
         assert_eq!(options.http, SocketAddr::from(([0, 0, 0, 0], 8080)));
         assert_eq!(options.user_ids, UserIds::Auto);
-        assert_eq!(options.ca_overlap, 86_400);
+        assert_eq!((options.ca_overlap, options.grace_limit), (86_400, None));
     }
 
     #[test]

@@ -42,6 +42,9 @@ async fn stand_by(options: Options) -> Result<()> {
     if let Some(warning) = options.failpoints.warning() {
         tracing::warn!("{warning}");
     }
+    if let Some(seconds) = options.grace_limit {
+        tracing::warn!("--grace-limit shortens grace periods to {seconds} s; never set this in production");
+    }
     let mut config = Config::infer().await.context("found neither a service account nor a kubeconfig")?;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     // Deadlines here are shorter than the client's own retries.
@@ -85,6 +88,7 @@ async fn lead(
         failpoints: options.failpoints,
         node_image: options.node_image,
         ca_overlap: options.ca_overlap,
+        grace_limit: options.grace_limit,
         pod_users: Default::default(),
         step_down: step_down.clone(),
         clusters: Default::default(),

@@ -1,20 +1,17 @@
 //! The life cycle of the charts as users run it with Helm, including the custom resource definitions: installation,
 //! upgrades, removal and reinstallation.
 
-mod by_hand;
 mod earlier;
 
+use crate::kubernetes::workload::SMALL;
 use anyhow::{Context, Result, ensure};
-use dtkv_crds::{DtKvCluster, names};
+use dtkv_crds::DtKvCluster;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed, RELEASE, workspace};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// Values for a small cluster.
-const SMALL: &str = "spec.groups.count=4,spec.storage.size=1Gi,spec.upgrade.minReadySeconds=1";
+use k8s_openapi::api::core::v1::Pod;
+use std::collections::BTreeMap;
 
 async fn kubectl_definitions(managed: &Managed, verb: &[&str], arguments: &[&str]) -> Result<String> {
     managed.namespace.kubectl(&[verb, &["crd"], &DEFINITIONS, arguments].concat()).await
@@ -32,13 +29,6 @@ async fn uids(managed: &Managed) -> Result<BTreeMap<String, String>> {
     let of_pod = |pod: Pod| pod.metadata.name.zip(pod.metadata.uid);
     all.extend(managed.pods().await?.into_iter().filter_map(of_pod));
     Ok(all)
-}
-
-async fn claims(managed: &Managed) -> Result<BTreeSet<String>> {
-    let claims: Vec<PersistentVolumeClaim> =
-        managed.namespace.list(&names::node_selector_text(managed.name())).await?;
-    let is_kept = |claim: &PersistentVolumeClaim| claim.metadata.deletion_timestamp.is_none();
-    Ok(claims.into_iter().filter(is_kept).filter_map(|claim| claim.metadata.name).collect())
 }
 
 async fn operators(managed: &Managed, wanted: usize) -> Result<()> {
@@ -164,28 +154,5 @@ async fn helm_installs_upgrades_uninstalls_and_installs_again_while_the_store_is
     managed.under_writer("definitions taken over from another release and from kubectl", take).await?;
     ensure!(uids(&managed).await? == grown, "{grown:?} became {:?}", uids(&managed).await?);
     managed.verify().await?;
-
-    volumes_outlive_the_release(&managed).await?;
     managed.namespace.finish().await
-}
-
-async fn volumes_outlive_the_release(managed: &Managed) -> Result<()> {
-    let volumes = claims(managed).await?;
-    ensure!(volumes.len() == 4, "{volumes:?}");
-    let uninstall = ["uninstall", managed.name(), "--wait", "--timeout", "4m"];
-    managed.namespace.helm(&uninstall).await?;
-    managed.namespace.wait_gone::<DtKvCluster>(managed.name(), LONG).await?;
-    let ask = async || Ok(managed.pods().await?.is_empty().then_some(()));
-    wait_until("the pods of the uninstalled cluster are gone", LONG, ask).await?;
-    ensure!(claims(managed).await? == volumes, "{volumes:?} became {:?}", claims(managed).await?);
-    let left = by_hand::volumes(managed, "ClusterDeleted").await?;
-    ensure!(left == volumes, "{volumes:?} are left of the cluster, {left:?} are listed");
-
-    // As the chart's notes say, a new release with the same name uses the old volumes.
-    managed.helm_cluster("install", &["--set", SMALL, "--set", "spec.nodes=4"]).await?;
-    managed.wait_settled().await?;
-    managed.verify().await?;
-    by_hand::a_retired_volume_is_deleted(managed).await?;
-    by_hand::all_nodes_restart(managed).await?;
-    managed.verify().await
 }

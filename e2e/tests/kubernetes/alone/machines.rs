@@ -1,6 +1,6 @@
 //! Checks the fault injection that tests of the operator rely on.
 
-use crate::kubernetes::workload::web;
+use crate::kubernetes::workload::{restarts, web};
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::image::Kind;
@@ -11,26 +11,6 @@ use kube::api::ListParams;
 use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(120);
-
-fn restarts(pod: &Pod) -> i32 {
-    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_ref());
-    statuses.into_iter().flatten().map(|status| status.restart_count).sum()
-}
-
-#[tokio::test]
-async fn a_killed_container_comes_back() -> Result<()> {
-    if Kubernetes::skips("it kills a process").await? {
-        return Ok(());
-    }
-    let namespace = Namespace::create("kill").await?;
-    let image = namespace.cluster().image(Kind::Busybox).await?;
-    namespace.apply(&web("a", &image, 1)).await?;
-    namespace.wait_ready("a", LONG).await?;
-    namespace.signal_container("a", "web", "KILL").await?;
-    let again = |pod: &Pod| restarts(pod) == 1 && dtkv_e2e::kubernetes::is_pod_ready(pod);
-    namespace.wait_for("a", LONG, again).await?;
-    namespace.finish().await
-}
 
 async fn wait_node(namespace: &Namespace, number: u32, ready: bool) -> Result<()> {
     let nodes = Api::<Node>::all(namespace.client());

@@ -20,6 +20,7 @@ impl Cluster {
                 upgrade: UpgradePolicy::default(),
                 recovery: RecoveryPolicy::default(),
                 paused: false,
+                grace_limit: None,
                 revision: "r".to_owned(),
             },
             deleting: false,

@@ -310,6 +310,7 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         upgrade: UpgradePolicy { min_ready: 5, eviction_timeout: 60, ..UpgradePolicy::default() },
         recovery: RecoveryPolicy { volume_lost_after: 20, node_down: 300, ..RecoveryPolicy::default() },
         paused: false,
+        grace_limit: None,
         revision: "r1".into(),
     }
 }

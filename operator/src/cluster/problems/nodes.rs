@@ -40,7 +40,13 @@ impl NodeProblems {
             let made = claim.and_then(|claim| claim.metadata.creation_timestamp.as_ref());
             let made = made.and_then(|made| Seconds::try_from(made.0.as_second()).ok());
             let since = node.pod.as_ref().map_or(made, |pod| pod.unready_since).unwrap_or_default();
-            Some((*id, Found { problem, is_lasting: is_moved || observed.now >= since + LASTING }))
+            Some((
+                *id,
+                Found {
+                    problem,
+                    is_lasting: is_moved || observed.now >= since + observed.policy.grace(LASTING),
+                },
+            ))
         };
         NodeProblems(observed.nodes.iter().filter_map(found).collect())
     }

@@ -35,6 +35,7 @@ fn context(client: Client) -> Arc<Context> {
         failpoints: Default::default(),
         node_image: "dtkv/node".to_owned(),
         ca_overlap: 0,
+        grace_limit: None,
         pod_users: Default::default(),
         step_down: stop,
         clusters: Default::default(),

@@ -51,6 +51,7 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
         upgrade: upgrade(spec),
         recovery: recovery(spec),
         paused: spec.paused,
+        grace_limit: None,
         revision: revision.to_owned(),
     }
 }

@@ -118,7 +118,7 @@ fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, 
     learners.remove(&note.add);
     let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up;
     if too_late || !is_wanted(draft, leader, &note) {
-        if note.reason != MoveReason::Found || now >= note.since + FOUND_GRACE {
+        if note.reason != MoveReason::Found || now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {
             give_up(draft, id, group, leader, &note, learners, too_late);
         }
         return;
@@ -207,5 +207,33 @@ fn add_again(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader
     let (leader, config_index) = (leader.node, leader.config.index);
     if !draft.take(Step::AddLearner { group: id, leader, node: note.add, config_index }) {
         draft.memory.moves.remove(&id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FOUND_GRACE;
+    use crate::simulation::{Operator, policy, settled};
+
+    /// Seconds until a new operator promotes the learner that its predecessor added.
+    fn time_to_resume(grace_limit: Option<u64>) -> u64 {
+        let (mut world, mut operator) = settled(policy(3, 3, 3));
+        (world.policy.nodes, world.policy.grace_limit) = (4, grace_limit);
+        let mut time_until = |operator: &mut Operator, has_learner: bool| {
+            let reached = (0..300).find(|_| {
+                operator.reconcile(&mut world, usize::MAX);
+                world.tick(1);
+                world.groups.values().any(|group| !group.config.learners.is_empty()) == has_learner
+            });
+            reached.expect("it does not happen")
+        };
+        time_until(&mut operator, true);
+        time_until(&mut Operator::new(), false)
+    }
+
+    #[test]
+    fn an_unknown_learner_is_left_alone_for_the_grace_period() {
+        assert!(time_to_resume(None) >= FOUND_GRACE);
+        assert!((10..20).contains(&time_to_resume(Some(10))));
     }
 }

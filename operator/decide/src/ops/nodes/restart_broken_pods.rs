@@ -15,11 +15,11 @@ pub fn run(draft: &mut Draft) -> Outcome {
     if !draft.cluster().policy.upgrade.automatic {
         return Outcome::Idle;
     }
-    let now = draft.cluster().now;
+    let (now, grace) = (draft.cluster().now, draft.cluster().policy.grace(BROKEN_AFTER));
     let broken = |id: &NodeId| {
         let node = &draft.cluster().nodes[id];
         let pod = node.pod.as_ref().filter(|pod| !pod.terminating && pod.process == Process::Absent);
-        let old = pod.is_some_and(|pod| is_outdated(draft, pod) && now >= pod.created + BROKEN_AFTER);
+        let old = pod.is_some_and(|pod| is_outdated(draft, pod) && now >= pod.created + grace);
         old && node.store.answer().is_none()
     };
     let Some(node) = draft.facts.nodes.keys().copied().find(broken) else { return Outcome::Idle };

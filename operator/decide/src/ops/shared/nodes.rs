@@ -21,7 +21,9 @@ pub fn is_gone(draft: &Draft, id: NodeId) -> bool {
     let node = &draft.facts.nodes[&id];
     match policy.replace {
         ReplaceRule::Never => false,
-        _ if node.lost => node.blank || away(draft, id) >= policy.volume_lost_after,
+        _ if node.lost => {
+            node.blank || away(draft, id) >= draft.cluster().policy.grace(policy.volume_lost_after)
+        }
         ReplaceRule::WhenVolumeLost => false,
         ReplaceRule::WhenDown if node.blank => out_of_contact(draft, id) >= policy.node_down,
         ReplaceRule::WhenDown => node.is_down() && away(draft, id) >= policy.node_down,

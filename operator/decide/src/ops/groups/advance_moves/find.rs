@@ -20,7 +20,7 @@ pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
         draft.memory.moves.insert(id, note);
     }
     let found = draft.memory.moves.get(&id).filter(|note| note.reason == MoveReason::Found);
-    if found.is_some_and(|note| now >= note.since + FOUND_GRACE) {
+    if found.is_some_and(|note| now >= note.since + draft.cluster().policy.grace(FOUND_GRACE)) {
         settle_found(draft, id, group, add);
     }
 }
@@ -43,6 +43,6 @@ fn settle_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId)
         (None, Some(full)) => (Some(full), MoveReason::Balance),
         (None, None) => (None, MoveReason::Found),
     };
-    let since = draft.cluster().now.saturating_sub(FOUND_GRACE);
+    let since = draft.cluster().now.saturating_sub(draft.cluster().policy.grace(FOUND_GRACE));
     draft.memory.moves.insert(id, MoveNote { add, remove, reason, since, caught_up: 0, sampled: 0 });
 }
