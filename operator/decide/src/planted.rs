@@ -47,6 +47,9 @@ mod plot {
     pub const fn has(_: Mistake) -> bool {
         false
     }
+
+    // Fails to compile if a program could ever switch a mistake on.
+    const _: () = assert!(!has(Mistake::IdsReused));
 }
 
 #[cfg(test)]
