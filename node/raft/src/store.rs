@@ -384,3 +384,5 @@ impl Store {
 
 #[cfg(test)]
 mod simulation;
+#[cfg(test)]
+mod tests;

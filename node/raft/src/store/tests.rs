@@ -1,18 +1,10 @@
 //! Groups on real engines and a real transport, with several nodes in one process.
 
-#![allow(clippy::unwrap_used, reason = "a test may")]
-
-#[path = "store/cost.rs"]
 mod cost;
-#[path = "store/expiry.rs"]
 mod expiry;
-#[path = "store/format.rs"]
 mod format;
-#[path = "store/harness.rs"]
 mod harness;
-#[path = "store/leadership.rs"]
 mod leadership;
-#[path = "store/once.rs"]
 mod once;
 
 use dtkv_contract::packed::delivery::DeliveryKind;
@@ -328,7 +320,7 @@ async fn an_operators_epoch_counts_once_it_is_on_disk_and_never_goes_back_there(
         };
         let (first, ()) = tokio::join!(add(epoch), second);
         first.unwrap();
-        let drain = |epoch, store: dtkv_node_raft::store::Store| async move {
+        let drain = |epoch, store: crate::store::Store| async move {
             store.set_draining(v1::SetDrainingRequest { epoch, draining: epoch % 2 == 0 }).await
         };
         let all = (epoch..epoch + 8).map(|epoch| tokio::spawn(drain(epoch, store.clone())));

@@ -1,13 +1,13 @@
 //! TTLs in real time, on real engines.
 
-use crate::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options, eventually};
+use crate::group::reply::FrameResult;
 use dtkv_contract::packed::expiry::Expired;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::clock;
-use dtkv_node_raft::group::reply::FrameResult;
 use std::time::Duration;
 
 const ME: [u8; 16] = [1; 16];

@@ -1,10 +1,10 @@
 //! A frame with a scope is applied once, whatever happens to leaders, nodes and logs between its copies.
 
-use crate::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options, eventually};
+use crate::group::reply::FrameResult;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
-use dtkv_node_raft::group::reply::FrameResult;
 
 const FIRST: Scope =
     Scope { client_id: [7; 16], sequence: 1, acknowledged_below: 0, operations: 3, is_retry: false };

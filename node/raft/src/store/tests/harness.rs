@@ -1,5 +1,12 @@
 //! Several nodes in one process, each with its own directory and ports, and short timeouts.
 
+use crate::group::metrics::ReplicaMetrics;
+use crate::group::propose::WriteFrame;
+use crate::group::read::ReadFrame;
+use crate::group::reply::FrameResult;
+use crate::group::{Group, GroupOptions};
+use crate::store::roll_call::RollCallOptions;
+use crate::store::{Store, StoreOptions, identity, records};
 use bytes::Bytes;
 use dtkv_checker::leftover::fail_unless_gone;
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
@@ -11,13 +18,6 @@ use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions, FailStop};
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
-use dtkv_node_raft::group::metrics::ReplicaMetrics;
-use dtkv_node_raft::group::propose::WriteFrame;
-use dtkv_node_raft::group::read::ReadFrame;
-use dtkv_node_raft::group::reply::FrameResult;
-use dtkv_node_raft::group::{Group, GroupOptions};
-use dtkv_node_raft::store::roll_call::RollCallOptions;
-use dtkv_node_raft::store::{Store, StoreOptions, identity, records};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! Nodes that start on a log with costly entries, which only earlier releases accepted.
 
-use crate::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options, eventually};
 use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};

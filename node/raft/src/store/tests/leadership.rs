@@ -1,6 +1,6 @@
 //! Which replica takes over leadership, and which replicas may report ready.
 
-use crate::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::ids::{GroupId, NodeId};
