@@ -385,4 +385,6 @@ impl Store {
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
+mod test_node;
+#[cfg(test)]
 mod tests;

@@ -21,7 +21,8 @@ mod planted;
 mod stream;
 
 use clients::Clients;
-use cluster::{Cluster, Setup, eventually, runtime};
+use cluster::{Cluster, Setup, runtime};
+use dtkv_checker::wait::eventually;
 use dtkv_node_base::planted::Plot;
 use nemesis::Nemesis;
 use std::collections::BTreeMap;

@@ -7,10 +7,11 @@ mod harness;
 mod leadership;
 mod once;
 
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::delivery::DeliveryKind;
 use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::ids::GroupId;
-use harness::{Cluster, Options, Watches, eventually};
+use harness::{Cluster, Options, Watches};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,12 +55,9 @@ async fn leadership_moves_and_writes_go_on() {
     let old = cluster.leader(1).await;
     cluster.put(old, 1, "a", "1").await.unwrap();
     let to = (1..=3).find(|node| *node != old).unwrap();
-    let moved = cluster.store(old).transfer_leader(v1::TransferLeaderRequest {
-        group_id: 1,
-        to,
-        ..Default::default()
-    });
-    assert_eq!(moved.await.map(|response| response.leader_id), Ok(to));
+    let request = v1::TransferLeaderRequest { group_id: 1, to, timeout_ms: 60_000, ..Default::default() };
+    let moved = eventually("leadership moves", || cluster.store(old).transfer_leader(request)).await;
+    assert_eq!(moved.leader_id, to);
     eventually("the new leader takes writes", || async { cluster.put(to, 1, "a", "2").await.is_ok() }).await;
     assert_eq!(cluster.get(to, 1, "a", Consistency::Linearizable).await, Ok(Some("2".into())));
     cluster.stop().await;
@@ -94,14 +92,12 @@ async fn a_follower_far_behind_gets_a_snapshot_and_then_the_log() {
     cluster.put(leader, 1, "early", "v").await.unwrap();
     let behind = (1..=3).find(|node| *node != leader).unwrap();
     cluster.kill(behind).await;
-    let value = "x".repeat(4096);
-    for i in 0..600 {
-        cluster.put(leader, 1, &format!("k{}", i % 300), &value).await.unwrap();
-    }
-    eventually("the log is purged", || async { cluster.status(leader, 1).purged_index > 400 }).await;
+    cluster.write_much(leader).await;
+    cluster.wait_purged(leader).await;
     cluster.revive(behind).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    assert!(cluster.status(behind, 1).purged_index > 400, "it came by snapshot");
+    cluster.wait_purged(behind).await;
+    assert!(cluster.snapshots_installed(behind) > 0);
     cluster.restart(behind).await;
     cluster.put(leader, 1, "later", "v").await.unwrap();
     cluster.wait_equal(1, &[1, 2, 3]).await;
@@ -117,12 +113,10 @@ async fn a_snapshot_re_syncs_states_and_ends_event_watches_that_it_skips() {
     let behind = (1..=3).find(|node| *node != leader).unwrap();
     cluster.wait_equal(1, &[1, 2, 3]).await;
     cluster.kill(behind).await;
-    let value = "x".repeat(4096);
-    for i in 0..600 {
-        cluster.put(leader, 1, &format!("k{}", i % 300), &value).await.unwrap();
-    }
-    eventually("the log is purged", || async { cluster.status(leader, 1).purged_index > 400 }).await;
-    cluster.revive(behind).await;
+    cluster.write_much(leader).await;
+    cluster.wait_purged(leader).await;
+    // The watches should begin before the snapshot arrives.
+    cluster.start_node(behind).await;
     let mut watches = Watches::new();
     let replica = cluster.store(behind).group(GroupId(1)).unwrap();
     watches.add(&replica, 1, "k7", v1::WatchMode::WatchState);
@@ -211,7 +205,7 @@ async fn a_group_grows_shrinks_and_moves() {
     };
     let done = cluster.store(removed).destroy_replica(destroy(changed.config_index)).await.unwrap();
     assert!(done.destroyed);
-    assert!(cluster.store(removed).group(dtkv_node_base::ids::GroupId(1)).is_err());
+    assert!(cluster.store(removed).group(GroupId(1)).is_err());
     eventually("the new member has heard of it", || async {
         cluster.status(4, 1).config_index >= changed.config_index
     })
@@ -297,11 +291,11 @@ async fn a_leader_without_a_quorum_answers_nothing_and_says_that_the_outcome_is_
     for node in (1..=3).filter(|node| *node != leader) {
         cluster.kill(node).await;
     }
-    let failure = cluster.put(leader, 1, "a", "2").await.unwrap_err();
+    let failure = cluster.try_put(leader, "a", "2").await.unwrap_err();
     assert!(failure.outcome_unknown || failure.reason == v1::failure::Reason::GroupNotReady, "{failure:?}");
-    assert!(cluster.get(leader, 1, "a", Consistency::Linearizable).await.is_err());
+    assert!(cluster.try_get(leader, 1, "a", Consistency::Linearizable).await.is_err());
     eventually("the lease runs out", || async {
-        cluster.get(leader, 1, "a", Consistency::Lease).await.is_err()
+        cluster.try_get(leader, 1, "a", Consistency::Lease).await.is_err()
     })
     .await;
     assert!(cluster.get(leader, 1, "a", Consistency::Stale).await.is_ok());

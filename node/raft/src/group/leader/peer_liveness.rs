@@ -197,8 +197,10 @@ mod tests {
         assert_eq!(peers.silent_for(Duration::from_millis(2)), [N2]);
         peers.note_heard(N2);
         std::thread::sleep(Duration::from_millis(5));
+        let before = clock::now();
         peers.excuse();
-        assert!(peers.silence(N2).is_some_and(|silence| silence < Duration::from_millis(5)));
+        let silence = peers.silence(N2).expect("it was heard");
+        assert!(silence <= before.elapsed() + Duration::from_millis(1));
         peers.note_lost(N2);
         assert!(peers.silent_for(Duration::ZERO).is_empty(), "it is lost already");
     }

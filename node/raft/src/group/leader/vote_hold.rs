@@ -73,31 +73,28 @@ impl VoteHold {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
 
     const LASTS: Duration = Duration::from_millis(50);
 
     #[tokio::test]
     async fn a_vote_waits_for_the_end_of_the_last_promise() {
-        let vote_hold = Arc::new(VoteHold::new(clock::now(), LASTS));
+        let hold = VoteHold::new(clock::now(), LASTS);
+        hold.vote(async {}).await;
         let began = clock::now();
-        vote_hold.vote(async {}).await;
-        vote_hold.keep(None, async {}).await;
-        let (other, renewed) = (vote_hold.clone(), Arc::new(Mutex::new(None)));
-        let at = renewed.clone();
-        let renewal = tokio::spawn(async move {
-            tokio::time::sleep(LASTS / 2).await;
-            other.keep(Some(LASTS.div_f64(MARGIN)), async { *at.lock() = Some(clock::now()) }).await;
-        });
-        vote_hold.vote(async {}).await;
-        renewal.await.expect("it ends");
-        let renewed = renewed.lock().expect("it was renewed before the vote");
+        hold.keep(None, async {}).await;
+        let renewal = async {
+            tokio::time::sleep_until((began + LASTS / 2).into()).await;
+            let renewed = clock::now();
+            hold.keep(Some(LASTS.div_f64(MARGIN)), async {}).await;
+            renewed
+        };
+        // The renewal is polled first, so it comes first even if this thread oversleeps both.
+        let (renewed, voted) = futures::join!(renewal, hold.vote(async { clock::now() }));
         assert!(
-            renewed.elapsed() >= LASTS - Duration::from_millis(1),
+            voted >= renewed + LASTS - Duration::from_millis(1),
             "the vote came {:?} later",
-            renewed.elapsed()
+            voted - renewed
         );
-        assert!(began.elapsed() >= LASTS);
     }
 
     #[tokio::test]

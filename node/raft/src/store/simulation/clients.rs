@@ -1,7 +1,7 @@
 //! Clients that read and write all the time and record the answers for the checker of the end-to-end tests.
 
 use super::cluster::Cluster;
-use crate::group::requests::reply::Answer as Reply;
+use crate::group::requests::reply::FrameResult;
 use dtkv_checker as checker;
 use dtkv_checker::history::{Action, Answer, History, Key, Operation, Outcome};
 use dtkv_contract::packed::scope::Scope;
@@ -123,7 +123,7 @@ impl Clients {
         key: Key,
         action: Action,
         consistency: Consistency,
-    ) -> Result<(Reply, Outcome), Failure> {
+    ) -> Result<(FrameResult, Outcome), Failure> {
         let name = name(key);
         let text = |value: Option<u64>| value.map(|value| value.to_string()).unwrap_or_default();
         let (value, expect) = match action {
@@ -148,7 +148,7 @@ impl Clients {
     }
 
     /// Writes, and repeats the write on this or another node while its outcome is unknown.
-    async fn write_once(&self, client: u32, node: u64, op: Op<'_>) -> Result<Reply, Failure> {
+    async fn write_once(&self, client: u32, node: u64, op: Op<'_>) -> Result<FrameResult, Failure> {
         let mut client_id = [0; 16];
         client_id[..4].copy_from_slice(&client.to_le_bytes());
         let sequence = self.next_sequence.fetch_add(1, Ordering::Relaxed);
@@ -175,7 +175,7 @@ impl Clients {
         node: u64,
         name: &str,
         consistency: Consistency,
-    ) -> Result<(Reply, Outcome), Failure> {
+    ) -> Result<(FrameResult, Outcome), Failure> {
         let (reply, value) = self.cluster.read(node, name, consistency, PATIENCE).await?;
         let update_index = match packed::results(&reply.results).next(Kind::Get) {
             Ok(PackedResult::Node(node)) => Some(node.update_index),

@@ -1,16 +1,15 @@
 //! The nodes of a simulation: real stores on real engines, each in a directory of its own.
 
 use super::network::{Door, Network};
-use crate::group::metrics::ReplicaMetrics;
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::read::ReadFrame;
 use crate::group::requests::reply::FrameResult;
 use crate::group::{Group, GroupOptions};
+use crate::store::Store;
 use crate::store::inbound::StoreInbound;
-use crate::store::roll_call::RollCallOptions;
-use crate::store::{Store, StoreOptions, identity, records};
+use crate::store::test_node::{self, NodeOptions, TestNode};
 use bytes::Bytes;
-use dtkv_checker::leftover::fail_unless_gone;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
@@ -19,10 +18,9 @@ use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::planted::Plot;
+use dtkv_node_engine::WriteOp;
 use dtkv_node_engine::crash::copy_unsynced_lost;
-use dtkv_node_engine::{Engine, EngineMetrics, EngineOptions, WriteOp};
 use dtkv_node_machine::watch::WatchOptions;
-use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,13 +28,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// The group under test.
 pub const GROUP: GroupId = GroupId(1);
-/// How long a required change may take. It says nothing about the product.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Keys that fill the tree, so that a snapshot has several chunks.
 const BALLAST: usize = 3;
 const BALLAST_BYTES: usize = 150_000;
@@ -101,9 +96,7 @@ impl Setup {
 }
 
 struct Node {
-    store: Store,
-    transport: Transport,
-    server: tokio::task::JoinHandle<()>,
+    running: TestNode,
     alive: Arc<AtomicBool>,
     directory: PathBuf,
 }
@@ -114,7 +107,7 @@ pub struct Cluster {
     pub network: Arc<Network>,
     setup: Setup,
     root: TempDir,
-    addresses: BTreeMap<u64, String>,
+    addresses: BTreeMap<u64, v1::NodeAddress>,
     nodes: Mutex<BTreeMap<u64, Node>>,
     /// Counts the starts of all nodes.
     lives: AtomicU64,
@@ -134,26 +127,12 @@ pub fn runtime(plot: &Plot) -> tokio::runtime::Runtime {
         .expect("a runtime")
 }
 
-/// Waits until a condition holds.
-pub async fn eventually<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
-    let end = Instant::now() + PATIENCE;
-    while !condition().await {
-        assert!(Instant::now() < end, "not in time: {what}");
-        sleep(Duration::from_millis(10)).await;
-    }
-}
-
 impl Cluster {
     /// Starts the nodes and creates the group on the first three.
     pub async fn start(setup: Setup, plot: Plot) -> Arc<Cluster> {
         let network = Network::new(setup.seed, tokio::runtime::Handle::current());
-        let mut addresses = BTreeMap::new();
-        for id in (1..=setup.nodes).chain([ABSENT]) {
-            // Each node has an IP address of its own, so that no other process takes its port while it is
-            // down.
-            let (a, b) = (rand::random_range(1..255), rand::random_range(0..255));
-            addresses.insert(id, format!("127.{a}.{b}.{id}:{}", rand::random_range(21_000..31_000)));
-        }
+        let addresses =
+            (1..=setup.nodes).chain([ABSENT]).map(|id| (id, test_node::new_address(id))).collect();
         let cluster = Arc::new(Cluster {
             plot,
             network,
@@ -168,11 +147,11 @@ impl Cluster {
         for id in 1..=cluster.setup.nodes {
             cluster.directories.lock().insert(id, cluster.root.path().join(format!("n{id}")));
             cluster.restart(id).await.expect("a new node starts");
-            let absent = cluster.setup.holds_format.then_some(ABSENT);
-            let nodes = cluster.ids().into_iter().chain(absent).map(|other| cluster.address(other)).collect();
-            let join = v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes };
-            cluster.store(id).expect("it runs").join_cluster(join).await.expect("a new node joins");
         }
+        let stores: Vec<Store> = cluster.ids().into_iter().filter_map(|id| cluster.store(id)).collect();
+        let absent = cluster.setup.holds_format.then_some(ABSENT);
+        let nodes = cluster.ids().into_iter().chain(absent).map(|id| cluster.address(id)).collect();
+        test_node::join(&stores, nodes).await;
         cluster.bootstrap("layout").await;
         cluster.lead(1).await;
         cluster.fill().await;
@@ -207,12 +186,12 @@ impl Cluster {
 
     /// How often replicas that rested were woken, since the last start of their nodes.
     pub fn woken(&self) -> u64 {
-        self.nodes.lock().values().map(|node| node.store.0.metrics.woken.get()).sum()
+        self.nodes.lock().values().map(|node| node.running.store.0.metrics.woken.get()).sum()
     }
 
     /// How often replicas have compared their states, since the last start of their nodes.
     pub fn comparisons(&self) -> u64 {
-        self.nodes.lock().values().map(|node| node.store.0.metrics.comparisons.get()).sum()
+        self.nodes.lock().values().map(|node| node.running.store.0.metrics.comparisons.get()).sum()
     }
 
     pub fn running(&self) -> Vec<u64> {
@@ -220,12 +199,11 @@ impl Cluster {
     }
 
     pub fn address(&self, id: u64) -> v1::NodeAddress {
-        let address = self.addresses[&id].clone();
-        v1::NodeAddress { node_id: id, client_address: address.clone(), peer_address: address }
+        self.addresses[&id].clone()
     }
 
     pub fn store(&self, id: u64) -> Option<Store> {
-        self.nodes.lock().get(&id).map(|node| node.store.clone())
+        self.nodes.lock().get(&id).map(|node| node.running.store.clone())
     }
 
     pub fn group(&self, id: u64) -> Option<Group> {
@@ -243,18 +221,17 @@ impl Cluster {
         self.check_records(id);
         let Some(node) = self.nodes.lock().remove(&id) else { return };
         node.alive.store(false, Ordering::SeqCst);
-        node.transport.disks().close();
+        node.running.store.0.transport.disks().close();
         self.network.set_dead(id, true);
         let life = self.lives.fetch_add(1, Ordering::SeqCst) + 1;
         let copy = self.root.path().join(format!("n{id}-{life}"));
         let (from, to) = (node.directory.clone(), copy.clone());
         tokio::task::spawn_blocking(move || copy_unsynced_lost(&from, &to)).await.expect("a copy");
         self.directories.lock().insert(id, copy);
-        node.transport.shutdown().await;
-        node.server.abort();
-        let _ = node.server.await;
+        let TestNode { store, server } = node.running;
+        server.stop().await;
         // What remains of the node stops in the background, in a directory that is no longer used.
-        tokio::spawn(async move { node.store.shutdown(Duration::ZERO).await });
+        tokio::spawn(async move { store.shutdown(Duration::ZERO).await });
     }
 
     /// Starts a node on its current data.
@@ -263,69 +240,30 @@ impl Cluster {
     /// When the node refuses to start.
     pub async fn restart(&self, id: u64) -> Result<(), String> {
         let directory = self.directory(id);
-        let listener = TcpListener::bind(&self.addresses[&id]).await.map_err(|e| e.to_string())?;
-        let registry = prometheus::Registry::new();
-        let options = EngineOptions {
-            disk_stall: self.setup.disk_stall,
-            settle_interval: self.setup.settle_interval,
-            fail_stop: Arc::new(fail_unless_gone(&directory)),
-            ..EngineOptions::new(directory.clone())
-        };
-        let metrics = EngineMetrics::register(&registry);
-        let engine = tokio::task::spawn_blocking(move || Engine::open(options, metrics));
-        let engine = engine.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-        let identity = identity::load(&engine, NodeId(id)).await.map_err(|e| e.to_string())?;
-        let address = self.address(id);
-        let transport = Transport::new(
-            Identity {
-                cluster_id: identity.cluster_id.clone(),
-                node: identity.node_id,
-                incarnation: identity.incarnation.clone(),
-                peer_address: address.peer_address.clone(),
-                client_address: address.client_address.clone(),
-            },
-            TransportOptions {
-                ping_interval: Duration::from_millis(200),
-                reconnect_delay_max: Duration::from_millis(50),
-                ..TransportOptions::default()
-            },
-            AddressBook::new(records::addresses(&engine).map_err(|e| e.to_string())?),
-            TransportMetrics::register(&registry),
-        );
-        let options = StoreOptions {
-            group: self.setup.group.clone(),
-            tick_interval: Duration::from_millis(10),
-            roll_call: RollCallOptions {
-                interval: Duration::from_millis(self.setup.group.heartbeat_interval_ms),
-                silence_max: Duration::from_millis(self.setup.group.election_timeout_min_ms),
-            },
-            durability: "fsync",
-            memory: Arc::default(),
-            address,
-        };
-        let metrics = ReplicaMetrics::register(&registry).map_err(|e| e.to_string())?;
-        self.network.set_dead(id, false);
-        let store = Store::open(options, identity, engine, transport.clone(), metrics).await;
-        let store = store.map_err(|e| e.to_string())?;
-        if let Some((group, error)) = store.failed_groups().first() {
-            return Err(format!("{group} cannot be opened: {error}"));
-        }
+        let Setup { group, disk_stall, settle_interval, .. } = self.setup.clone();
+        let silence_max = Duration::from_millis(group.election_timeout_min_ms);
+        let options = NodeOptions { group, silence_max, disk_stall, settle_interval };
         let alive = Arc::new(AtomicBool::new(true));
-        let door = Door::new(id, StoreInbound::new(&store), self.network.clone(), alive.clone());
-        transport.set_inbound(door);
-        let serving = transport.clone();
-        let server = tokio::spawn(async move { drop(serving.serve(listener).await) });
-        self.nodes.lock().insert(id, Node { store, transport, server, alive, directory });
+        let connect = |store: &Store| {
+            if let Some((group, error)) = store.failed_groups().first() {
+                return Err(format!("{group} cannot be opened: {error}"));
+            }
+            let door = Door::new(id, StoreInbound::new(store), self.network.clone(), alive.clone());
+            store.0.transport.set_inbound(door);
+            Ok(())
+        };
+        self.network.set_dead(id, false);
+        let running = TestNode::start(&self.addresses[&id], &directory, &options, connect).await;
+        let running = running.map_err(|error| error.to_string())?;
+        self.nodes.lock().insert(id, Node { running, alive, directory });
         Ok(())
     }
 
     /// Stops everything in order.
     pub async fn stop(&self) {
         let nodes = std::mem::take(&mut *self.nodes.lock());
-        for (_, node) in nodes {
-            node.transport.shutdown().await;
-            node.server.abort();
-            node.store.shutdown(Duration::ZERO).await;
+        for node in nodes.into_values() {
+            node.running.stop().await;
         }
     }
 
@@ -336,30 +274,29 @@ impl Cluster {
 
     /// Like [`Cluster::leader`], but only among these nodes.
     pub async fn leader_among(&self, nodes: &[u64]) -> u64 {
-        let end = Instant::now() + PATIENCE;
-        loop {
-            for &id in nodes {
-                let Some(group) = self.group(id) else { continue };
-                if group.is_leader() && group.status(true).await.is_ok_and(|status| status.confirmed) {
-                    return id;
+        eventually(&format!("a leader among {nodes:?}"), || async {
+            for (id, group) in nodes.iter().filter_map(|id| Some((*id, self.group(*id)?))) {
+                if test_node::is_confirmed_leader(&group).await {
+                    return Some(id);
                 }
             }
-            assert!(Instant::now() < end, "no leader among {nodes:?} in time");
-            sleep(Duration::from_millis(10)).await;
-        }
+            None
+        })
+        .await
     }
 
     /// Makes this node the leader.
     pub async fn lead(&self, id: u64) {
-        loop {
+        eventually(&format!("n{id} leads"), || async {
             let leader = self.leader().await;
-            if leader == id {
-                return;
-            }
-            if let Some(group) = self.group(leader) {
+            if leader != id
+                && let Some(group) = self.group(leader)
+            {
                 let _ = group.transfer_leader(Some(NodeId(id)), Duration::from_secs(2)).await;
             }
-        }
+            leader == id
+        })
+        .await;
     }
 
     /// Sends a write to a node. If the node crashes meanwhile, its answer does not count.
@@ -407,7 +344,7 @@ impl Cluster {
             .nodes
             .lock()
             .get(&id)
-            .and_then(|node| Some((node.store.group(GROUP).ok()?, node.alive.clone())))
+            .and_then(|node| Some((node.running.store.group(GROUP).ok()?, node.alive.clone())))
         else {
             return Err(Failure::stopping(NodeId(id)));
         };
@@ -427,13 +364,24 @@ impl Cluster {
 
     /// Puts a value on the leader, and repeats it until it is acknowledged.
     pub async fn put_somewhere(&self, key: &str, value: &[u8]) {
+        self.put_among(&self.ids(), key, value).await;
+    }
+
+    /// Like [`Cluster::put_somewhere`], but only with a leader among these nodes.
+    pub async fn put_among(&self, nodes: &[u64], key: &str, value: &[u8]) {
         let op = Op::new(Kind::Put, key.as_bytes(), value);
-        loop {
-            let leader = self.leader().await;
-            if self.write(leader, op, Duration::from_secs(5)).await.is_ok() {
-                return;
-            }
-        }
+        eventually("a put is acknowledged", || async {
+            self.write(self.leader_among(nodes).await, op, Duration::from_secs(5)).await
+        })
+        .await;
+    }
+
+    /// Reads a key on the leader, and repeats it until it is answered.
+    pub async fn value(&self, key: &str) -> Option<String> {
+        eventually("a read is answered", || async {
+            self.get(self.leader().await, key, Consistency::Linearizable).await
+        })
+        .await
     }
 
     /// The value of a key, and the index at which it was read.

@@ -1,11 +1,12 @@
 //! Fixed scripts, and what must happen in them in which order.
 
-use super::cluster::{Cluster, GROUP, PATIENCE, Setup, eventually, runtime};
-use super::nemesis::change_members;
+use super::cluster::{Cluster, GROUP, Setup, runtime};
+use super::nemesis::{change_members, set_members};
 use super::network::{Fate, Flow};
 use super::stream::Stream;
 use crate::group::requests::propose::WriteFrame;
 use crate::store::records;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, Consistency, WatchMode};
@@ -216,7 +217,7 @@ fn the_backlog_of_an_import_waits_outside_the_queue_of_the_disk_if_other_groups_
     let setup = Setup::script();
     let fair_share = setup.group.fair_share.clone();
     play_with(setup, async |cluster: Arc<Cluster>| {
-        eventually("n1 is alone", || async { change_members(&cluster, &[1]).await.is_ok() }).await;
+        set_members(&cluster, &[1]).await;
         let (group, engine) =
             (cluster.group(1).expect("it runs"), cluster.store(1).expect("it runs").0.engine.clone());
         let mut ops = Vec::new();
@@ -299,10 +300,7 @@ fn members_come_and_go_one_by_one_and_the_leader_too() {
         assert!(refused.is_err(), "a leader that is voted out hands over first: {refused:?}");
         assert_ne!(cluster.leader().await, 1);
         trace.push(("n2 comes back, and the leader hands over", config(&cluster).await));
-        eventually("the new leader removes the old one", || async {
-            change_members(&cluster, &[2, 3, 4]).await.is_ok()
-        })
-        .await;
+        set_members(&cluster, &[2, 3, 4]).await;
         trace.push(("the leader is voted out", config(&cluster).await));
         assert!(cluster.group(1).is_none(), "n1 was destroyed");
         assert_ne!(cluster.leader().await, 1);
@@ -328,7 +326,7 @@ fn a_leader_that_is_cut_off_stops_its_lease_reads_before_another_one_commits() {
         let network = &cluster.network;
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
-        assert_eq!(cluster.get(1, "key", Consistency::Linearizable).await, Ok(Some("old".into())));
+        assert_eq!(cluster.value("key").await.as_deref(), Some("old"));
         network.note("n1 serves".into());
         network.set_all(1, &cluster.ids(), Flow::Cut);
         network.note("n1 is cut off".into());
@@ -351,8 +349,7 @@ fn a_leader_that_is_cut_off_stops_its_lease_reads_before_another_one_commits() {
             reading.network.note("n1 refuses".into());
             last
         });
-        let next = cluster.leader_among(&[2, 3]).await;
-        while cluster.put(next, "key", "new").await.is_err() {}
+        cluster.put_among(&[2, 3], "key", b"new").await;
         let committed = Instant::now();
         let last = reader.await.expect("no stale read");
         assert!(last.is_none_or(|last| last < committed), "a lease read after another leader had committed");
@@ -374,8 +371,8 @@ fn leadership_goes_where_it_is_sent_and_nothing_is_lost_on_the_way() {
         for (round, to) in [2, 3, 1].into_iter().enumerate() {
             cluster.lead(to).await;
             let value = round.to_string();
-            cluster.put(to, "key", &value).await.expect("a new leader takes writes");
-            assert_eq!(cluster.get(to, "key", Consistency::Linearizable).await, Ok(Some(value)));
+            cluster.put_among(&[to], "key", value.as_bytes()).await;
+            assert_eq!(cluster.value("key").await, Some(value));
         }
         // A node that cannot be reached does not become leader, and the old leader continues.
         cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
@@ -384,8 +381,7 @@ fn leadership_goes_where_it_is_sent_and_nothing_is_lost_on_the_way() {
             leader.transfer_leader(Some(dtkv_node_base::ids::NodeId(3)), Duration::from_millis(500)).await;
         assert!(moved.is_err(), "{moved:?}");
         cluster.put_somewhere("key", b"after").await;
-        let leader = cluster.leader().await;
-        assert_eq!(cluster.get(leader, "key", Consistency::Linearizable).await, Ok(Some("after".into())));
+        assert_eq!(cluster.value("key").await.as_deref(), Some("after"));
         cluster.network.repair();
         cluster.wait_equal(&[1, 2, 3]).await;
     });
@@ -395,14 +391,14 @@ fn leadership_goes_where_it_is_sent_and_nothing_is_lost_on_the_way() {
 fn a_replica_that_breaks_down_is_reported_and_comes_back_when_its_node_restarts() {
     play(async |cluster: Arc<Cluster>| {
         cluster.lead(1).await;
-        cluster.put(1, "key", "before").await.expect("it leads");
+        cluster.put_somewhere("key", b"before").await;
         let (store, group) = (cluster.store(3).expect("it runs"), cluster.group(3).expect("it runs"));
         eventually("n3 is ready", || async { store.is_ready() }).await;
         group.panic_in_raft().await;
         let why = store.broken_replica(Duration::ZERO).await;
         assert_eq!(why, "the replica of g1 stopped by itself: its Raft core panicked");
         // Its leader keeps sending messages to it.
-        cluster.put(1, "key", "after").await.expect("two are enough");
+        cluster.put_somewhere("key", b"after").await;
         let status = group.status_now();
         assert!(!store.is_ready() && !status.ready && !status.failure.is_empty(), "{status:?}");
         assert_eq!(status.role(), v1::Role::Shutdown);

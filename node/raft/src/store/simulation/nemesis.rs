@@ -3,6 +3,7 @@
 use super::clients::rng_pick;
 use super::cluster::{Cluster, GROUP};
 use super::network::{Flow, Weather};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
 use dtkv_node_base::ids::NodeId;
@@ -25,7 +26,7 @@ impl Nemesis {
         Nemesis { cluster, rng: SmallRng::seed_from_u64(seed), done: Vec::new() }
     }
 
-    /// Causes so many faults, however slow the machine is, then repairs everything.
+    /// Causes this many faults, however slow the machine is, then repairs everything.
     pub async fn work(&mut self, faults: usize) {
         let node = *rng_pick(&mut self.rng, &[1, 2, 3]);
         let what = self.fall_behind(node).await;
@@ -208,4 +209,9 @@ pub async fn change_members(cluster: &Cluster, wanted: &[u64]) -> Result<u64, St
         }
     }
     Ok(removed_at)
+}
+
+/// Repeats [`change_members`] until it succeeds. It can fail right after an election or a restart.
+pub async fn set_members(cluster: &Cluster, wanted: &[u64]) {
+    eventually(&format!("the members are {wanted:?}"), || change_members(cluster, wanted)).await;
 }

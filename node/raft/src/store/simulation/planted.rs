@@ -8,9 +8,10 @@ mod promises;
 mod snapshots;
 mod watches;
 
-use super::cluster::{Cluster, GROUP, Setup, eventually, runtime};
-use super::nemesis::change_members;
+use super::cluster::{Cluster, GROUP, Setup, runtime};
+use super::nemesis::{change_members, set_members};
 use super::network::{Fate, Flow};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::peer_v1::message::Body;
@@ -49,9 +50,8 @@ impl Play {
     }
 
     async fn expect(&self, key: &str, value: &str) {
-        let leader = self.cluster.leader().await;
-        let found = self.cluster.get(leader, key, Consistency::Linearizable).await;
-        if !matches!(&found, Ok(Some(found)) if found == value) {
+        let found = self.cluster.value(key).await;
+        if found.as_deref() != Some(value) {
             self.violation(&format!("{key} was acknowledged as {value} and is {found:?}"));
         }
     }
@@ -64,11 +64,15 @@ impl Play {
         }
     }
 
+    /// How long to wait for something that the mistake prevents for good. Only a run without it must be patient.
+    fn patience(&self) -> Duration {
+        if self.mistake.is_some() { Duration::from_secs(10) } else { dtkv_checker::wait::PATIENCE }
+    }
+
     /// Lets another node lead and write while n1 is cut off.
     async fn overtake(&self) {
         self.cluster.network.set_all(1, &self.cluster.ids(), Flow::Cut);
-        let next = self.cluster.leader_among(&[2, 3]).await;
-        while self.cluster.put(next, "key", "new").await.is_err() {}
+        self.cluster.put_among(&[2, 3], "key", b"new").await;
     }
 
     async fn expect_no_stale_read(&self, consistency: Consistency) {
@@ -224,8 +228,7 @@ fn an_answer_that_counts_for_later_requests_is_found() {
         for other in [2, 3] {
             network.set(1, other, Flow::Held);
         }
-        let next = cluster.leader_among(&[2, 3]).await;
-        while cluster.put(next, "key", "new").await.is_err() {}
+        cluster.put_among(&[2, 3], "key", b"new").await;
         let ask = |consistency| {
             let reading = cluster.clone();
             tokio::spawn(async move { reading.read(1, "key", consistency, Duration::from_millis(300)).await })
@@ -304,9 +307,10 @@ fn a_disk_that_forgot_and_votes_is_found() {
         let older = tempfile::tempdir().expect("a directory");
         replace_databases(older.path(), &cluster.directory(2));
         play.restart(2).await;
+        let watermark = || std::fs::read(cluster.directory(2).join("WATERMARK")).expect("a watermark");
+        let before = watermark();
         cluster.put_somewhere("key", b"kept").await;
-        // The watermark is at most this old.
-        sleep(Duration::from_millis(600)).await;
+        eventually("the watermark is ahead of the copy", || async { watermark() != before }).await;
         cluster.crash(2).await;
         replace_databases(&cluster.directory(2), older.path());
         cluster.crash(1).await;
@@ -417,7 +421,7 @@ fn a_snapshot_of_half_a_checkpoint_is_found() {
     finds(Mistake::SnapshotBetweenPieces, async |play: Play| {
         let cluster = &play.cluster;
         // Only n1 writes checkpoints, and n3 needs a snapshot.
-        change_members(cluster, &[1]).await.expect("a group with one member");
+        set_members(cluster, &[1]).await;
         cluster.outgrow_log(&[1]).await;
         let pause = pause_between_pieces(&play, &[1]).await;
         let adding = cluster.clone();

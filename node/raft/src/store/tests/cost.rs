@@ -1,6 +1,7 @@
 //! Nodes that start on a log with costly entries, which only earlier releases accepted.
 
-use super::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};

@@ -1,12 +1,12 @@
 //! TTLs in real time, on real engines.
 
-use super::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options};
 use crate::group::reply::FrameResult;
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::expiry::Expired;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
-use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::{self, Code, Consistency};
+use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::clock;
 use std::time::Duration;
 
@@ -21,15 +21,7 @@ fn owned<'a>(client: [u8; 16], ttl: Duration, op: Op<'a>) -> Op<'a> {
 async fn write(cluster: &Cluster, node: u64, kind: Kind, key: &str, ttl: Duration) -> u64 {
     let value = if kind == Kind::Put { "v" } else { "" };
     let op = owned(ME, ttl, Op::new(kind, key.as_bytes(), value.as_bytes()));
-    let answer = loop {
-        match cluster.write(node, 1, op).await {
-            // A new leader needs a moment before it accepts TTLs.
-            Err(failure) if failure.reason == Reason::GroupNotReady && !failure.outcome_unknown => {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            written => break written.unwrap(),
-        }
-    };
+    let answer = cluster.write(node, 1, op).await.unwrap();
     assert_eq!(answer.results[0], Code::Success as u8);
     answer.index
 }
@@ -150,11 +142,8 @@ async fn a_restart_and_a_snapshot_keep_what_is_left() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let behind = (1..=3).find(|node| *node != leader).unwrap();
     cluster.kill(behind).await;
-    let value = "x".repeat(4096);
-    for i in 0..600 {
-        cluster.put(leader, 1, &format!("k{}", i % 300), &value).await.unwrap();
-    }
-    eventually("the log is purged", || async { cluster.status(leader, 1).purged_index > 400 }).await;
+    cluster.write_much(leader).await;
+    cluster.wait_purged(leader).await;
     cluster.revive(behind).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
     let slack = Duration::from_millis(5);
@@ -173,15 +162,6 @@ async fn a_restart_and_a_snapshot_keep_what_is_left() {
     cluster.stop().await;
 }
 
-async fn hand_leadership(cluster: &Cluster, to: u64) {
-    eventually("leadership is handed over", || async {
-        let leader = cluster.leader(1).await;
-        let request = v1::TransferLeaderRequest { group_id: 1, to, ..Default::default() };
-        leader == to || cluster.store(leader).transfer_leader(request).await.is_ok()
-    })
-    .await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ttl_of_a_leader_that_was_down_does_not_expire_early_at_the_next() {
     let mut cluster = Cluster::start(3, Options::default()).await;
@@ -194,10 +174,10 @@ async fn a_ttl_of_a_leader_that_was_down_does_not_expire_early_at_the_next() {
     tokio::time::sleep(lost).await;
     let (was_down, was_up) = (first % 3 + 1, (first + 1) % 3 + 1);
     cluster.restart(was_down).await;
-    hand_leadership(&cluster, was_down).await;
+    cluster.lead(was_down).await;
     let (before, ttl) = (clock::now(), lost - Duration::from_secs(1));
     write(&cluster, was_down, Kind::Put, "t", ttl).await;
-    hand_leadership(&cluster, was_up).await;
+    cluster.lead(was_up).await;
     is_gone(&cluster, was_up, "t").await;
     assert!(before.elapsed() >= ttl, "{:?}", before.elapsed());
     cluster.stop().await;

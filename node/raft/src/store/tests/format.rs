@@ -1,6 +1,7 @@
 //! Nodes that change to a new data format at different times.
 
-use super::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 

@@ -1,40 +1,33 @@
 //! Several nodes in one process, each with its own directory and ports, and short timeouts.
 
-use crate::group::metrics::ReplicaMetrics;
 use crate::group::propose::WriteFrame;
 use crate::group::read::ReadFrame;
-use crate::group::reply::FrameResult;
+use crate::group::reply::{FrameResult, Reply};
 use crate::group::{Group, GroupOptions};
-use crate::store::roll_call::RollCallOptions;
-use crate::store::{Store, StoreOptions, identity, records};
+use crate::store::test_node::{self, NodeOptions, Server, TestNode};
+use crate::store::{Store, identity};
 use bytes::Bytes;
-use dtkv_checker::leftover::fail_unless_gone;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code, Consistency};
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
-use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions, FailStop};
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
-use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
+use dtkv_node_net::transport::Transport;
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
-
-const PATIENCE: Duration = Duration::from_secs(20);
-const DEADLINE: Duration = Duration::from_secs(3);
 
 /// Options for the groups of a test.
 #[derive(Clone)]
 pub struct Options {
     group: GroupOptions,
-    tick_interval: Duration,
 }
 
 impl Default for Options {
@@ -53,7 +46,17 @@ impl Options {
     fn of(group: GroupOptions) -> Options {
         let small_checkpoint_interval = group.checkpoint_interval;
         let group = GroupOptions { small_checkpoint_interval, ..group };
-        Options { group, tick_interval: Duration::from_millis(5) }
+        Options { group }
+    }
+
+    fn node(&self) -> NodeOptions {
+        NodeOptions {
+            group: self.group.clone(),
+            // A killed node refuses connections, so it is lost at once. Silence only means that the machine is busy.
+            silence_max: PATIENCE,
+            disk_stall: None,
+            settle_interval: Duration::from_millis(100),
+        }
     }
 
     /// Frequent checkpoints and a short log.
@@ -96,131 +99,77 @@ impl Options {
     }
 }
 
-struct Node {
-    metrics: ReplicaMetrics,
-    store: Store,
-    engine: Engine,
-    transport: Transport,
-    server: tokio::task::JoinHandle<()>,
-}
-
 /// Some nodes that know each other.
 pub struct Cluster {
     options: Options,
     dirs: BTreeMap<u64, TempDir>,
-    ports: BTreeMap<u64, u16>,
-    nodes: BTreeMap<u64, Node>,
-    deaf: Vec<(Transport, tokio::task::JoinHandle<()>)>,
+    addresses: BTreeMap<u64, v1::NodeAddress>,
+    nodes: BTreeMap<u64, TestNode>,
+    deaf: Vec<Server>,
 }
 
-/// Waits until a condition holds, for a while.
-pub async fn eventually<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
-    let end = tokio::time::Instant::now() + PATIENCE;
-    while !condition().await {
-        assert!(tokio::time::Instant::now() < end, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Opens an engine. What still uses it after its node was killed releases it soon.
-async fn open_engine(path: PathBuf, registry: &prometheus::Registry) -> Engine {
-    let end = tokio::time::Instant::now() + PATIENCE;
-    let metrics = EngineMetrics::register(registry);
-    loop {
-        let settle_interval = Duration::from_millis(100);
-        let fail_stop: FailStop = Arc::new(fail_unless_gone(&path));
-        let options = EngineOptions { settle_interval, fail_stop, ..EngineOptions::new(path.clone()) };
-        match Engine::open(options, metrics.clone()) {
-            Err(EngineError::Locked { .. }) if tokio::time::Instant::now() < end => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
+/// Repeats a request like a client does, while the group is not ready for it and it has had no effect.
+async fn when_ready<T, F: Future<Output = Result<T, Failure>>>(
+    request: impl Fn() -> F,
+) -> Result<T, Failure> {
+    eventually("the group is ready for a request", || async {
+        match request().await {
+            Err(failure) if failure.reason == Reason::GroupNotReady && !failure.outcome_unknown => {
+                Err(failure)
             }
-            opened => return opened.unwrap(),
+            result => Ok(result),
         }
-    }
+    })
+    .await
 }
 
-fn transport(
-    identity: &identity::NodeIdentity,
-    address: &v1::NodeAddress,
-    engine: &Engine,
-    registry: &prometheus::Registry,
-) -> Transport {
-    Transport::new(
-        Identity {
-            cluster_id: identity.cluster_id.clone(),
-            node: identity.node_id,
-            incarnation: identity.incarnation.clone(),
-            peer_address: address.peer_address.clone(),
-            client_address: address.client_address.clone(),
-        },
-        TransportOptions { ping_interval: Duration::from_millis(100), ..TransportOptions::default() },
-        AddressBook::new(records::addresses(engine).unwrap()),
-        TransportMetrics::register(registry),
-    )
+fn pack(op: Op<'_>) -> Bytes {
+    let mut ops = Vec::new();
+    op.pack(&mut ops);
+    ops.into()
 }
 
 impl Cluster {
-    /// Starts nodes 1 to `count` as members of cluster "c".
+    /// Starts nodes 1 to `count` as members of cluster "c", and waits until they reach each other.
     pub async fn start(count: u64, options: Options) -> Cluster {
         let mut cluster = Cluster {
             options,
-            dirs: BTreeMap::new(),
-            ports: BTreeMap::new(),
+            dirs: (1..=count).map(|id| (id, TempDir::new().unwrap())).collect(),
+            addresses: (1..=count).map(|id| (id, test_node::new_address(id))).collect(),
             nodes: BTreeMap::new(),
             deaf: Vec::new(),
         };
-        let mut listeners = BTreeMap::new();
         for id in 1..=count {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            cluster.ports.insert(id, listener.local_addr().unwrap().port());
-            cluster.dirs.insert(id, TempDir::new().unwrap());
-            listeners.insert(id, listener);
+            cluster.start_node(id).await;
         }
-        for (id, listener) in listeners {
-            cluster.start_node(id, listener).await;
-            let nodes = (1..=count).map(|other| cluster.address(other)).collect();
-            let join = v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes };
-            cluster.store(id).join_cluster(join).await.unwrap();
-        }
+        test_node::join(&cluster.stores(), cluster.addresses.values().cloned().collect()).await;
         cluster
     }
 
-    async fn start_node(&mut self, id: u64, listener: TcpListener) {
-        let registry = prometheus::Registry::new();
-        let path = self.dirs[&id].path().to_owned();
-        let engine = open_engine(path, &registry).await;
-        let identity = identity::load(&engine, NodeId(id)).await.unwrap();
-        let address = self.address(id);
-        let transport = transport(&identity, &address, &engine, &registry);
-        let options = StoreOptions {
-            group: self.options.group.clone(),
-            tick_interval: self.options.tick_interval,
-            roll_call: RollCallOptions {
-                interval: Duration::from_millis(self.options.group.heartbeat_interval_ms),
-                silence_max: Duration::from_millis(self.options.group.election_timeout_min_ms),
-            },
-            durability: "fsync",
-            memory: Arc::default(),
-            address,
-        };
-        let metrics = ReplicaMetrics::register(&registry).unwrap();
-        let store =
-            Store::open(options, identity, engine.clone(), transport.clone(), metrics.clone()).await.unwrap();
-        let serving = transport.clone();
-        let server = tokio::spawn(async move { serving.serve(listener).await.unwrap() });
-        self.nodes.insert(id, Node { metrics, store, engine, transport, server });
+    /// Starts a node on its directory, without waiting for its connections.
+    pub async fn start_node(&mut self, id: u64) {
+        let options = self.options.node();
+        let node = TestNode::start(&self.addresses[&id], self.dirs[&id].path(), &options, |_| Ok(())).await;
+        self.nodes.insert(id, node.unwrap());
+    }
+
+    fn stores(&self) -> Vec<Store> {
+        self.nodes.values().map(|node| node.store.clone()).collect()
+    }
+
+    /// Keeps the nodes from evening out their leaders, as an operator does.
+    pub async fn disable_balancing(&self) {
+        for store in self.stores() {
+            store.check_epoch(1).await.unwrap();
+        }
     }
 
     /// Stops a node without a handover.
     pub async fn kill(&mut self, id: u64) {
         let node = self.nodes.remove(&id).unwrap();
-        node.transport.shutdown().await;
-        node.server.abort();
-        let _ = node.server.await;
-        node.store.shutdown(Duration::ZERO).await;
-        drop(node.store);
-        node.engine.shutdown();
-        drop(node.engine);
+        let engine = node.store.0.engine.clone();
+        node.stop().await;
+        engine.shutdown();
     }
 
     /// Changes the data format that the directory of a killed node names.
@@ -234,28 +183,21 @@ impl Cluster {
             Arc::new(MemoryWatch::new(bytes, 1, &prometheus::Registry::new()).unwrap());
     }
 
-    /// Starts a killed node again on its directory.
+    /// Starts a killed node again, and waits until all running nodes reach each other.
     pub async fn revive(&mut self, id: u64) {
-        let listener = TcpListener::bind(("127.0.0.1", self.ports[&id])).await.unwrap();
-        self.start_node(id, listener).await;
+        self.start_node(id).await;
+        test_node::wait_connected(&self.stores()).await;
     }
 
     /// Starts only the transport of a killed node: it is connected, but no replica answers.
     pub async fn revive_deaf(&mut self, id: u64) {
-        let listener = TcpListener::bind(("127.0.0.1", self.ports[&id])).await.unwrap();
-        let registry = prometheus::Registry::new();
-        let path = self.dirs[&id].path().to_owned();
-        let engine = open_engine(path, &registry).await;
-        let identity = identity::load(&engine, NodeId(id)).await.unwrap();
-        let transport = transport(&identity, &self.address(id), &engine, &registry);
-        let serving = transport.clone();
-        let server = tokio::spawn(async move { serving.serve(listener).await.unwrap() });
-        self.deaf.push((transport, server));
+        let options = self.options.node();
+        self.deaf.push(Server::without_store(&self.addresses[&id], self.dirs[&id].path(), &options).await);
     }
 
     /// The transport of a node.
     pub fn transport(&self, id: u64) -> &Transport {
-        &self.nodes[&id].transport
+        &self.store(id).0.transport
     }
 
     /// Kills a node and starts it again.
@@ -266,9 +208,8 @@ impl Cluster {
 
     /// Stops everything.
     pub async fn stop(mut self) {
-        for (transport, server) in std::mem::take(&mut self.deaf) {
-            transport.shutdown().await;
-            server.abort();
+        for server in std::mem::take(&mut self.deaf) {
+            server.stop().await;
         }
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.kill(id).await;
@@ -282,19 +223,18 @@ impl Cluster {
 
     /// The highest operator epoch on the disk of a node.
     pub async fn epoch_on_disk(&self, id: u64) -> u64 {
-        identity::load(&self.nodes[&id].engine, NodeId(id)).await.unwrap().operator_epoch
+        identity::load(&self.store(id).0.engine, NodeId(id)).await.unwrap().operator_epoch
     }
 
     /// The addresses of a node.
     pub fn address(&self, id: u64) -> v1::NodeAddress {
-        let address = format!("127.0.0.1:{}", self.ports[&id]);
-        v1::NodeAddress { node_id: id, client_address: address.clone(), peer_address: address }
+        self.addresses[&id].clone()
     }
 
     /// The request that creates a group.
     pub fn bootstrap_request(&self, group: u32, members: &[u64], layout: &str) -> v1::BootstrapRequest {
         v1::BootstrapRequest {
-            epoch: 0,
+            epoch: self.store(members[0]).identity().operator_epoch,
             cluster_id: "c".into(),
             group_id: group,
             members: members.to_vec(),
@@ -312,20 +252,28 @@ impl Cluster {
 
     /// The leader, as soon as a quorum confirms it.
     pub async fn leader(&self, group: u32) -> u64 {
-        let end = tokio::time::Instant::now() + PATIENCE;
-        loop {
+        eventually(&format!("g{group} has a leader"), || async {
+            let mut others = Vec::new();
             for (id, node) in &self.nodes {
                 let Ok(replica) = node.store.group(GroupId(group)) else { continue };
-                if replica.is_leader() && replica.status(true).await.is_ok_and(|status| status.confirmed) {
-                    return *id;
+                if test_node::is_confirmed_leader(&replica).await {
+                    return Ok(*id);
                 }
+                others.push(replica.status_now());
             }
-            if tokio::time::Instant::now() >= end {
-                let all: Vec<_> = self.nodes.keys().map(|node| self.status(*node, group)).collect();
-                panic!("g{group} has no leader in time: {all:#?}");
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            Err(others)
+        })
+        .await
+    }
+
+    /// Makes this node the leader of group 1.
+    pub async fn lead(&self, to: u64) {
+        eventually("leadership is handed over", || async {
+            let leader = self.leader(1).await;
+            let request = v1::TransferLeaderRequest { group_id: 1, to, ..Default::default() };
+            leader == to || self.store(leader).transfer_leader(request).await.is_ok()
+        })
+        .await;
     }
 
     /// The status of a replica.
@@ -335,17 +283,15 @@ impl Cluster {
 
     /// How many snapshots a node has received and installed.
     pub fn snapshots_installed(&self, node: u64) -> u64 {
-        self.nodes[&node].metrics.snapshots_installed.get()
+        self.store(node).0.metrics.snapshots_installed.get()
     }
 
     /// Proposes one operation.
     pub async fn write(&self, node: u64, group: u32, op: Op<'_>) -> Result<FrameResult, Failure> {
-        let mut ops = Vec::new();
-        op.pack(&mut ops);
-        self.frame(node, group, ops, 1).await
+        self.frame(node, group, pack(op).into(), 1).await
     }
 
-    /// Proposes packed operations.
+    /// Proposes packed operations, as soon as the group is ready for them.
     pub async fn frame(
         &self,
         node: u64,
@@ -353,14 +299,60 @@ impl Cluster {
         ops: Vec<u8>,
         count: u32,
     ) -> Result<FrameResult, Failure> {
-        let (send, receive) = tokio::sync::oneshot::channel();
-        self.store(node).group(GroupId(group))?.propose(WriteFrame {
-            ops: Bytes::from(ops),
-            count,
-            deadline: dtkv_node_base::clock::now() + DEADLINE,
-            reply: Box::new(move |answer| drop(send.send(answer))),
-        });
-        receive.await.expect("every frame gets a reply")
+        let ops = Bytes::from(ops);
+        when_ready(|| {
+            let (ops, deadline) = (ops.clone(), clock::now() + PATIENCE);
+            self.ask(node, group, move |replica, reply| {
+                replica.propose(WriteFrame { ops, count, deadline, reply })
+            })
+        })
+        .await
+    }
+
+    /// One attempt to put a value in group 1, for tests that expect it to fail.
+    pub async fn try_put(&self, node: u64, key: &str, value: &str) -> Result<FrameResult, Failure> {
+        let ops = pack(Op::new(Kind::Put, key.as_bytes(), value.as_bytes()));
+        let deadline = clock::now() + Duration::from_secs(1);
+        self.ask(node, 1, |replica, reply| replica.propose(WriteFrame { ops, count: 1, deadline, reply }))
+            .await
+    }
+
+    /// One attempt to read a key.
+    pub async fn try_get(
+        &self,
+        node: u64,
+        group: u32,
+        key: &str,
+        consistency: Consistency,
+    ) -> Result<FrameResult, Failure> {
+        let (ops, deadline) = (pack(Op::new(Kind::Get, key.as_bytes(), b"")), clock::now() + PATIENCE);
+        let read =
+            |replica: &Group, reply| replica.read(ReadFrame { ops, count: 1, consistency, deadline, reply });
+        self.ask(node, group, read).await
+    }
+
+    async fn ask(
+        &self,
+        node: u64,
+        group: u32,
+        send: impl FnOnce(&Group, Reply),
+    ) -> Result<FrameResult, Failure> {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        send(&self.store(node).group(GroupId(group))?, Box::new(move |result| drop(sender.send(result))));
+        receiver.await.expect("every frame gets a reply")
+    }
+
+    /// Writes 600 entries of 4 KiB to group 1.
+    pub async fn write_much(&self, leader: u64) {
+        let value = "x".repeat(4096);
+        for i in 0..600 {
+            self.put(leader, 1, &format!("k{}", i % 300), &value).await.unwrap();
+        }
+    }
+
+    /// Waits until a node has purged most of what [`Cluster::write_much`] wrote.
+    pub async fn wait_purged(&self, node: u64) {
+        eventually("the log is purged", || async { self.status(node, 1).purged_index > 400 }).await;
     }
 
     /// Puts a value.
@@ -379,17 +371,7 @@ impl Cluster {
         consistency: Consistency,
         look: impl FnOnce(PackedNode<'_>) -> T,
     ) -> Result<Option<T>, Failure> {
-        let (send, receive) = tokio::sync::oneshot::channel();
-        let mut ops = Vec::new();
-        Op::new(Kind::Get, key.as_bytes(), b"").pack(&mut ops);
-        self.store(node).group(GroupId(group))?.read(ReadFrame {
-            ops: Bytes::from(ops),
-            count: 1,
-            consistency,
-            deadline: dtkv_node_base::clock::now() + DEADLINE,
-            reply: Box::new(move |answer| drop(send.send(answer))),
-        });
-        let answer = receive.await.expect("every frame gets a reply")?;
+        let answer = when_ready(|| self.try_get(node, group, key, consistency)).await?;
         match packed::results(&answer.results).next(Kind::Get) {
             Ok(PackedResult::Node(node)) => Ok(Some(look(node))),
             Ok(PackedResult::Code(Code::NotFound)) => Ok(None),
@@ -415,9 +397,10 @@ impl Cluster {
             let mut digests = Vec::new();
             for node in nodes {
                 let request = v1::TreeDigestRequest { group_id: group };
-                digests.push(self.store(*node).tree_digest(request).await.unwrap());
+                digests.push(self.store(*node).tree_digest(request).await);
             }
-            digests.windows(2).all(|pair| pair[0] == pair[1])
+            let are_equal = digests.iter().all(|digest| digest.is_ok() && *digest == digests[0]);
+            if are_equal { Ok(()) } else { Err(digests) }
         })
         .await;
     }
@@ -448,7 +431,7 @@ impl Watches {
             window_bytes: 1 << 20,
             queue_bytes_max: 1 << 20,
             watches_max: 100,
-            progress_interval: DEADLINE,
+            progress_interval: Duration::from_secs(3),
         });
         let (states, ended) = (Vec::new(), Vec::new());
         Watches { outbox, acknowledged: 0, created_index: 0, states, events: 0, ended }

@@ -1,6 +1,7 @@
 //! Which replica takes over leadership, and which replicas may report ready.
 
-use super::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options};
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -23,13 +24,15 @@ async fn successors(cluster: &Cluster, leader: u64) -> [u64; 2] {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_hands_its_leaderships_to_all_others() {
     let cluster = Cluster::start(3, Options::no_elections()).await;
+    cluster.disable_balancing().await;
     let groups = 1..=40;
-    for group in groups.clone() {
+    let create = async |group| {
         cluster.bootstrap(group, &[1, 2, 3]).await;
         assert_eq!(cluster.leader(group).await, 1);
         cluster.put(1, group, "a", "1").await.unwrap();
-    }
-    cluster.store(1).shutdown(Duration::from_secs(20)).await;
+    };
+    futures::future::join_all(groups.clone().map(create)).await;
+    cluster.store(1).shutdown(PATIENCE).await;
     let mut leads = [0_u32; 4];
     for group in groups {
         leads[cluster.leader(group).await as usize] += 1;
@@ -42,6 +45,7 @@ async fn a_node_that_stops_hands_its_leaderships_to_all_others() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_hands_over_groups_that_sleep() {
     let cluster = Cluster::start(3, Options::parking()).await;
+    cluster.disable_balancing().await;
     let groups = 1..=6;
     for group in groups.clone() {
         cluster.bootstrap(group, &[1, 2, 3]).await;
@@ -53,7 +57,7 @@ async fn a_node_that_stops_hands_over_groups_that_sleep() {
     }
     let before: Vec<u64> = groups.clone().map(|group| cluster.status(2, group).leader_id).collect();
     let stops = before[0];
-    cluster.store(stops).shutdown(Duration::from_secs(20)).await;
+    cluster.store(stops).shutdown(PATIENCE).await;
     for (group, before) in groups.zip(before) {
         let leader = cluster.leader(group).await;
         assert_ne!(leader, stops, "g{group}");
@@ -74,7 +78,7 @@ async fn leadership_is_handed_to_a_voter_that_is_connected() {
     cluster.kill(first).await;
     eventually("the loss is noticed", || async { !cluster.transport(leader).is_connected(NodeId(first)) })
         .await;
-    cluster.store(leader).group(GroupId(1)).unwrap().hand_over(Duration::from_secs(20)).await;
+    cluster.store(leader).group(GroupId(1)).unwrap().hand_over(PATIENCE).await;
     assert_eq!(cluster.leader(1).await, stays);
     cluster.stop().await;
 }
@@ -247,10 +251,7 @@ async fn a_new_leader_serves_a_member_that_lagged_from_its_log() {
     cluster.wait_equal(1, &[1, 2, 3]).await;
     let [stays, behind] = followers(leader);
     cluster.kill(behind).await;
-    let value = "x".repeat(4096);
-    for i in 0..600 {
-        cluster.put(leader, 1, &format!("k{}", i % 300), &value).await.unwrap();
-    }
+    cluster.write_much(leader).await;
     cluster.wait_equal(1, &[leader, stays]).await;
     // Time for several checkpoints on the follower that will lead.
     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -1,7 +1,8 @@
 //! A frame with a scope is applied once, whatever happens to leaders, nodes and logs between its copies.
 
-use super::harness::{Cluster, Options, eventually};
+use super::harness::{Cluster, Options};
 use crate::group::reply::FrameResult;
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
@@ -21,15 +22,10 @@ fn frame(scope: Scope) -> Vec<u8> {
 
 /// Sends a frame to the current leader until it is answered.
 async fn insist(cluster: &Cluster, scope: Scope) -> FrameResult {
-    let answer = std::sync::Mutex::new(None);
     eventually("the frame is answered", || async {
-        let leader = cluster.leader(1).await;
-        let got = cluster.frame(leader, 1, frame(scope), 3).await.ok();
-        *answer.lock().unwrap() = got.clone();
-        got.is_some()
+        cluster.frame(cluster.leader(1).await, 1, frame(scope), 3).await
     })
-    .await;
-    answer.into_inner().unwrap().expect("an answer")
+    .await
 }
 
 async fn again(cluster: &Cluster) -> FrameResult {
@@ -72,36 +68,24 @@ async fn a_frame_is_answered_as_at_first_after_a_change_of_leader_and_restarts()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_is_answered_as_at_first_by_who_got_it_in_a_snapshot() {
+async fn a_frame_is_answered_as_at_first_by_a_node_that_got_it_in_a_snapshot() {
     let mut cluster = Cluster::start(3, Options::small_log()).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     let leader = cluster.leader(1).await;
     let behind = (1..=3).find(|node| *node != leader).unwrap();
     cluster.kill(behind).await;
     let first = cluster.frame(leader, 1, frame(FIRST), 3).await.unwrap();
-    let value = "x".repeat(4096);
-    for i in 0..600 {
-        cluster.put(leader, 1, &format!("k{}", i % 300), &value).await.unwrap();
-    }
-    eventually("the log is purged", || async { cluster.status(leader, 1).purged_index > 400 }).await;
+    cluster.write_much(leader).await;
+    cluster.wait_purged(leader).await;
     cluster.revive(behind).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    assert!(cluster.status(behind, 1).purged_index > first.index, "it came by snapshot");
-    // The node has only just returned, and the leader may not have heard it yet.
-    eventually("leadership moves", || async {
-        let leader = cluster.leader(1).await;
-        let moved = v1::TransferLeaderRequest { group_id: 1, to: behind, ..Default::default() };
-        leader == behind || cluster.store(leader).transfer_leader(moved).await.is_ok()
-    })
-    .await;
+    assert!(cluster.snapshots_installed(behind) > 0);
+    cluster.lead(behind).await;
     let scope = Scope { is_retry: true, ..FIRST };
-    let answer = std::sync::Mutex::new(None);
-    eventually("the node that came by snapshot answers", || async {
-        *answer.lock().unwrap() = cluster.frame(behind, 1, frame(scope), 3).await.ok();
-        answer.lock().unwrap().is_some()
-    })
-    .await;
-    assert_same(&first, &answer.into_inner().unwrap().expect("an answer"));
+    let answer =
+        eventually("the node that got the snapshot answers", || cluster.frame(behind, 1, frame(scope), 3))
+            .await;
+    assert_same(&first, &answer);
     cluster.restart(behind).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
     cluster.stop().await;

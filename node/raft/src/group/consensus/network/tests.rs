@@ -11,6 +11,7 @@ use crate::group::leader::vote_hold::VoteHold;
 use crate::group::storage::snapshot::Received;
 use crate::group::storage::stored_state::Database;
 use bytes::Bytes;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_node_net::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
     TransportOptions, unpack_records,
@@ -26,13 +27,12 @@ use openraft::{ChangeMembers, EntryPayload, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::future::ready;
 use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, OnceLock};
 
 type TestRaft = Raft<TypeConfig, State>;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A log in memory.
 #[derive(Clone, Default)]
@@ -329,12 +329,8 @@ impl Node {
 
     /// All applied operations, once there are at least `count`.
     async fn applied(&self, count: usize) -> Vec<Bytes> {
-        let since = clock::now();
-        while self.state.ops().len() < count {
-            assert!(since.elapsed() < PATIENCE, "{} of {count} at {}", self.state.ops().len(), self.id);
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        self.state.ops()
+        let ops = || ready(Some(self.state.ops()).filter(|ops| ops.len() >= count));
+        eventually(&format!("{} applies {count} operations", self.id), ops).await
     }
 }
 
@@ -363,11 +359,7 @@ async fn elect(nodes: &[&Node]) -> NodeId {
 
 /// Waits until the leader accepts writes, which requires an answer of a majority.
 async fn serves(leader: &TestRaft) {
-    let since = clock::now();
-    while leader.ensure_linearizable(openraft::ReadPolicy::LeaseRead).await.is_err() {
-        assert!(since.elapsed() < PATIENCE);
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("the leader serves", || leader.ensure_linearizable(openraft::ReadPolicy::LeaseRead)).await;
 }
 
 fn op(i: usize) -> Bytes {

@@ -2,9 +2,10 @@
 
 use super::{Play, finds, play};
 use crate::store::records;
-use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
-use crate::store::simulation::nemesis::change_members;
+use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
+use crate::store::simulation::nemesis::set_members;
 use crate::store::simulation::network::{Fate, Flow};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::Mistake;
@@ -41,10 +42,10 @@ impl Play {
     async fn grow_after_copy(&self, voters: &[u64]) -> TempDir {
         let cluster = &self.cluster;
         cluster.lead(2).await;
-        change_members(cluster, &[2]).await.expect("n2 is alone");
+        set_members(cluster, &[2]).await;
         let copy = self.copy_disk(2).await;
         cluster.put_somewhere("key", b"kept").await;
-        change_members(cluster, voters).await.expect("the group grows");
+        set_members(cluster, voters).await;
         cluster.lead(1).await;
         cluster.wait_equal(voters).await;
         copy
@@ -112,7 +113,11 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
         cluster.put_somewhere("key", b"kept").await;
         play.restore_disk(2, &copy).await;
         assert!(has_gone_back(cluster, 2), "it knows before it answers anybody");
-        sleep(Duration::from_millis(500)).await;
+        let engine = cluster.store(2).expect("it runs").0.engine.clone();
+        let is_saved = || records::disk_history(&engine).expect("a record").era > 0;
+        eventually("n2 saves what it knows", || async { is_saved() || play.mistake.is_some() }).await;
+        engine.write(Vec::new()).await.expect("a sync");
+        drop(engine);
         for id in [1, 2] {
             cluster.crash(id).await;
         }
@@ -186,7 +191,7 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
     holds(async |play: Play| {
         let cluster = &play.cluster;
         let copy = play.copy_disk(4).await;
-        change_members(cluster, &[1, 2, 4]).await.expect("n4 is a member");
+        set_members(cluster, &[1, 2, 4]).await;
         cluster.put_somewhere("key", b"kept").await;
         // Nothing is written from now on.
         cluster.wait_equal(&[1, 2, 4]).await;
@@ -284,7 +289,7 @@ fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
         drop(group);
         cluster.lead(1).await;
         for voters in [&[1, 3][..], &[1, 2, 3]] {
-            change_members(cluster, voters).await.expect("n2 is replaced");
+            set_members(cluster, voters).await;
         }
         wait_counted(cluster, 2).await;
         cluster.wait_equal(&[1, 2, 3]).await;

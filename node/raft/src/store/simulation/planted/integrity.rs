@@ -3,9 +3,10 @@
 use super::{PATIENCE, Play, finds, play};
 use crate::group::Group;
 use crate::group::storage::stored_state::Database;
-use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
-use crate::store::simulation::nemesis::change_members;
+use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
+use crate::store::simulation::nemesis::set_members;
 use crate::store::simulation::network::Flow;
+use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency, Integrity};
 use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family, GroupKind, MetaKey};
@@ -247,18 +248,17 @@ fn a_disputed_replica_that_is_removed_leaves_its_state() {
     holds(&Setup::script(), async |play: Play| {
         let cluster = &play.cluster;
         prepare(cluster).await;
-        change_members(cluster, &[1, 2]).await.expect("a group with two members");
+        set_members(cluster, &[1, 2]).await;
         cluster.wait_checkpointed(&[1, 2]).await;
         upgrade_without(&play, 2, "a").await;
         eventually("a dispute", || async { integrity(cluster, 2) == Integrity::Disputed }).await;
-        cluster.lead(1).await;
-        let removed_at_config_index = loop {
+        let removed_at_config_index = eventually("n2 is removed", || async {
+            cluster.lead(1).await;
             let leader = group(cluster, 1);
             let (config, voters) = (leader.status_now().config_index, [NodeId(1)].into());
-            if let Ok(index) = leader.change_membership(config, voters, [].into(), PATIENCE).await {
-                break index;
-            }
-        };
+            leader.change_membership(config, voters, [].into(), PATIENCE).await
+        })
+        .await;
         let request = v1::DestroyReplicaRequest { epoch: 0, group_id: GROUP.0, removed_at_config_index };
         cluster.store(2).expect("it runs").destroy_replica(request).await.expect("it is destroyed");
         assert_eq!(set_aside(cluster, 2).await, [["b"]]);
@@ -341,7 +341,7 @@ fn the_only_replica_serves_again_when_a_person_accepts_its_records() {
     holds(&Setup::script(), async |play: Play| {
         let cluster = &play.cluster;
         prepare(cluster).await;
-        change_members(cluster, &[1]).await.expect("a group with one member");
+        set_members(cluster, &[1]).await;
         cluster.wait_checkpointed(&[1]).await;
         cluster.network.audit.excuse(1);
         delete_record(cluster, 1, "a").await;

@@ -2,7 +2,8 @@
 //! its leadership, or because a follower has forgotten the lease in a restart.
 
 use super::super::network::{Fate, Flow};
-use super::{Play, Setup, eventually, finds_with};
+use super::{Play, Setup, finds_with};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::Consistency;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::message::Body;
@@ -25,14 +26,13 @@ fn a_stalled_disk_leaves_the_lead_to_others_and_a_lease_that_is_kept_is_found() 
         let cluster = &play.cluster;
         play.plant();
         cluster.lead(1).await;
-        cluster.put(1, "key", "before").await.expect("it leads");
+        cluster.put_somewhere("key", b"before").await;
         let _ = cluster.get(1, "key", Consistency::Linearizable).await;
         let store = cluster.store(1).expect("it runs");
         store.0.engine.hold_syncs(true);
         // The other nodes have it on disk, so it may be acknowledged.
         let _ = cluster.put(1, "key", "meanwhile").await;
-        let next = cluster.leader_among(&[2, 3]).await;
-        while cluster.put(next, "key", "new").await.is_err() {}
+        cluster.put_among(&[2, 3], "key", b"new").await;
         play.expect_no_stale_read(Consistency::Lease).await;
         assert!(!store.is_ready());
         store.0.engine.hold_syncs(false);
@@ -67,8 +67,7 @@ fn a_lease_that_is_forgotten_in_a_restart_is_found() {
         let store = cluster.store(3).expect("it runs");
         eventually("n3 reaches n2", || async { store.0.transport.is_connected(NodeId(2)) }).await;
         cluster.group(3).expect("it runs").elect().await;
-        let next = cluster.leader_among(&[2, 3]).await;
-        while cluster.put(next, "key", "new").await.is_err() {}
+        cluster.put_among(&[2, 3], "key", b"new").await;
         play.expect_no_stale_read(Consistency::Lease).await;
     });
 }
@@ -91,8 +90,7 @@ fn a_vote_while_a_leader_relies_on_its_lease_is_found() {
         network.set_both(1, 2, Flow::Cut);
         second.lose_node(leader);
         cluster.group(3).expect("it runs").elect().await;
-        let next = cluster.leader_among(&[2, 3]).await;
-        while cluster.put(next, "key", "new").await.is_err() {}
+        cluster.put_among(&[2, 3], "key", b"new").await;
         play.expect_no_stale_read(Consistency::Lease).await;
     });
 }
@@ -106,7 +104,7 @@ fn a_leader_that_stopped_and_is_confirmed_by_its_node_is_found() {
         cluster.put_somewhere("key", b"value").await;
         play.plant();
         cluster.group(1).expect("it runs").panic_in_raft().await;
-        let next = tokio::time::timeout(Duration::from_secs(20), cluster.leader_among(&[2, 3])).await;
+        let next = tokio::time::timeout(play.patience(), cluster.leader_among(&[2, 3])).await;
         if next.is_err() {
             play.violation("nobody leads although two of three replicas could");
         }

@@ -2,7 +2,8 @@
 //! reads.
 
 use super::super::network::{Fate, Flow};
-use super::{Cluster, Play, eventually, finds};
+use super::{Cluster, Play, finds};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Consistency;
@@ -14,8 +15,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 const CLIENT: [u8; 16] = [7; 16];
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A node that still exists this long after its TTL will never expire.
-const FOR_EVER: Duration = Duration::from_secs(20);
 
 /// Repeats a write of the client until it is answered.
 async fn write_once(cluster: &Cluster, scope: Scope, value: &str) {
@@ -44,18 +43,11 @@ async fn write_temporary(cluster: &Cluster, kind: Kind, ttl: Duration) -> std::t
 }
 
 async fn is_there(cluster: &Cluster) -> bool {
-    loop {
-        let leader = cluster.leader().await;
-        if let Ok(found) = cluster.get(leader, "temp", Consistency::Linearizable).await {
-            return found.is_some();
-        }
-    }
+    cluster.value("temp").await.is_some()
 }
 
 async fn until_gone(cluster: &Cluster) {
-    while is_there(cluster).await {
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the temporary node expires", || async { !is_there(cluster).await }).await;
 }
 
 #[test]
@@ -174,7 +166,7 @@ fn a_new_leader_that_expires_nothing_is_found() {
         cluster.lead(1).await;
         write_temporary(cluster, Kind::Put, Duration::from_secs(3)).await;
         cluster.lead(2).await;
-        let deadline = Instant::now() + FOR_EVER;
+        let deadline = Instant::now() + play.patience();
         while is_there(cluster).await {
             if Instant::now() > deadline {
                 return play.violation("a temporary node never expires");

@@ -2,8 +2,9 @@
 
 use super::{PATIENCE, Play, finds, finds_with, reached};
 use crate::group::storage::stored_state::Database;
-use crate::store::simulation::cluster::{Cluster, GROUP, Setup, eventually};
+use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
 use crate::store::simulation::network::Flow;
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family};
 use dtkv_node_base::planted::{Mistake, Spot};

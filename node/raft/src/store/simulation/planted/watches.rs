@@ -1,9 +1,10 @@
 //! Watches for an index that their replica has not reached.
 
-use super::super::cluster::{GROUP, eventually};
+use super::super::cluster::GROUP;
 use super::super::network::Fate;
 use super::super::stream::Stream;
 use super::{Play, finds};
+use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{Code, WatchMode};
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::Mistake;

@@ -1,0 +1,194 @@
+//! A node inside a test process: a real store, engine and transport. The store's tests and the simulation build their
+//! clusters from it.
+
+use super::roll_call::RollCallOptions;
+use super::{Store, StoreOptions, identity, records};
+use crate::group::metrics::ReplicaMetrics;
+use crate::group::{Group, GroupOptions};
+use dtkv_checker::leftover::fail_unless_gone;
+use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_contract::v1;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{self as pb, Lane};
+use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions};
+use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
+use prometheus::Registry;
+use std::error::Error;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+type StartError = Box<dyn Error + Send + Sync>;
+
+/// The options in which tests differ.
+#[derive(Clone)]
+pub struct NodeOptions {
+    pub group: GroupOptions,
+    /// A peer that is silent for this long is lost.
+    pub silence_max: Duration,
+    /// When a disk counts as stalled.
+    pub disk_stall: Option<Duration>,
+    /// How soon a checkpoint is durable.
+    pub settle_interval: Duration,
+}
+
+/// An address for a node. It has a loopback IP of its own, so that no other test takes its port while it is down.
+pub fn new_address(id: u64) -> v1::NodeAddress {
+    let (a, b) = (rand::random_range(1..255), rand::random_range(0..255));
+    let address = format!("127.{a}.{b}.{id}:{}", rand::random_range(21_000..31_000));
+    v1::NodeAddress { node_id: id, client_address: address.clone(), peer_address: address }
+}
+
+/// A transport that accepts connections.
+pub struct Server {
+    transport: Transport,
+    task: JoinHandle<()>,
+}
+
+impl Server {
+    fn start(transport: Transport, listener: TcpListener) -> Server {
+        let serving = transport.clone();
+        Server { transport, task: tokio::spawn(async move { drop(serving.serve(listener).await) }) }
+    }
+
+    /// Starts only the transport of a node: peers can connect, but no replica answers.
+    pub async fn without_store(address: &v1::NodeAddress, directory: &Path, options: &NodeOptions) -> Server {
+        let parts = Parts::open(address, directory, options).await.expect("the node opens");
+        Server::start(parts.transport, parts.listener)
+    }
+
+    /// Closes all connections and the port.
+    pub async fn stop(self) {
+        self.transport.shutdown().await;
+        self.task.abort();
+        let _ = self.task.await;
+    }
+}
+
+/// A running node.
+pub struct TestNode {
+    pub store: Store,
+    pub server: Server,
+}
+
+impl TestNode {
+    /// Starts a node on the data in `directory`. `before_serving` runs before the node accepts connections.
+    pub async fn start(
+        address: &v1::NodeAddress,
+        directory: &Path,
+        options: &NodeOptions,
+        before_serving: impl FnOnce(&Store) -> Result<(), String>,
+    ) -> Result<TestNode, StartError> {
+        let Parts { engine, identity, transport, listener } =
+            Parts::open(address, directory, options).await?;
+        let options = StoreOptions {
+            group: options.group.clone(),
+            tick_interval: Duration::from_millis(10),
+            roll_call: RollCallOptions {
+                interval: Duration::from_millis(options.group.heartbeat_interval_ms),
+                silence_max: options.silence_max,
+            },
+            durability: "fsync",
+            memory: Arc::default(),
+            address: address.clone(),
+        };
+        let metrics = ReplicaMetrics::register(&Registry::new())?;
+        let store = Store::open(options, identity, engine, transport.clone(), metrics).await?;
+        before_serving(&store)?;
+        Ok(TestNode { store, server: Server::start(transport, listener) })
+    }
+
+    /// Stops the node without handing over leadership.
+    pub async fn stop(self) {
+        self.server.stop().await;
+        self.store.shutdown(Duration::ZERO).await;
+    }
+}
+
+/// What a store runs on.
+struct Parts {
+    engine: Engine,
+    identity: identity::NodeIdentity,
+    transport: Transport,
+    listener: TcpListener,
+}
+
+impl Parts {
+    async fn open(
+        address: &v1::NodeAddress,
+        directory: &Path,
+        options: &NodeOptions,
+    ) -> Result<Parts, StartError> {
+        let listener = TcpListener::bind(&address.peer_address).await?;
+        let engine = open_engine(directory, options).await?;
+        let identity = identity::load(&engine, NodeId(address.node_id)).await?;
+        let transport = Transport::new(
+            Identity {
+                cluster_id: identity.cluster_id.clone(),
+                node: identity.node_id,
+                incarnation: identity.incarnation.clone(),
+                peer_address: address.peer_address.clone(),
+                client_address: address.client_address.clone(),
+            },
+            TransportOptions {
+                ping_interval: Duration::from_millis(200),
+                // No test drops pings, so only a busy machine delays them.
+                silent_pings_max: 100,
+                reconnect_delay_max: Duration::from_millis(50),
+                ..TransportOptions::default()
+            },
+            AddressBook::new(records::addresses(&engine)?),
+            TransportMetrics::register(&Registry::new()),
+        );
+        Ok(Parts { engine, identity, transport, listener })
+    }
+}
+
+/// Opens an engine. Tasks of a node that has just stopped may hold the directory's lock for a moment longer.
+async fn open_engine(directory: &Path, options: &NodeOptions) -> Result<Engine, EngineError> {
+    eventually("the data directory is unlocked", || async {
+        let options = EngineOptions {
+            disk_stall: options.disk_stall,
+            settle_interval: options.settle_interval,
+            fail_stop: Arc::new(fail_unless_gone(directory)),
+            ..EngineOptions::new(directory)
+        };
+        let open = move || Engine::open(options, EngineMetrics::register(&Registry::new()));
+        match tokio::task::spawn_blocking(open).await.expect("a thread") {
+            Err(locked @ EngineError::Locked { .. }) => Err(locked),
+            opened => Ok(opened),
+        }
+    })
+    .await
+}
+
+/// Makes the stores members of cluster "c", which has these nodes, and waits until they reach each other.
+pub async fn join(stores: &[Store], nodes: Vec<v1::NodeAddress>) {
+    for store in stores {
+        let request = v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes: nodes.clone() };
+        store.join_cluster(request).await.expect("a new node joins");
+    }
+    wait_connected(stores).await;
+}
+
+/// Waits until every store reaches every other. A link that dialed a peer too early refuses calls until its next
+/// attempt.
+pub async fn wait_connected(stores: &[Store]) {
+    for from in stores {
+        for to in stores.iter().map(Store::node_id).filter(|to| *to != from.node_id()) {
+            for lane in [Lane::Control, Lane::Append] {
+                let ping = pb::Message { body: Some(Body::Ping(0)), ..pb::Message::default() };
+                let call = || from.0.transport.call_within(PATIENCE, to, lane, ping.clone());
+                eventually(&format!("{} reaches {to}", from.node_id()), call).await;
+            }
+        }
+    }
+}
+
+/// Whether this replica leads, and a quorum confirms it.
+pub async fn is_confirmed_leader(group: &Group) -> bool {
+    group.is_leader() && group.status(true).await.is_ok_and(|status| status.confirmed)
+}
