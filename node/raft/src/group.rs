@@ -162,7 +162,7 @@ impl Group {
         self.0.generation
     }
 
-    /// To ask openraft for something.
+    /// The openraft instance.
     fn raft(&self) -> Raft {
         self.0.raft.get()
     }

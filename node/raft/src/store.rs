@@ -61,7 +61,7 @@ pub struct StoreOptions {
     pub roll_call: RollCallOptions,
     /// The memory of this node.
     pub memory: Arc<MemoryWatch>,
-    /// fsync or os, to show to people.
+    /// fsync or os; only reported.
     pub durability: &'static str,
     /// The addresses that this node advertises.
     pub address: v1::NodeAddress,
@@ -100,7 +100,7 @@ struct Inner {
     external: external::ExternalAddresses,
     set_aside: Arc<SetAside>,
     digests: tokio::sync::Semaphore,
-    /// What runs as long as the store.
+    /// Tasks that run as long as the store.
     tasks: Mutex<tokio::task::JoinSet<()>>,
 }
 
@@ -372,7 +372,7 @@ impl Store {
         let hand_over = async |group: Group| {
             group.hand_over(deadline.saturating_duration_since(dtkv_node_base::clock::now())).await;
         };
-        // The second time for those that other nodes were handing to this one.
+        // The second round covers groups that other nodes were handing to this one.
         for _ in 0..2 {
             let led: Vec<Group> = self.groups().into_iter().filter(Group::is_leader).collect();
             let rounds = (timeout.as_millis() / HANDOVER_TIME.as_millis()).max(1) as usize;

@@ -36,8 +36,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
-/// Work that has no success is repeated after half an election timeout, and then after twice as long each time, up to so many
-/// doublings.
+/// Failed work is retried after half an election timeout. The delay then doubles, at most this many times.
 const DOUBLINGS_MAX: u32 = 4;
 /// How long another replica may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -223,7 +222,7 @@ impl Group {
         let (done, written) = tokio::sync::oneshot::channel();
         {
             let mut known = self.0.integrity.known.lock();
-            // That a replica is damaged ends only with its epoch.
+            // A replica stays damaged until its epoch ends.
             let stays = known.verdict.epoch == verdict.epoch
                 && known.verdict.finding() == Finding::Damaged
                 && verdict.finding() != Finding::Damaged;
@@ -277,7 +276,7 @@ impl Group {
         std::mem::take(&mut self.0.integrity.known.lock().is_read_back_due) && !self.is_damaged()
     }
 
-    /// Reads the records from the disk, with rests. The replica is damaged if they are not those that it wrote.
+    /// Reads the records from the disk, with pauses. The replica is damaged if they are not those that it wrote.
     pub async fn read_back(&self) {
         let replica = self.0.replica.clone();
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || replica.read_back()).await {

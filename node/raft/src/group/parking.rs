@@ -1,6 +1,6 @@
-//! Parks idle groups: the node's ticker passes over them, so thousands of groups that nobody uses cost nothing.
+//! Parks idle groups: the node's ticker skips them, so thousands of groups that nobody uses cost nothing.
 //!
-//! Every replica decides alone, and any use of it ends the rest. The loss of the leader is noticed all the same, because
+//! Every replica decides alone, and any use of it ends the rest. The loss of the leader is still noticed, because
 //! the nodes watch each other for all groups together.
 //!
 //! openraft rests as well. Writes are held back from the beginning of the rest until it works again.
@@ -25,7 +25,7 @@ pub struct Parking {
     long_uses: AtomicU32,
 }
 
-/// A use that takes long. The replica does not rest before it ends.
+/// Keeps the replica awake until it is dropped.
 pub struct InUse(Group);
 
 impl Drop for InUse {

@@ -639,7 +639,8 @@ fn check_tombstone(
     Ok(())
 }
 
-/// The first epoch of a replica is its number of writes and so many zeros, so no replica uses an epoch of the one before.
+/// The first epoch of a replica is its number of writes followed by this many zero bits, so no replica uses an epoch of
+/// the one before.
 const EPOCH_BITS: u32 = 16;
 
 /// The same request leads to the same generation on every member.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// How often a node compares itself with the others.
 const EVERY: Duration = Duration::from_secs(1);
-/// A node compares itself only when all nodes have been there for so many roll calls. A group keeps its leader for as
+/// A node compares itself only when all nodes have answered this many roll calls. A group keeps its leader for as
 /// long.
 const CALM_ROLL_CALLS: u32 = 30;
 /// Timeout of one transfer.

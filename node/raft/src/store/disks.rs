@@ -1,4 +1,4 @@
-//! Keeps on disk what `transport::disks` knows, and creates again the replicas that a disk has lost by going back in time.
+//! Persists what `transport::disks` knows, and recreates the replicas that a disk has lost by going back in time.
 
 use crate::group::Group;
 use crate::store::admin::io_failure;

@@ -1,5 +1,5 @@
-//! Moves this node on to the newest data format that all nodes of its cluster know. Until then, an upgrade of the cluster
-//! can be taken back.
+//! Moves this node on to the newest data format that all nodes of its cluster know. Until then, an upgrade can be
+//! rolled back.
 //!
 //! Each node decides for itself, so another one may be first. A node follows it before it stores anything of that format:
 //! otherwise an earlier release could open its directory, or get such entries from it, and apply them by its own rules.

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 /// Replicas that may begin work in one round. After an upgrade all groups are due, and each comparison wakes one.
 const BEGUN_PER_ROUND: usize = 16;
-/// Parked replicas are asked in one of so many rounds.
+/// Parked replicas are asked once in this many rounds.
 const PARKED_ROUNDS: u32 = 4;
-/// The time between two passes of the reader is that of so many rounds.
+/// The reader waits this many rounds between two passes.
 const READ_BACK_ROUNDS: u32 = 8;
 
 fn round_time(store: &Weak<Inner>) -> Option<Duration> {
@@ -54,7 +54,7 @@ pub(super) async fn read_back(store: Weak<Inner>) {
             let began = clock::now();
             group.read_back().await;
             drop(group);
-            // The reader rests as well, so this leaves it a tenth of a tenth.
+            // The reader pauses as well, so this leaves it a tenth of a tenth.
             tokio::time::sleep(began.elapsed() * read_back::REST).await;
         }
         tokio::time::sleep(interval * READ_BACK_ROUNDS).await;

@@ -1,7 +1,7 @@
 //! Watches the other nodes for all groups together.
 //!
 //! Several times a second, a node asks every node that has a replica in common with it: do you still lead these groups?
-//! One message and its answer stand for the heartbeats of thousands of groups. A node that is silent for too long, or
+//! One message and its answer replace the heartbeats of thousands of groups. A node that is silent for too long, or
 //! that refuses connections, is lost, and the groups that it led look for new leaders. The same happens to a group that
 //! the node does not lead any more, because it has been restarted, handed over, or one of its replicas has stopped.
 

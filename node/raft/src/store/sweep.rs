@@ -1,5 +1,5 @@
-//! Deletes the state of replicas that were destroyed shortly before a crash. It is not durable at once that their state
-//! is gone, unlike their tombstones.
+//! Deletes the state of replicas that were destroyed shortly before a crash. Their tombstones are durable at once, but
+//! the deletion of their state is not.
 
 use crate::group::lifecycle::delete_state_op;
 use crate::store::{Inner, Store, records};

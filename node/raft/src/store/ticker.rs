@@ -13,9 +13,9 @@ const EVICTIONS_AT_ONCE: usize = 32;
 /// Maximum log that one group keeps after its checkpoint, even if only a few groups share the node's budget.
 const LOG_TAIL_BYTES_MAX: u64 = 4 << 20;
 
-/// Each replica has its turn in one of so many ticks ...
+/// Each replica has its turn once in this many ticks ...
 const TURNS: u32 = 4;
-/// ... and each parked one in one of so many, a multiple.
+/// ... and each parked one once in this many, a multiple of that.
 const PARKED_TURNS: u32 = 256;
 
 /// Ticks all replicas, those that are parked rarely, until the store is dropped.

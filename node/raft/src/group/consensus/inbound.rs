@@ -1,4 +1,4 @@
-//! The answering half of a group's network: passes the requests of peers to openraft.
+//! The server side of a group's network: passes the requests of peers to openraft.
 
 use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::types::{
@@ -303,7 +303,7 @@ where
         Ok(Body::AppendReply(pb::AppendReply { clock_ms: Some(self.leader_view.clock_ms()), ..reply }))
     }
 
-    /// The leader of the group, if it is not the one who asks for votes.
+    /// The leader of the group, unless it is the candidate.
     fn other_leader(&self, candidate: NodeId) -> Option<NodeId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -343,7 +343,7 @@ where
             if let Some(refused) = self.refuse_beside_leader(rpc.vote.leader_id.voted_for).await? {
                 return Ok(refused);
             }
-            // The promise replaces openraft's own rule, which this flag switches off.
+            // The vote hold replaces openraft's own rule, which this flag switches off.
             rpc.leadership_transfer = true;
             self.vote_hold.vote(self.raft.get().vote(rpc)).await?
         };

@@ -1,4 +1,4 @@
-//! The asking half of a group's network: sends openraft's requests as messages of the transport.
+//! The client side of a group's network: sends openraft's requests as messages of the transport.
 
 mod appends;
 

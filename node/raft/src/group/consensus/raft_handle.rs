@@ -1,8 +1,8 @@
-//! openraft of one replica, which rests while nobody uses the replica.
+//! Starts and stops a replica's openraft instance.
 //!
-//! openraft allocates its queues for the worst case, and use fills them with time: more than a megabyte for each
-//! replica, for good. So it is stopped when the replica is parked, and started for the next use. What it reported last
-//! stays readable.
+//! openraft allocates its queues for the worst case, and over time they occupy more than a megabyte per replica that is
+//! never released. So the instance is stopped when the replica is parked (it "rests"), and started for the next use.
+//! Its last metrics stay readable.
 
 use crate::group::consensus::state_machine::LetGo;
 use crate::group::consensus::types::TypeConfig;
@@ -22,13 +22,13 @@ use std::io;
 
 type Receiver<T> = WatchReceiverOf<TypeConfig, T>;
 
-/// openraft, and when it has let go of its state machine.
+/// An openraft instance, and a future that completes when it has dropped its state machine.
 pub type Started<SM> = (Raft<TypeConfig, SM>, LetGo);
 
-/// Starts openraft on what the log and the state machine have.
+/// Starts openraft on the current log and state machine.
 pub type Starter<SM> = Box<dyn Fn() -> BoxFuture<'static, io::Result<Started<SM>>> + Send + Sync>;
 
-/// openraft of one replica.
+/// The openraft instance of one replica.
 pub struct RaftHandle<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
@@ -60,12 +60,12 @@ enum Phase {
     Ended,
 }
 
-/// What came of an attempt to let openraft rest.
+/// The result of [`RaftHandle::rest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rest {
     /// It rests until it is woken.
     Begun,
-    /// It went on all the time.
+    /// It was never stopped.
     NotBegun,
     /// It was needed at once, and has been started again.
     Over,
@@ -102,7 +102,7 @@ impl<SM> RaftHandle<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
-    /// What has been started, and how to start it again. Without that, it never rests.
+    /// Wraps a running instance. `start` restarts it; without `start`, it never rests.
     pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> RaftHandle<SM> {
         let node_id = *raft.node_id();
         let state = State { raft, let_go, phase: Phase::Awake, seen: None };
@@ -114,7 +114,7 @@ where
         self.node_id
     }
 
-    /// To ask openraft for something. It refuses everything while it rests, so the replica must have been touched.
+    /// The instance. It refuses all requests while it rests, so touch the replica first.
     pub fn get(&self) -> Raft<TypeConfig, SM> {
         self.state.read().raft.clone()
     }
@@ -137,7 +137,7 @@ where
         state.seen().map_or_else(|| state.raft.server_metrics(), |seen| seen.server.clone())
     }
 
-    /// To be called when openraft has reported something. Then nobody needs earlier reports.
+    /// To be called when openraft has reported something. Drops the metrics of the previous instance.
     pub fn note_report(&self) {
         let mut state = self.state.write();
         if state.seen.is_some() && state.seen().is_none() {
@@ -199,7 +199,7 @@ where
         Some((state.raft.clone(), state.let_go.clone()))
     }
 
-    /// Whether openraft refuses everything now, but not for good.
+    /// Whether openraft is stopped and can be woken.
     pub fn is_resting(&self) -> bool {
         matches!(self.state.read().phase, Phase::Stopping { .. } | Phase::Resting)
     }
@@ -236,7 +236,7 @@ where
         }
     }
 
-    /// Stops openraft for good, and waits until it applies nothing any more.
+    /// Stops openraft permanently, and waits until it applies nothing any more.
     ///
     /// # Errors
     /// When it panicked.

@@ -25,7 +25,7 @@ impl Group {
         let (replica, interval) = (&self.0.replica, self.0.options.compare_interval);
         let ((written, compared), epoch) = (replica.written_and_compared(), replica.epoch());
         let mut known = self.0.integrity.known.lock();
-        // Of a repair that is over.
+        // These belong to a finished repair.
         (known.repair_failure, known.source) = (None, None);
         if compared > known.latest.0 {
             known.latest = (compared, now);

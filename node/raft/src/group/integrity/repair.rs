@@ -57,7 +57,7 @@ impl Group {
         failure
     }
 
-    /// Writes the base to a file if it is damaged or disputed, because it is about to be replaced or deleted.
+    /// Writes the stored state to a file if it is damaged or disputed, because it is about to be replaced or deleted.
     ///
     /// # Errors
     /// When the group has too many such files, or the disk is nearly full or fails.

@@ -1,4 +1,5 @@
-//! Keeps a replica out of all quorums after its disk has gone back in time, until it has caught up.
+//! Keeps a replica out of all quorums after its disk has gone back in time (was rolled back to an older copy), until it
+//! has caught up.
 //!
 //! It may have forgotten entries that it acknowledged and votes that it gave. So it refuses every message, and asks the
 //! leader for the index of the group. The leader answers once a quorum has confirmed it, which cannot include this replica.
@@ -29,7 +30,7 @@ use std::time::{Duration, Instant};
 /// The pause between two attempts to catch up doubles from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// When a loss is accepted, the group skips so many terms. Lost terms must not be used again: a replica that is away
+/// When a loss is accepted, the group skips this many terms. Lost terms must not be used again: a replica that is away
 /// may have other entries under the same ids.
 const TERMS_SKIPPED: u64 = 1_000;
 
@@ -46,7 +47,7 @@ pub struct RollbackGuard {
     is_contradicted: AtomicBool,
 }
 
-/// The way back, in one era.
+/// The progress of catching up, in one era.
 #[derive(Debug)]
 struct Recovery {
     era: u64,
@@ -70,7 +71,7 @@ pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> Write
 }
 
 impl RollbackGuard {
-    /// Reads the standing of a replica.
+    /// Loads the guard of a replica.
     ///
     /// # Errors
     /// When the engine fails or the record is damaged.
@@ -113,7 +114,7 @@ impl Group {
     }
 
     /// Whether the replica may try to lead. After an accepted loss, its configuration may be so old that it would
-    /// need no vote of those who have more.
+    /// need no vote from the replicas that have more of the log.
     pub(in crate::group) fn may_campaign(&self) -> bool {
         let has_gone_back = self.has_gone_back();
         let leads_from = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb);

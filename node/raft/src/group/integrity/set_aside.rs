@@ -89,7 +89,7 @@ impl SetAside {
         group_of(name).map(|_| self.engine.path().join(name)).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Writes the records of a base durably, unless this has been done before.
+    /// Writes the records of a stored state durably, unless this has been done before.
     ///
     /// # Errors
     /// When the group has too many files, or the disk is nearly full or fails.

@@ -43,7 +43,7 @@ pub(super) fn is_open(members: &Membership, reports: &Reports) -> bool {
     members.voter_ids().any(|node| reports.get(&node).is_none_or(may_answer))
 }
 
-/// Who has what, for people.
+/// Describes which replica has which tally.
 pub(super) fn describe(index: u64, reports: &Reports) -> String {
     let has =
         |(node, report): (&NodeId, &TallyReport)| Some(format!("{node} has {}", Tally::from(report.tally?)));

@@ -34,7 +34,8 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub struct Search {
     is_running: AtomicBool,
-    /// The last vote of this replica, and when it was seen first. Somebody is being elected, so others wait.
+    /// The last vote of this replica, and when it was seen first. A recent vote means that an election is running, so
+    /// the replica waits.
     last_vote: Mutex<Option<(Vote, Instant)>>,
 }
 
@@ -145,7 +146,7 @@ impl Group {
         }
         let members = self.members();
         let mut term = self.term();
-        // The second time, the question names the term of those who were ahead.
+        // The second time, ask with the highest term that the voters reported.
         for _ in 0..2 {
             let (granted, highest) = self.ask_for_votes_after(term, &members).await;
             let is_member = members.voter_ids().any(|node| node == self.node_id());
@@ -229,7 +230,7 @@ impl Group {
             return false;
         }
         self.0.search.is_running.store(false, Ordering::SeqCst);
-        // The leader may have been lost before this search was over, and nobody else has begun one.
+        // The leader may have been lost before this search was over, and no other task has begun one.
         is_over() || self.0.search.is_running.swap(true, Ordering::SeqCst)
     }
 
@@ -258,7 +259,7 @@ async fn search(group: Weak<Inner>) {
         let Some(inner) = group.upgrade() else { return };
         let group = Group(inner);
         if group.has_leader() || group.last_vote() != vote {
-            // Somebody else was faster.
+            // Another candidate was faster.
             continue;
         }
         attempt += 1;

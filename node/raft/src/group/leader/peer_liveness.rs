@@ -43,14 +43,14 @@ impl Peer {
 #[derive(Debug, Default)]
 pub struct PeerLiveness {
     all: RwLock<FxHashMap<NodeId, Arc<Peer>>>,
-    /// Number of lost nodes, so that nobody needs to ask about each of them while there are none.
+    /// Number of lost nodes, so that checks need no lookup while there are none.
     lost: AtomicUsize,
     /// Counts the changes of roles: which groups this node leads, and whom its other replicas follow.
     roles: AtomicU64,
 }
 
 impl PeerLiveness {
-    /// The node. From now on, it is watched.
+    /// Starts watching the node, and returns it.
     pub fn watch(&self, node: NodeId) -> Arc<Peer> {
         if let Some(known) = self.all.read().get(&node) {
             return known.clone();
@@ -63,7 +63,7 @@ impl PeerLiveness {
         self.roles.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Number of such changes. What was read before it stays the same is still true.
+    /// The number of role changes. Roles that were read earlier are current as long as it has not changed.
     pub fn role_changes(&self) -> u64 {
         self.roles.load(Ordering::Acquire)
     }
@@ -111,7 +111,7 @@ impl PeerLiveness {
         self.watch(node).needs_heartbeats.store(needs, Ordering::Relaxed);
     }
 
-    /// The node leads so many groups and would lead more; None if it would not.
+    /// Records how many groups the node leads; None if it accepts no more.
     pub fn note_leads(&self, node: NodeId, leads: Option<u32>) {
         *self.watch(node).leads.lock() = leads;
     }
@@ -123,7 +123,7 @@ impl PeerLiveness {
         takers.filter_map(|(node, peer)| Some(((*peer.leads.lock())?, *node))).collect()
     }
 
-    /// Counts the silence of all nodes from now on, because this process itself was paused.
+    /// Restarts the silence timers of all nodes, because this process itself was paused.
     pub fn excuse(&self) {
         for peer in self.all.read().values().filter(|peer| peer.heard_ms.load(Ordering::Relaxed) > 0) {
             peer.heard_ms.store(peer.began.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);

@@ -1,9 +1,9 @@
-//! The promise that a replica makes to its leader with every message that it accepts: while the leader may rely on it (its
-//! lease), the replica elects nobody else.
+//! Holds back a replica's votes while its leader's lease may still be valid. Every accepted message of the leader
+//! renews the hold.
 //!
-//! openraft has such a rule as well. There, the time also limits how long a leader accepts writes without hearing
-//! from its followers, so it cannot be short for groups that are written once a second. Here, openraft gets only
-//! votes that the promise allows.
+//! openraft has a similar rule, but its timeout also limits how long a leader accepts writes without hearing from its
+//! followers, so it cannot be short for groups that are written once a second. So that rule is off, and openraft only
+//! sees a vote after the hold has ended.
 
 use dtkv_node_base::clock;
 use dtkv_node_base::planted::{self, Mistake};
@@ -13,10 +13,10 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// A promise lasts longer than the lease by this factor, because clocks run at different rates.
+/// A hold lasts longer than the lease by this factor, because clocks run at different rates.
 const MARGIN: f64 = 1.25;
 
-/// Until when a replica elects nobody.
+/// The time before which a replica does not vote.
 #[derive(Debug)]
 pub struct VoteHold {
     /// For leaders of earlier releases, which do not say how long their lease is.
@@ -25,18 +25,18 @@ pub struct VoteHold {
 }
 
 impl VoteHold {
-    /// A promise that was made before the start and lasts until then. Later ones last for `lasts` if the leader does not
+    /// Continues a hold from before the restart until `until`. Later holds last for `lasts` if the leader does not
     /// say how long its lease is.
     pub fn new(until: Instant, lasts: Duration) -> VoteHold {
         VoteHold { lasts, until: Mutex::new(until) }
     }
 
-    /// Until when the replica elects nobody.
+    /// The end of the hold.
     pub fn until(&self) -> Instant {
         *self.until.lock()
     }
 
-    /// Passes a leader's message to openraft and renews the promise. openraft receives requests in the order of their
+    /// Passes a leader's message to openraft and renews the hold. openraft receives requests in the order of their
     /// first polls, so it sees no vote in front of this message that was allowed before it.
     pub async fn keep<T>(&self, lease: Option<Duration>, message: impl Future<Output = T>) -> T {
         let lasts = lease.map_or(self.lasts, |lease| lease.mul_f64(MARGIN));
@@ -52,7 +52,7 @@ impl VoteHold {
         }
     }
 
-    /// Passes a vote to openraft once the promise allows it.
+    /// Passes a vote to openraft once the hold has ended.
     pub async fn vote<T>(&self, vote: impl Future<Output = T>) -> T {
         let mut vote = pin!(tokio::task::unconstrained(vote));
         loop {
@@ -77,7 +77,7 @@ mod tests {
     const LASTS: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn a_vote_waits_for_the_end_of_the_last_promise() {
+    async fn a_vote_waits_for_the_end_of_the_last_hold() {
         let hold = VoteHold::new(clock::now(), LASTS);
         hold.vote(async {}).await;
         let began = clock::now();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_earlier_promise_is_kept_after_a_shorter_one() {
+    async fn an_earlier_hold_is_kept_after_a_shorter_one() {
         let until = clock::now() + LASTS * 2;
         let vote_hold = VoteHold::new(until, LASTS / 2);
         vote_hold.keep(None, async {}).await;

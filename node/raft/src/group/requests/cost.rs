@@ -1,4 +1,4 @@
-//! What a replica says about the cost of operations before they are applied.
+//! Estimates the cost of operations before they are applied.
 
 use crate::group::Group;
 use crate::group::consensus::types::Entry;

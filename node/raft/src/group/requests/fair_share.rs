@@ -1,7 +1,7 @@
-//! Whether other groups of the node are being written to.
+//! Keeps a busy group from delaying the writes of other groups on its node.
 //!
-//! All groups share the queue of the disk and the streams between nodes, in order of arrival. So a leader with such
-//! neighbours proposes only a little at a time, and its backlog waits where it delays nobody else.
+//! All groups share the queue of the disk and the streams between nodes, in order of arrival. So while other groups are
+//! written to, a leader proposes only a little at a time, and its backlog waits outside these queues.
 
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_has_neighbours_until_they_have_been_quiet_for_a_while() {
+    fn a_group_is_contended_until_the_others_have_been_quiet_for_a_while() {
         let (fair_share, start) = (FairShare::default(), dtkv_node_base::clock::now());
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {

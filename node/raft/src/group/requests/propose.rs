@@ -43,7 +43,7 @@ const MERGED_OPS_MAX: u32 = 1024;
 const MERGED_BYTES_MAX: usize = 256 << 10;
 /// While this many proposals are in flight, small frames wait to be merged.
 const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
-/// While a group with neighbours has this many bytes in flight, all its frames wait.
+/// While other groups are written to and this one has this many bytes in flight, all its frames wait.
 const SHARED_IN_FLIGHT_BYTES: usize = 2 << 20;
 
 /// Packed writes of one caller. The service has checked them.
@@ -265,8 +265,8 @@ fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
     Some(queue.waiting.drain(..frames).collect())
 }
 
-/// Divides the frames of a proposal into entries, in order. A large frame gains little from company, so its keys are not
-/// looked at.
+/// Divides the frames of a proposal into entries, in order. A large frame gains little from merging, so its keys are
+/// not examined.
 fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
     if frames.len() == 1 || planted::has(Mistake::FramesMergedBlindly) {
         return vec![frames];

@@ -51,7 +51,7 @@ struct Queue {
 /// Times that reads depend on.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
-    /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the promise of its voters.
+    /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the vote hold of its voters.
     pub lease: Duration,
     /// After this time without an answer, the leader asks the quorum again.
     pub round: Duration,

@@ -71,7 +71,7 @@ impl Group {
         self.ask_committed(leader).await
     }
 
-    /// The same from the leader on that node.
+    /// Asks the leader on that node for such an index.
     pub(in crate::group) async fn ask_committed(&self, leader: NodeId) -> Result<u64, Failure> {
         let question = self.message_of(Body::CommittedQuery(true));
         let call = self.0.transport.call_within(ANSWER_TIMEOUT, leader, pb::Lane::Control, question);
@@ -81,7 +81,7 @@ impl Group {
         }
     }
 
-    /// The same on the leader, after a quorum has confirmed it.
+    /// Returns such an index on the leader, after a quorum has confirmed it.
     async fn confirm_committed(&self) -> Result<u64, Failure> {
         self.touch();
         self.check_quorum()?;

@@ -1,5 +1,5 @@
-//! Followers that get a snapshot. What was written since stays in the log until they have it, or the log would be gone
-//! when they have the snapshot, and the next one would begin.
+//! Keeps the log after a snapshot until the follower that receives the snapshot has caught up. Otherwise the log could
+//! be purged during the transfer, and the follower would need another snapshot.
 
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// Nothing is kept for a follower that has made no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What the followers with a snapshot have.
+/// The progress of followers that catch up from a snapshot.
 #[derive(Debug, Default)]
 pub struct CatchUp(Mutex<FxHashMap<NodeId, Follower>>);
 

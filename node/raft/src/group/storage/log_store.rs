@@ -109,10 +109,10 @@ impl LogStore {
         Ok(LogStore(Arc::new(Shared { group, engine, log: Arc::new(RwLock::new(log)) })))
     }
 
-    /// Makes sure that the log continues the base, which contains everything up to `stored`. Blocks the thread.
+    /// Makes sure that the log continues the stored state, which contains everything up to `stored`. Blocks the thread.
     ///
     /// # Errors
-    /// When the engine fails, or the disk has lost the base or a part of it.
+    /// When the engine fails, or the disk has lost the stored state or a part of it.
     pub fn fit_to_stored_state(&self, stored: Option<LogId>) -> io::Result<()> {
         let (group, mut log) = (self.0.group, self.0.log.write());
         let [purged, index] = [log.window.purged(), stored].map(|id| id.map_or(0, |id| id.index()));
@@ -122,7 +122,8 @@ impl LogStore {
                  because the state contained it"
             )));
         }
-        // The base contains whatever such a log has that was committed. The rest is of an earlier term, and never will be.
+        // The stored state contains whatever such a log has that was committed. The rest is of an earlier term, and
+        // never will be.
         let is_overtaken =
             |stored: &LogId| log.window.last() < Some(*stored) && !planted::has(Mistake::StateAheadOfLog);
         let Some(stored) = stored.filter(is_overtaken) else { return Ok(()) };
@@ -476,7 +477,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             log.count();
             next
         };
-        // There is no need to wait: later appends are behind this write in the engine's queue, a base waits for the
+        // There is no need to wait: later appends are behind this write in the engine's queue, a stored state waits for the
         // queue, and entries that reappear after a crash are not committed.
         let ops = vec![WriteOp::delete_range(Family::Log, disk_format::log_range(self.0.group, from, next))];
         self.0.engine.submit(Write { ops, done: None });

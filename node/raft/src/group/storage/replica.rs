@@ -1,7 +1,7 @@
-//! The state of one replica: the machine in memory, the last applied log id, and the base on disk.
+//! The state of one replica: the machine in memory, the last applied log id, and the stored state.
 //!
 //! The machine's tree serves reads. A checkpoint writes everything that changed since the previous one,
-//! together with the applied log id and the membership, in one atomic write. A restart loads that base, and
+//! together with the applied log id and the membership, in one atomic write. A restart loads that stored state, and
 //! openraft replays the log after it. A checkpoint reaches the disk later, and the log stays until then.
 
 mod checkpoint;
@@ -83,14 +83,14 @@ impl Position {
     }
 }
 
-/// What the base on disk contains.
+/// What the stored state contains.
 #[derive(Clone)]
 struct Checkpointed {
     position: Position,
     tally: Tally,
 }
 
-/// How much of the base is durable.
+/// How much of the stored state is durable.
 #[derive(Default)]
 struct Settling {
     /// Index of the last durable checkpoint.
@@ -104,7 +104,7 @@ pub struct Replica {
     id: GroupId,
     engine: Engine,
     state: RwLock<State>,
-    /// Held while the base on disk changes, so that a checkpoint, the installation of a snapshot and the
+    /// Held while the stored state changes, so that a checkpoint, the installation of a snapshot and the
     /// start of an outgoing snapshot do not overlap. Protects the epoch that is current on disk.
     disk: tokio::sync::Mutex<()>,
     settling: Mutex<Settling>,
@@ -133,7 +133,7 @@ pub struct Replica {
 }
 
 impl State {
-    /// The state that a base contains.
+    /// The state in memory for a stored state.
     fn new(machine: Machine, database: Database, epoch: u64, checkpointed: Checkpointed) -> State {
         let Position { log_id: applied, membership } = checkpointed.position.clone();
         State {
@@ -161,8 +161,8 @@ impl State {
 }
 
 impl Replica {
-    /// Loads the base from disk. The replica uses no epochs before `first_epoch`. It is damaged if the records are not
-    /// those that were written.
+    /// Loads the stored state from disk. The replica uses no epochs before `first_epoch`. It is damaged if the records
+    /// are not those that were written.
     ///
     /// # Errors
     /// When the engine fails or the progress record is damaged.
@@ -221,7 +221,7 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Lets no more work on the base begin, and waits for what has begun.
+    /// Refuses new work on the stored state, and waits for running work.
     pub async fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         drop(self.disk.lock().await);
@@ -273,7 +273,7 @@ impl Replica {
         self.applied_term.load(Ordering::Acquire)
     }
 
-    /// Index up to which the log can be purged: even after a crash, the base on disk contains everything up to there.
+    /// Index up to which the log can be purged: even after a crash, the stored state contains everything up to there.
     pub fn settled_index(&self) -> u64 {
         let mut settling = self.settling.lock();
         let settled = self.engine.settled();

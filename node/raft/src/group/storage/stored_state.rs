@@ -1,8 +1,8 @@
-//! The base of a replica on disk, from which a restart continues: the records of one epoch, and its progress, which says
-//! to which log id they belong and what their tally is.
+//! The stored state of a replica, from which a restart continues: the records of one epoch, and a progress record with
+//! their log id and tally.
 //!
-//! All bases were beside the log once. A new one is written there only until every node of the cluster knows the place
-//! that it has now; then it moves with the next checkpoint.
+//! The first data format kept it in the log's database. A node still writes it there until all nodes of the cluster
+//! support the state database; then the next checkpoint moves it.
 
 use bytes::Bytes;
 use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, Family, GroupKind, MetaKey};
@@ -29,18 +29,18 @@ impl From<WrongRecords> for io::Error {
     }
 }
 
-/// Where a base is.
+/// The database that holds a stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Database {
-    /// In the database of the log, where every write is durable at once and keeps the appends of all groups waiting.
+    /// The log's database. Every write is durable at once, and delays the appends of all groups.
     Log,
-    /// In the database of the state.
+    /// The state database.
     State,
 }
 
 /// What a replica finds when it starts.
 pub struct StoredState {
-    /// Where it is, or will be.
+    /// The database that holds it, or will.
     pub database: Database,
     /// The epoch of its records.
     pub epoch: u64,
@@ -49,7 +49,7 @@ pub struct StoredState {
 }
 
 impl Database {
-    /// Where a new base belongs.
+    /// The database for new records.
     pub fn of_new(engine: &Engine) -> Database {
         if engine.format() < FORMAT_STATE_DATABASE { Database::Log } else { Database::State }
     }
@@ -75,7 +75,7 @@ impl Database {
         WriteOp::put(family, key, disk_format::encode_record(progress))
     }
 
-    /// The progress of a replica; None if there is no base here.
+    /// The progress of a replica; None if there is no stored state here.
     ///
     /// # Errors
     /// When the engine fails or the record is damaged.
@@ -84,7 +84,7 @@ impl Database {
         engine.get(family, &key)?.map(|bytes| disk_format::decode_record(&bytes)).transpose()
     }
 
-    /// Writes a part of a base, all of it or nothing. The result says when it will be durable.
+    /// Writes a part of a stored state, all of it or nothing. The result says when it will be durable.
     ///
     /// # Errors
     /// When the engine fails.
@@ -107,7 +107,7 @@ impl Database {
     }
 
     /// Like [`Database::write_blocking`], for a write with a progress record. That must not reach the disk before the log
-    /// does: after a crash, the log could still have entries that the base contradicts.
+    /// does: after a crash, the log could still have entries that the stored state contradicts.
     ///
     /// # Errors
     /// When the engine fails.
@@ -184,8 +184,8 @@ impl Database {
 }
 
 impl StoredState {
-    /// Finds the base of a replica that uses no epochs before `first_epoch`: what is left of those belongs to an earlier
-    /// replica.
+    /// Finds the stored state of a replica that uses no epochs before `first_epoch`: what is left of those belongs to
+    /// an earlier replica.
     ///
     /// # Errors
     /// When the engine fails or a record is damaged.
@@ -199,9 +199,9 @@ impl StoredState {
         Ok(StoredState { database: Database::of_new(engine), epoch: first_epoch.max(1), progress: None })
     }
 
-    /// Deletes what replaced, interrupted or moved bases have left. Usually there is nothing, and then nothing is deleted:
-    /// after each deletion of a range, RocksDB sorts all of them again, which takes minutes when thousands of replicas
-    /// start.
+    /// Deletes the leftovers of replaced, interrupted or moved states. Usually there is nothing, and then nothing is
+    /// deleted: after each deletion of a range, RocksDB sorts all of them again, which takes minutes when thousands of
+    /// replicas start.
     ///
     /// # Errors
     /// When the engine fails.
@@ -209,7 +209,7 @@ impl StoredState {
         if self.database == Database::State && Database::Log.progress(engine, id)?.is_some() {
             engine.write_blocking(leave_log_ops(id, self.epoch))?;
         }
-        // A snapshot is received where new bases belong, which need not be the place of this one.
+        // A snapshot goes to the database for new records, which may be the other one.
         let elsewhere = if self.database == Database::State { Database::Log } else { Database::State };
         let leftovers = [
             (self.database, disk_format::epochs_before(id, self.epoch)),
@@ -225,13 +225,13 @@ impl StoredState {
         Ok(())
     }
 
-    /// The tally that the records must have; None if an earlier release wrote the base.
+    /// The tally that the records must have; None if an earlier release wrote the stored state.
     pub fn expected_tally(&self) -> Option<Tally> {
         self.progress.as_ref().map_or(Some(Tally::default()), |progress| progress.tally.map(Tally::from))
     }
 }
 
-/// Deletes the base beside the log, once this epoch is durable in the other place.
+/// Deletes the stored state from the log's database, once this epoch is durable in the state database.
 pub fn leave_log_ops(id: GroupId, epoch: u64) -> Vec<WriteOp> {
     let (family, progress) = Database::Log.progress_key(id);
     let first_kept = if planted::has(Mistake::MoveDeletesSnapshot) { u64::MAX } else { epoch + 1 };
@@ -261,7 +261,7 @@ pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
     database.write_blocking(engine, ops).map(|_| tally)
 }
 
-/// Copies the records of an epoch that are beside the log to their new place, where its progress must follow.
+/// Copies the records of an epoch from the log's database to the state database. The caller writes the progress record.
 ///
 /// # Errors
 /// When the engine fails.

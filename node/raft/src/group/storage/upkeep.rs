@@ -40,7 +40,8 @@ impl Upkeep {
 }
 
 impl Group {
-    /// Looks for neighbours, begins a checkpoint if one is due, and purges log entries that the last one covers.
+    /// Checks whether other groups are written to, begins a checkpoint if one is due, and purges log entries that the
+    /// last one covers.
     pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
         let applied = self.0.replica.applied_index();
         if self.0.upkeep.applied.swap(applied, Ordering::Relaxed) != applied {

@@ -34,7 +34,7 @@ impl ExpiryPace {
         ((ENTRY_TIME.as_nanos() as u64 / node_ns) as usize).clamp(NODES_MIN, NODES_MAX)
     }
 
-    /// It took so long to apply an entry that removed these nodes. Called by one thread at a time.
+    /// Records how long it took to apply an entry that removed this many nodes. Called by one thread at a time.
     pub fn note(&self, nodes: usize, took: Duration) {
         // The fixed costs of an entry would hide those of a few nodes.
         if nodes < NODES_MIN {

@@ -269,7 +269,7 @@ async fn a_tail_of_bytes_stays_behind_the_index_that_may_go() {
 
 /// A crash came after a snapshot had reached the disk, and before the truncation of the log did.
 #[tokio::test]
-async fn a_log_that_its_base_has_overtaken_is_dropped_and_any_other_stays() {
+async fn a_log_that_its_stored_state_has_overtaken_is_dropped_and_any_other_stays() {
     for (stored, left) in [(log_id(1, 5), 9), (log_id(1, 9), 9), (log_id(2, 5), 5), (log_id(2, 12), 12)] {
         let dir = tempfile::tempdir().unwrap();
         let engine = engine(dir.path());

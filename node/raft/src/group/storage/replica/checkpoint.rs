@@ -1,4 +1,4 @@
-//! Writes the changes of a replica to its base on disk.
+//! Writes the changes of a replica to its stored state.
 
 use super::{Checkpointed, Position, Replica, State, progress_record};
 use crate::group::consensus::types::Membership;
@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 
 /// Number of changed nodes that are taken in one go while the lock is held.
 const DRAINED_AT_ONCE: usize = 64;
-/// A checkpoint rests for so many times as long as it works, because clients need the processor as well.
+/// A checkpoint sleeps this many times as long as it works, because clients need the processor as well.
 const REST: u32 = 2;
 /// Number of comparisons whose tallies a replica keeps for those that reach them later.
 const COMPARED_MAX: usize = 4;
-/// How often a checkpoint that somebody waits for looks whether the detached nodes have been freed.
+/// How often an awaited checkpoint checks whether the detached nodes have been freed.
 const DETACHED_PAUSE: Duration = Duration::from_millis(10);
 
 /// A consistent set of changes: frozen in the machine, and still to be written.
@@ -73,7 +73,7 @@ impl Replica {
         (state.compared.clone(), pending.map_or(state.applied_index(), |frozen| frozen.position.index() - 1))
     }
 
-    /// Brings the base up to the entry that is applied now, unless the replica is damaged or stops.
+    /// Brings the stored state up to the entry that is applied now, unless the replica is damaged or stops.
     ///
     /// # Errors
     /// When the engine fails.
@@ -114,7 +114,7 @@ impl Replica {
         }
         self.move_stored_state().await?;
         let replica = self.clone();
-        // A thread of its own, because clients would wait for all the work on one of the runtime.
+        // On a blocking thread, because this work would delay clients on a thread of the runtime.
         let written = tokio::task::spawn_blocking(move || replica.write_frozen());
         let (mark, checkpointed) = written.await.map_err(io::Error::other)??;
         self.metrics.checkpoints.inc();
@@ -141,7 +141,7 @@ impl Replica {
         Ok((mark, drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?))
     }
 
-    /// The frozen changes, a few at a time, with rests in between. The last piece sets `drained`.
+    /// The frozen changes, a few at a time, with pauses in between. The last piece sets `drained`.
     fn frozen_pieces(
         &self,
         database: Database,
@@ -183,7 +183,7 @@ impl Replica {
         })
     }
 
-    /// Moves the base to where new ones are. Nothing else may change it meanwhile.
+    /// Moves the stored state to the state database. Nothing else may change it meanwhile.
     async fn move_stored_state(&self) -> io::Result<()> {
         let (database, epoch) = self.location();
         if database == Database::of_new(&self.engine) {

@@ -1,8 +1,8 @@
 //! A replica whose state cannot be trusted.
 //!
-//! It refuses reads and watches, and applies nothing: the applied log id moves on, but machine and base stay as they are.
-//! So its log is not purged either, and whichever state replaces the damaged one can catch up from it. Raft does not
-//! notice any of this, so the replica still votes and counts for commits.
+//! It refuses reads and watches, and applies nothing: the applied log id moves on, but machine and stored state stay as
+//! they are. So its log is not purged either, and whichever state replaces the damaged one can catch up from it. Raft
+//! does not notice any of this, so the replica still votes and counts for commits.
 
 use super::{Position, Replica, State};
 use crate::group::consensus::types::SnapshotMeta;
@@ -29,11 +29,11 @@ pub enum Remedy {
 /// What is wrong with a replica.
 #[derive(Clone)]
 pub struct Damage {
-    /// What was found, for people.
+    /// A description of the damage.
     pub detail: String,
-    /// What helps.
+    /// How to repair it.
     pub remedy: Remedy,
-    /// Where the machine has stopped.
+    /// The position at which the machine stopped.
     position: Position,
 }
 
@@ -128,7 +128,7 @@ impl Replica {
         Ok((meta, Received { epoch, database, tally }))
     }
 
-    /// Copies the records of the base to a new epoch, whatever their tally is. Blocks the thread.
+    /// Copies the records of the stored state to a new epoch, whatever their tally is. Blocks the thread.
     ///
     /// # Errors
     /// When the engine fails.

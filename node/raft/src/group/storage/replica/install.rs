@@ -1,7 +1,7 @@
 //! Replaces the state of a replica: by a snapshot that openraft installs, or by a sound copy if it is damaged.
 //!
-//! The old machine is dropped before the new one is loaded, because the node may have no memory for both. The old base
-//! stays valid on disk until the new one is durable.
+//! The old machine is dropped before the new one is loaded, because the node may have no memory for both. The old
+//! stored state stays valid on disk until the new one is durable.
 
 use super::{
     Checkpointed, Position, Replica, Settling, State, apply_commands, progress_record, read_back, term_of,
@@ -20,15 +20,15 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A repaired machine applies at most so many last entries while the state is locked.
+/// A repaired machine applies at most this many final entries while the state is locked.
 const REPLAYED_LOCKED_MAX: u64 = 4;
 
 impl Replica {
     /// Installs the records of an epoch. The replica answers no reads meanwhile.
     ///
     /// # Errors
-    /// When the engine fails or the records are not those that were received. The old base stays valid then, and the
-    /// replica must be opened again.
+    /// When the engine fails or the records are not those that were received. The old stored state stays valid then,
+    /// and the replica must be opened again.
     pub async fn install(self: &Arc<Self>, meta: &SnapshotMeta, received: Received) -> io::Result<()> {
         let _disk = self.disk.lock().await;
         let machine = self.switch_stored_state(meta, received).await?;
@@ -47,7 +47,7 @@ impl Replica {
     /// Replaces the state of a damaged replica by the records of an epoch, and applies the log after them again.
     ///
     /// # Errors
-    /// When the records are older than the base or newer than the applied entry, when they are not those that were
+    /// When the records are older than the stored state or newer than the applied entry, when they are not those that were
     /// received, or the engine fails. The replica stays damaged then.
     pub async fn repair(
         self: &Arc<Self>,
@@ -84,14 +84,14 @@ impl Replica {
         Ok(())
     }
 
-    /// The indexes of states that can replace a damaged one: the log is there from the base on, and openraft applies no
-    /// entry twice.
+    /// The indexes of states that can replace a damaged one: the log is there from the stored state on, and openraft
+    /// applies no entry twice.
     pub fn repairable_indexes(&self) -> std::ops::RangeInclusive<u64> {
         let state = self.state.read();
         state.checkpointed.position.index()..=state.applied_index()
     }
 
-    /// Drops the machine, loads the new one, and makes its records the base. The caller holds `disk`.
+    /// Drops the machine, loads the new one, and makes its records the stored state. The caller holds `disk`.
     async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Machine> {
         let (engine, id, database) = (self.engine.clone(), self.id, Database::of_new(&self.engine));
         let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// A reader in the background works for this long ...
 const WORK: Duration = Duration::from_millis(1);
-/// ... and then rests for so many times as long.
+/// ... and then sleeps this many times as long.
 pub const REST: u32 = 9;
 
 /// Checks that the records which were read back are those that were written.
@@ -38,7 +38,7 @@ pub fn check<T: PartialEq + Display>(
     Err(WrongRecords(format!("the disk has {found}, but {written} were written")))
 }
 
-/// Which base a view of the disk shows.
+/// Which stored state a view of the disk shows.
 #[derive(Clone, Copy)]
 pub struct Viewed {
     /// Its epoch.
@@ -66,14 +66,14 @@ impl SortedRecords for InEpoch<'_> {
 }
 
 impl Replica {
-    /// The records of the base, however long the reading takes. Blocks the thread while the base changes.
+    /// The records of the stored state, however long the reading takes. Blocks the thread while the stored state changes.
     pub fn view(&self) -> (Viewed, impl Iterator<Item = io::Result<(Bytes, Bytes)>>) {
         let _disk = self.disk.blocking_lock();
         let (database, epoch) = self.location();
         (self.viewed(), database.records(&self.engine, self.id, epoch))
     }
 
-    /// To be called while the base cannot change.
+    /// To be called while the stored state cannot change.
     pub(super) fn viewed(&self) -> Viewed {
         let state = self.state.read();
         Viewed {
@@ -83,7 +83,7 @@ impl Replica {
         }
     }
 
-    /// Reads the base with rests, and checks it. Blocks the thread.
+    /// Reads the stored state with pauses, and checks it. Blocks the thread.
     ///
     /// # Errors
     /// When the engine fails, or the records are not those that were written.
@@ -104,7 +104,7 @@ impl Replica {
         self.check_view(viewed, tally)
     }
 
-    /// The digest of the base, and its index. Blocks the thread, and nothing else.
+    /// The digest of the stored state, and its index. Blocks the thread, and nothing else.
     ///
     /// # Errors
     /// When the engine fails, or the records are not those that were written.
@@ -119,8 +119,8 @@ impl Replica {
         Ok((viewed.index, walked))
     }
 
-    /// The records of a base, followed by an error if they are not those that were written, or the replica has turned out
-    /// to be damaged meanwhile.
+    /// The records of a stored state, followed by an error if they are not those that were written, or the replica has
+    /// turned out to be damaged meanwhile.
     pub(super) fn checked(self: &Arc<Self>, mut records: Records, viewed: Viewed) -> Records {
         let (replica, mut tally) = (self.clone(), Some(Tally::default()));
         Box::new(std::iter::from_fn(move || match records.next() {

@@ -35,7 +35,7 @@ fn repairs(cluster: &Cluster, id: u64) -> u64 {
     cluster.store(id).expect("it runs").0.metrics.repairs.get()
 }
 
-/// The keys `a` and `b` are in the bases of all replicas, which are in the newest format.
+/// The keys `a` and `b` are in the stored states of all replicas, which are in the newest format.
 async fn prepare(cluster: &Cluster) {
     let is_newest =
         |id: &u64| cluster.store(*id).is_some_and(|store| store.0.engine.format() == FORMAT_VERSION);
@@ -51,14 +51,15 @@ async fn delete_record(cluster: &Cluster, id: u64, key: &str) {
     cluster.damage(id, vec![WriteOp::delete(Family::State, key)]).await;
 }
 
-/// A node starts on a base that lacks a key, as an earlier release could have left it: without a tally or a verdict.
+/// A node starts on a stored state that lacks a key, as an earlier release could have left it: without a tally or a
+/// verdict.
 async fn upgrade_without(play: &Play, id: u64, key: &str) {
     let cluster = &play.cluster;
     cluster.network.audit.excuse(id);
     let engine = cluster.store(id).expect("it runs").0.engine.clone();
     group(cluster, id).shutdown().await;
     delete_record(cluster, id, key).await;
-    let progress = Database::State.progress(&engine, GROUP).expect("a read").expect("a base");
+    let progress = Database::State.progress(&engine, GROUP).expect("a read").expect("a stored state");
     cluster.damage(id, vec![Database::State.progress_op(GROUP, &Applied { tally: None, ..progress })]).await;
     let verdict = MetaKey::Group(GROUP, GroupKind::Verdict).encode();
     engine.write(vec![WriteOp::delete(Family::Meta, verdict)]).await.expect("a write");
@@ -315,7 +316,7 @@ fn a_repaired_replica_has_the_clock_of_its_group() {
     });
 }
 
-/// The same fault in every replica leaves no sound base, but their memory is right.
+/// The same fault in every replica leaves no sound stored state, but their memory is right.
 #[test]
 fn records_that_disappear_under_running_replicas_are_written_again() {
     let mut setup = Setup::script();

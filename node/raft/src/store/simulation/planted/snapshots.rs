@@ -52,9 +52,9 @@ fn an_installation_that_deletes_the_next_snapshot_is_found() {
     });
 }
 
-/// n3 receives a snapshot beside the log, and meanwhile moves its base to the other database.
+/// n3 receives a snapshot in the log's database, and meanwhile moves its stored state to the other database.
 #[test]
-fn a_move_of_the_base_that_deletes_a_snapshot_is_found() {
+fn a_move_of_the_stored_state_that_deletes_a_snapshot_is_found() {
     let mut setup = first_format();
     // Only many bytes cause a checkpoint.
     setup.group.small_checkpoint_interval = Duration::MAX;
@@ -69,13 +69,13 @@ fn a_move_of_the_base_that_deletes_a_snapshot_is_found() {
         cluster.switch_format(3).await;
         let group = cluster.group(3).expect("it runs");
         group.digest_of_disk().await.expect("it begins with a checkpoint");
-        eventually("the base has moved", || async { group.is_checkpointed() }).await;
+        eventually("the stored state has moved", || async { group.is_checkpointed() }).await;
         cluster.network.repair();
         cluster.wait_equal(&[1, 2, 3]).await;
     });
 }
 
-/// n3 has its base beside the log, and crashes with half a snapshot in the other database.
+/// n3 has its stored state in the log's database, and crashes with half a snapshot in the other database.
 #[test]
 fn an_epoch_that_is_used_twice_is_found() {
     finds_with(&first_format(), Mistake::EpochUsedTwice, async |play: Play| {
@@ -98,14 +98,14 @@ fn an_epoch_that_is_used_twice_is_found() {
 
 /// n1 applies an entry that only its followers have on disk.
 #[test]
-fn a_base_that_reaches_the_disk_before_the_log_is_found() {
+fn a_stored_state_that_reaches_the_disk_before_the_log_is_found() {
     finds(Mistake::StateAheadOfLog, async |play: Play| {
         let cluster = &play.cluster;
         cluster.lead(1).await;
         let (engine, group) =
             (cluster.store(1).expect("it runs").0.engine.clone(), cluster.group(1).expect("it runs"));
         eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
-        // Moves the base to its own database.
+        // Moves the stored state to its own database.
         cluster.put_somewhere("key", b"0").await;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
@@ -114,7 +114,7 @@ fn a_base_that_reaches_the_disk_before_the_log_is_found() {
         // Not a wait that can fail, because no node can stop while its syncs are held.
         tokio::time::sleep(Duration::from_millis(700)).await;
         if written.is_ok() && group.is_checkpointed() {
-            play.violation("the base has an entry that the log on disk lacks");
+            play.violation("the stored state has an entry that the log on disk lacks");
         }
         engine.hold_syncs(false);
         cluster.wait_checkpointed(&[1, 2, 3]).await;
@@ -136,9 +136,9 @@ fn a_snapshot_that_is_not_read_back_is_found() {
     });
 }
 
-/// A record disappears from the base of n3.
+/// A record disappears from the stored state of n3.
 #[test]
-fn a_base_that_is_not_checked_at_the_start_is_found() {
+fn a_stored_state_that_is_not_checked_at_the_start_is_found() {
     finds(Mistake::RecordsTrusted, async |play: Play| {
         let cluster = &play.cluster;
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
