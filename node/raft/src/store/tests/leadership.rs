@@ -26,12 +26,14 @@ async fn a_node_that_stops_hands_its_leaderships_to_all_others() {
     let cluster = Cluster::start(3, Options::no_elections()).await;
     cluster.disable_balancing().await;
     let groups = 1..=40;
-    let create = async |group| {
+    // All groups first, so that their elections overlap.
+    for group in groups.clone() {
         cluster.bootstrap(group, &[1, 2, 3]).await;
+    }
+    for group in groups.clone() {
         assert_eq!(cluster.leader(group).await, 1);
         cluster.put(1, group, "a", "1").await.unwrap();
-    };
-    futures::future::join_all(groups.clone().map(create)).await;
+    }
     cluster.store(1).shutdown(PATIENCE).await;
     let mut leads = [0_u32; 4];
     for group in groups {
