@@ -12,7 +12,7 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::group::propose::WriteFrame;
 use dtkv_node_raft::group::read::ReadFrame;
-use dtkv_node_raft::group::reply::{Answer, Reply};
+use dtkv_node_raft::group::reply::{FrameResult, Reply};
 use std::time::Instant;
 
 /// Packed operations for one group, as received.
@@ -34,13 +34,13 @@ impl Service {
     /// answer. Without a pass, the caller's rights have already been checked.
     pub(crate) fn submit<F>(&self, submission: Submission, pass: Option<&Pass>, reply: F)
     where
-        F: FnOnce(Result<Answer, Failure>, Option<Hold>) + Send + 'static,
+        F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
     {
         match self.admit(&submission, pass) {
             Ok((_, group, _, writes)) if is_of_another_group(&submission, &group) => {
                 writes.discard();
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
-                reply(Ok(Answer { results, ..Answer::default() }), None);
+                reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
             Ok((checked, group, hold, writes)) => {
                 let ops = if writes.needs_codes() { submission.ops.clone() } else { Bytes::new() };
@@ -115,7 +115,7 @@ impl Service {
     }
 
     /// Like `submit`, for callers that wait.
-    pub(super) async fn ask(&self, submission: Submission) -> Result<(Answer, Option<Hold>), Failure> {
+    pub(super) async fn ask(&self, submission: Submission) -> Result<(FrameResult, Option<Hold>), Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
         self.submit(submission, None, move |answer, hold| {
             // The caller may be gone.
@@ -142,10 +142,10 @@ fn is_of_another_group(submission: &Submission, group: &Group) -> bool {
 
 fn pass_to_group<F>(submission: Submission, checked: Checked, group: &Group, hold: Hold, reply: F)
 where
-    F: FnOnce(Result<Answer, Failure>, Option<Hold>) + Send + 'static,
+    F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
 {
     let Submission { ops, count, access, consistency, deadline, .. } = submission;
-    let give = move |answer: Result<Answer, Failure>| {
+    let give = move |answer: Result<FrameResult, Failure>| {
         let mut hold = hold;
         let answer = answer.and_then(|answer| {
             hold.check_room(answer.results.len(), access)?;
@@ -156,7 +156,9 @@ where
     };
     let (ops, count, reply): (Bytes, u32, Reply) = match checked {
         Checked::All => (ops, count, Box::new(give)),
-        Checked::Partly(partly) if partly.count == 0 => return give(spliced(&partly, Answer::default())),
+        Checked::Partly(partly) if partly.count == 0 => {
+            return give(spliced(&partly, FrameResult::default()));
+        }
         Checked::Partly(partly) => {
             let (ops, count) = (partly.ops.clone(), partly.count);
             (ops, count, Box::new(move |answer| give(answer.and_then(|answer| spliced(&partly, answer)))))
@@ -168,9 +170,9 @@ where
     }
 }
 
-fn spliced(partly: &Partly, answer: Answer) -> Result<Answer, Failure> {
+fn spliced(partly: &Partly, answer: FrameResult) -> Result<FrameResult, Failure> {
     match partly.splice(&answer.results) {
-        Ok(results) => Ok(Answer { results, ..answer }),
+        Ok(results) => Ok(FrameResult { results, ..answer }),
         Err(malformed) => Err(Failure::internal(malformed.to_string()).unknown()),
     }
 }

@@ -11,7 +11,7 @@ use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::reply::FrameResult;
 use std::time::Instant;
 use v1::txn_op;
 
@@ -69,7 +69,11 @@ fn response(result: &TxnResult<'_>, index: u64) -> v1::TxnResponse {
     }
 }
 
-fn read_results(ops: &[Op<'_>], result: &TxnResult<'_>, answer: &Answer) -> Option<Vec<v1::TxnOpResult>> {
+fn read_results(
+    ops: &[Op<'_>],
+    result: &TxnResult<'_>,
+    answer: &FrameResult,
+) -> Option<Vec<v1::TxnOpResult>> {
     let mut results = packed::results(result.results);
     let read = |op: &Op<'_>| match results.next(op.kind).ok()? {
         PackedResult::Code(code) => Some(v1::TxnOpResult { code: code.into(), node: None }),

@@ -14,7 +14,7 @@ use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::reply::FrameResult;
 use std::time::Instant;
 
 /// A write of one operation, and the scope that makes it happen only once.
@@ -43,7 +43,7 @@ impl Write<'_> {
 }
 
 /// An answer, and the memory reserved for it until it is encoded.
-pub(crate) type HeldResult = (Answer, Option<Hold>);
+pub(crate) type HeldResult = (FrameResult, Option<Hold>);
 
 impl Service {
     pub(crate) async fn write_one(
@@ -98,14 +98,19 @@ impl Service {
     }
 
     /// Writes one operation. If it breaks a rule, it is refused here and costs no log entry.
-    async fn write_op(&self, group_id: u32, deadline: Instant, write: &Write<'_>) -> Result<Answer, Failure> {
+    async fn write_op(
+        &self,
+        group_id: u32,
+        deadline: Instant,
+        write: &Write<'_>,
+    ) -> Result<FrameResult, Failure> {
         self.0.store.group(GroupId(group_id))?;
         check::check_owner(&write.op).map_err(|what| Failure::invalid(what).in_field("session"))?;
         // Checked before packing, because the layout cannot hold every key.
         if let Err(code) = check::check_rules(&write.op) {
             let mut results = Vec::new();
             packed::pack_refusal(write.op.kind, code, &mut results);
-            return Ok(Answer { results: results.into(), ..Answer::default() });
+            return Ok(FrameResult { results: results.into(), ..FrameResult::default() });
         }
         Ok(self.write(group_id, deadline, write).await?.0)
     }
@@ -129,7 +134,7 @@ impl Service {
             return Ok(v1::BatchWriteResponse { code: code.into(), ..Default::default() });
         }
         let answer = match ops.is_empty() {
-            true => Answer::default(),
+            true => FrameResult::default(),
             false => {
                 let batch = Write { op: Op { value: &ops, ..batch.op }, ..batch };
                 self.write(group_id, deadline, &batch).await?.0
@@ -264,7 +269,7 @@ pub(crate) fn put_item(item: &v1::KeyValue, create_parents: bool) -> Op<'_> {
 }
 
 /// The codes of all items: those refused here, and the results of the others.
-fn batch_response(answer: &Answer, refused: &[Option<Code>]) -> Result<v1::BatchWriteResponse, Failure> {
+fn batch_response(answer: &FrameResult, refused: &[Option<Code>]) -> Result<v1::BatchWriteResponse, Failure> {
     let index = answer.index;
     let (code, results) = match packed::results(&answer.results).next(Kind::Batch) {
         _ if answer.results.is_empty() => (Code::Success, &[][..]),
@@ -294,7 +299,7 @@ fn check_keys(keys: &[Bytes]) -> Result<usize, Failure> {
 
 /// The response for an answer to the first `count` keys.
 fn batch_get_response(
-    answer: &Answer,
+    answer: &FrameResult,
     keys: &[Bytes],
     count: usize,
 ) -> Result<v1::BatchGetResponse, Failure> {
@@ -305,7 +310,7 @@ fn batch_get_response(
 }
 
 /// Converts packed results of gets into messages. Values stay slices of the answer.
-pub(crate) fn items(answer: &Answer, keys: &[Bytes]) -> Result<Vec<(Code, Option<v1::Node>)>, Failure> {
+pub(crate) fn items(answer: &FrameResult, keys: &[Bytes]) -> Result<Vec<(Code, Option<v1::Node>)>, Failure> {
     let mut results = packed::results(&answer.results);
     let item = |key: &Bytes| match results.next(Kind::Get) {
         Ok(PackedResult::Node(found)) => Ok((Code::Success, Some(node(key, &found, &answer.results)))),
@@ -344,11 +349,11 @@ mod tests {
     fn refused_items_of_a_batch_take_their_place_among_the_codes() {
         let mut results = Vec::new();
         packed::pack_batch_result(Code::Success, &[0, 2], &mut results);
-        let answer = Answer { index: 9, results: results.into(), lag_ms: None };
+        let answer = FrameResult { index: 9, results: results.into(), lag_ms: None };
         let refused = [None, Some(Code::InvalidKey), None];
         let response = batch_response(&answer, &refused).expect("a response");
         assert_eq!((response.index, response.codes), (9, vec![0, 6, 2]));
-        let response = batch_response(&Answer::default(), &refused[1..2]).expect("a response");
+        let response = batch_response(&FrameResult::default(), &refused[1..2]).expect("a response");
         assert_eq!((response.index, response.codes), (0, vec![6]));
         assert!(batch_response(&answer, &[None; 3]).is_err(), "too few codes");
     }

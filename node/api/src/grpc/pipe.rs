@@ -14,7 +14,7 @@ use dtkv_contract::v1::{Consistency, Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_raft::group::reply::Answer;
+use dtkv_node_raft::group::reply::FrameResult;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -105,7 +105,7 @@ impl Service {
         let generation = self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.generation());
         let (group_id, scope) =
             (frame.group_id, scope::take(&frame.ops, count).ok().and_then(|(scope, _)| scope));
-        let answer = move |answer: Result<Answer, Failure>, hold: Option<Hold>| {
+        let answer = move |answer: Result<FrameResult, Failure>, hold: Option<Hold>| {
             service.0.metrics.frame(access, count, started, answer.as_ref().err());
             let reply = match answer {
                 Ok(answer) => FrameReply {

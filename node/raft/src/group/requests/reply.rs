@@ -8,12 +8,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use self::FrameResult as Answer;
-
 /// Called once with the answer, on the task that has it. It must be cheap and must not block.
 pub type Reply = Box<dyn FnOnce(Result<FrameResult, Failure>) + Send + 'static>;
 
-/// The answer to a frame.
+/// The result of a frame.
 #[derive(Clone, Debug, Default)]
 pub struct FrameResult {
     /// The index at which the writes were applied, or the applied index that the reads saw.
