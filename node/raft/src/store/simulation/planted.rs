@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// A slow machine at the wrong moment can hide a mistake, so each script has several tries.
-const TRIES: usize = 10;
+const TRIES: usize = 20;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A cluster, and the mistake to plant in it, if any.
