@@ -3,7 +3,6 @@
 use super::*;
 use dtkv_checker::seeds;
 use proptest::prelude::*;
-use proptest::test_runner::TestRunner;
 
 #[derive(Clone, Debug)]
 enum Call {
@@ -154,13 +153,10 @@ impl Run {
     }
 }
 
-#[test]
-fn the_log_is_the_list() {
-    // Each case opens RocksDB several times. `proptest!` would let PROPTEST_CASES override this small number.
-    let config =
-        ProptestConfig { cases: seeds::at_least(24), failure_persistence: None, ..ProptestConfig::default() };
-    let cases = (calls(), prop::sample::select(vec![0usize, 4000, 1 << 20]));
-    let result = TestRunner::new(config).run(&cases, |(calls, memory)| {
+proptest! {
+    #![proptest_config(ProptestConfig { cases: seeds::at_least(24), failure_persistence: None, ..ProptestConfig::default() })]
+    #[test]
+    fn the_log_is_the_list(calls in calls(), memory in prop::sample::select(vec![0usize, 4000, 1 << 20])) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let mut run = Run::new(memory);
@@ -171,7 +167,5 @@ fn the_log_is_the_list() {
             run.reopen();
             run.check().await;
         });
-        Ok(())
-    });
-    result.unwrap_or_else(|error| panic!("{error}"));
+    }
 }
