@@ -82,10 +82,11 @@ mod cluster {
         mod temp;
     }
     mod plain_client;
-    /// What programs, scripts and dashboards of earlier releases rely on.
+    /// What a release must hold: all that users of earlier ones rely on, and no planted mistake.
     mod released {
         mod client;
         mod output;
+        mod planted;
         mod programs;
     }
     /// TLS, tokens, rights and the audit.

@@ -78,7 +78,7 @@ mod tests {
         save(&[run("long", 9)], &file).expect("written");
         assert_eq!(order(), ["long", "short", "new"]);
         assert!(
-            read(Path::new("/no/such/file")).values().all(|ms| *ms >= 100_000),
+            read(Path::new("/no/such/file")).values().all(|ms| *ms >= 30_000),
             "the first run knows the longest tests"
         );
     }

@@ -55,11 +55,11 @@ pub enum Mistake {
     OfferedSnapshotDeleted,
     /// A second snapshot is received while one is being installed, which then deletes its records.
     SecondSnapshotDeleted,
-    /// A base that moves to its own database deletes a snapshot that is being received in the old place.
+    /// Stored state that moves to its own database deletes a snapshot that is being received in the old place.
     MoveDeletesSnapshot,
     /// A snapshot is written over the records of one that a crash has interrupted.
     EpochUsedTwice,
-    /// A base reaches the disk before the truncation of the log, and a start does not drop such a log.
+    /// Stored state reaches the disk before the truncation of the log, and a start does not drop such a log.
     StateAheadOfLog,
     /// Records that are read back are not compared with those that were written.
     RecordsTrusted,

@@ -1,5 +1,6 @@
 use super::crash::copy_unsynced_lost;
 use super::*;
+use dtkv_checker::wait::eventually_blocking;
 use dtkv_node_base::disk_format::log_key;
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
@@ -93,11 +94,7 @@ fn completions_come_in_order_and_after_the_write() {
     drop(sender);
     assert!(receiver.iter().eq(0..count));
     // The queue shrinks only after the last caller has been notified.
-    let is_empty = |_| {
-        std::thread::sleep(Duration::from_millis(5));
-        engine.queue_bytes() == 0
-    };
-    assert!((0..2_000).any(is_empty), "{} bytes are still counted", engine.queue_bytes());
+    eventually_blocking("the queue is empty", || engine.queue_bytes() == 0);
 }
 
 #[test]
@@ -194,11 +191,7 @@ fn the_watermark_follows_and_stays_true_over_many_memtables() {
         copy_unsynced_lost(dir.path(), after.path());
         watermark::WatermarkFile::open(after.path(), false).unwrap().stored().durable
     };
-    let deadline = dtkv_node_base::clock::now() + Duration::from_secs(20);
-    while stored() != 600 && dtkv_node_base::clock::now() < deadline {
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    assert_eq!(stored(), 600);
+    eventually_blocking("the watermark is stored", || stored() == 600);
     assert_eq!(open(after.path()).0.rocks.latest_sequence(Family::Log), 600);
 }
 
@@ -401,13 +394,7 @@ fn a_dropped_snapshot_scan_ends_its_thread() {
     drop(scan);
     drop(engine);
     // The database closes only when the thread has released it.
-    for _ in 0..100 {
-        if Engine::open(options(dir.path()), metrics()).is_ok() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    panic!("the database is still open");
+    eventually_blocking("the database is closed", || Engine::open(options(dir.path()), metrics()).map(drop));
 }
 
 #[test]
@@ -498,11 +485,8 @@ fn state_settles_by_itself_when_there_is_much_of_it_or_of_the_log_and_after_a_ti
                 .unwrap();
         let mark = engine.write_state_blocking([state(1, &vec![1; state_bytes])]).unwrap();
         engine.write_blocking(vec![put(1, &vec![1; log])]).unwrap();
-        let deadline = dtkv_node_base::clock::now() + Duration::from_secs(20);
-        while engine.settled() < mark {
-            assert!(dtkv_node_base::clock::now() < deadline, "{interval:?} {log} {state_bytes}");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        let what = format!("the state is durable with {interval:?}, {log} and {state_bytes}");
+        eventually_blocking(&what, || engine.settled() >= mark);
     }
 }
 
@@ -527,11 +511,7 @@ fn the_disk_space_of_a_destroyed_group_is_given_back() {
     engine.reclaim(group);
     // The group is created again at once.
     fill(group, 7);
-    let deadline = dtkv_node_base::clock::now() + Duration::from_secs(60);
-    while bytes().iter().any(|bytes| *bytes > 3_000_000) && dtkv_node_base::clock::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    assert!(bytes().iter().all(|bytes| *bytes <= 3_000_000), "{:?}", bytes());
+    eventually_blocking("the tables have shrunk", || bytes().iter().all(|bytes| *bytes <= 3_000_000));
     for (group, index) in [(GroupId(4), 1), (group, 7)] {
         for family in families {
             let value = engine.get(family, &log_key(group, index)).unwrap();
@@ -548,14 +528,12 @@ fn write_ahead_files_shrink_after_a_group_was_destroyed_and_lose_no_write() {
     let bytes =
         || log_files(dir.path()).iter().flat_map(std::fs::metadata).map(|file| file.len()).sum::<u64>();
     engine.reclaim(GroupId(5));
-    let deadline = dtkv_node_base::clock::now() + Duration::from_secs(60);
     let mut written = 40;
-    while bytes() > 200_000 || written < 50 {
-        assert!(dtkv_node_base::clock::now() < deadline, "{} bytes", bytes());
+    eventually_blocking("the log files have shrunk", || {
         engine.write_blocking(vec![put(written, b"meanwhile")]).unwrap();
         written += 1;
-        std::thread::sleep(Duration::from_millis(2));
-    }
+        written >= 50 && bytes() <= 200_000
+    });
     drop(engine);
     let engine = open(dir.path());
     assert!((0..written).all(|index| get(&engine, index).is_some()));
