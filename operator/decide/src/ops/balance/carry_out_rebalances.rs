@@ -5,7 +5,8 @@
 
 use super::{balance_leaders, balance_replicas};
 use crate::decision::OperationKind::Balance;
-use crate::draft::Draft;
+use crate::draft::{Draft, list};
+use crate::facts::Health;
 use crate::observed::NodeId;
 use crate::ops::Outcome;
 use crate::ops::zones::repair_zones;
@@ -90,10 +91,12 @@ fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceS
         return rests(status.phase, "waits for every group to have a leader".into());
     }
     let aim = aim(draft, object);
-    // The planner skips unhealthy groups and nodes. That must neither end a rebalance nor replace its proposal.
-    let is_replaced = |known: &Proposal| status.phase == Phase::ProposalReady && known.hash != aim.hash();
-    if draft.facts.is_faulty() && (aim.len() == 0 || status.proposal.as_ref().is_some_and(is_replaced)) {
-        return rests(status.phase, "waits for all nodes and groups to be healthy".into());
+    // The planner skips unhealthy groups and nodes, so its plan is too small during a fault. That must not end a
+    // rebalance, and nobody may approve such a plan: it would grow once the fault is over.
+    let is_shown = status.proposal.as_ref().is_some_and(|known| known.hash == aim.hash());
+    let would_ask = status.phase != Phase::Running && !object.automatic && !is_shown;
+    if draft.facts.is_faulty() && (aim.len() == 0 || would_ask) {
+        return rests(status.phase, waits_for_health(draft));
     }
     let status = match status.phase {
         Phase::Running => resume(draft, object, &aim, may_move),
@@ -105,6 +108,14 @@ fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceS
         _ => Outcome::Idle,
     };
     (status, outcome)
+}
+
+fn waits_for_health(draft: &Draft) -> String {
+    if draft.facts.down().next().is_some() {
+        return format!("waits for nodes that are down: {}", list(draft.facts.down()));
+    }
+    let unhealthy = draft.facts.groups.iter().filter(|(_, group)| group.health != Health::Healthy);
+    format!("waits for groups that are not healthy: {}", list(unhealthy.map(|(id, _)| id)))
 }
 
 fn impossible(draft: &Draft, object: &Rebalance) -> Option<String> {
@@ -329,6 +340,20 @@ mod tests {
             approve(&mut world, &proposal.hash);
             assert_carried_out(&mut world, &mut operator);
         }
+    }
+
+    #[test]
+    fn nothing_is_proposed_while_a_node_is_down() {
+        let (mut world, mut operator, whole) = proposed();
+        world.rebalances.clear();
+        live_through(&mut world, &mut operator, &[Event::Sick(0, 200), Event::Wait(20)]);
+        world.rebalances.insert("spread".into(), Rebalance::default());
+        live_through(&mut world, &mut operator, &[Event::Wait(5)]);
+        let status = &world.rebalances["spread"].status;
+        assert!(status.proposal.is_none() && status.message.contains("down: 1"), "{status:?}");
+        world.end_faults();
+        settle(&mut world, &mut operator);
+        assert_eq!(world.rebalances["spread"].status.proposal.as_ref().unwrap().moves, whole.moves);
     }
 
     #[test]
