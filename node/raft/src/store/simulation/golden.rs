@@ -325,8 +325,11 @@ fn a_leader_that_is_cut_off_stops_its_lease_reads_before_another_one_commits() {
     play(async |cluster: Arc<Cluster>| {
         let network = &cluster.network;
         cluster.put_somewhere("key", b"old").await;
-        cluster.lead(1).await;
-        assert_eq!(cluster.value("key").await.as_deref(), Some("old"));
+        let served = eventually("n1 serves", || async {
+            cluster.lead(1).await;
+            cluster.get(1, "key", Consistency::Lease).await
+        });
+        assert_eq!(served.await.as_deref(), Some("old"));
         network.note("n1 serves".into());
         network.set_all(1, &cluster.ids(), Flow::Cut);
         network.note("n1 is cut off".into());

@@ -115,6 +115,8 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
         assert!(has_gone_back(cluster, 2), "it knows before it answers anybody");
         let engine = cluster.store(2).expect("it runs").0.engine.clone();
         let is_saved = || records::disk_history(&engine).expect("a record").era > 0;
+        // With the mistake it never does, but it gets the time that a save takes.
+        sleep(Duration::from_millis(500)).await;
         eventually("n2 saves what it knows", || async { is_saved() || play.mistake.is_some() }).await;
         engine.write(Vec::new()).await.expect("a sync");
         drop(engine);
