@@ -7,9 +7,7 @@ use super::program::Test;
 use super::report::{Report, Run};
 use anyhow::Result;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Instant;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 /// If more tests of a kind fail, the cause is not a busy machine, and none is repeated.
@@ -86,23 +84,21 @@ async fn all_of_a_kind(
     environment: &[(String, String)],
     setup: &Setup,
 ) -> Result<Vec<Run>> {
-    let turns = Arc::new(Semaphore::new(at_once));
-    let mut running = JoinSet::new();
-    for test in tests {
-        let (turns, environment, logs) = (turns.clone(), environment.to_vec(), setup.logs.clone());
-        running.spawn(async move {
-            let _turn = turns.acquire_owned().await?;
-            let attempt = attempt::run(&test, &environment, &logs, 1).await?;
-            anyhow::Ok(Run { test, attempts: vec![attempt] })
-        });
-    }
-    let mut runs = Vec::new();
-    while let Some(run) = running.join_next().await {
+    let (mut waiting, mut running, mut runs) = (tests.into_iter(), JoinSet::new(), Vec::new());
+    loop {
+        // Tests start in their order, the longest first.
+        for test in waiting.by_ref().take(at_once - running.len()) {
+            let (environment, logs) = (environment.to_vec(), setup.logs.clone());
+            running.spawn(async move {
+                let attempt = attempt::run(&test, &environment, &logs, 1).await?;
+                anyhow::Ok(Run { test, attempts: vec![attempt] })
+            });
+        }
+        let Some(run) = running.join_next().await else { return Ok(runs) };
         let run = run??;
         show(&run);
         runs.push(run);
     }
-    Ok(runs)
 }
 
 /// Repeats failed tests that a busy machine may have caused, one at a time so that they do not affect each other.

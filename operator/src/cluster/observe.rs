@@ -23,7 +23,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Observes a cluster whose objects were just read; `confirm` as in [`ask`].
+/// Observes a cluster whose objects were just read; `confirm` as in `ask`.
 pub async fn observe(
     context: &Context,
     objects: &Objects,
