@@ -1,18 +1,17 @@
 #!/usr/bin/env bash
 # Installs Kubernetes, etcd, CoreDNS and Helm for the end-to-end tests, and the container runtime with apt-get.
-# With micromamba in PATH, it takes the programs from conda-forge in less than a minute. Otherwise, or if that fails, it
-# builds the newer versions that the go.mod files in this directory pin, which takes 30 minutes of processor time.
+# With micromamba in PATH, it takes all but etcd from conda-forge. Otherwise, or if that fails, it builds the newer
+# versions that the go.mod files in this directory pin, which takes 30 minutes of processor time.
 #   e2e/kubernetes/install.sh              installs missing parts
 #   e2e/kubernetes/install.sh --check      only lists missing parts; exits with 1 if there are any
 #   DTKV_BUILD_KUBERNETES=1                builds the programs even if conda-forge is available
 . "$(dirname "$0")/../setup.sh"
 . e2e/go.sh
 
-# etcd 3.4 cannot report the progress of watches, so the API server serves consistent lists from etcd instead of its
-# cache. That makes no difference at the size of the tests.
+# etcd is always built. Those of conda-forge and Debian 12 (3.4) cannot report the progress of watches, so the caches of
+# the API server fall behind, and its requests to them time out.
 packaged_version=1.34.3
-packages=("kubernetes-server=$packaged_version" "kubernetes-client=$packaged_version" etcd=3.4.16 coredns=1.8.4
-  kubernetes-helm=4.1.3)
+packages=("kubernetes-server=$packaged_version" "kubernetes-client=$packaged_version" coredns=1.8.4 kubernetes-helm=4.1.3)
 built_version=$(sed -n 's/^\tk8s.io\/kubernetes v\([^ ]*\).*/\1/p' e2e/kubernetes/control-plane/go.mod)
 
 # Each source and version has its own directory, named after the version. The link `current` leads the tests to one.
@@ -82,17 +81,17 @@ build_group() {
   built=yes
 }
 
+build_etcd() { build_group etcd etcd -ldflags "-s -w" -o "$bin/" tool; }
+
 build_all() {
-  local version="k8s.io/component-base/version" major minor built=no
+  local version="k8s.io/component-base/version" major minor
   IFS=. read -r major minor _ <<<"$built_version"
   if ! is_built control-plane || ! is_built etcd || ! is_built coredns; then install_go; fi
   build_group control-plane "Kubernetes $built_version (8 to 11 minutes on two cores, once)" \
     -ldflags "-s -w -X $version.gitVersion=v$built_version -X $version.gitMajor=$major -X $version.gitMinor=$minor" \
     -o "$bin/" tool
-  build_group etcd etcd -ldflags "-s -w" -o "$bin/" tool
+  build_etcd
   build_group coredns CoreDNS -ldflags "-s -w" -o "$bin/coredns" .
-  # Sources and object files take several GiB and are no longer needed.
-  [ "$built" = no ] || rm -rf "$cache/build"
 }
 
 # Tries npm first, because building Helm requires Go.
@@ -132,6 +131,7 @@ install_promtool() {
 check() {
   local missing=() group
   if [ -z "${DTKV_BUILD_KUBERNETES:-}" ] && has_conda_packages "$packaged" "${packages[@]}"; then
+    is_built etcd && [ "$packaged/bin/etcd" -ef "$bin/etcd" ] || missing+=(etcd)
     bin=$packaged/bin
   else
     for group in control-plane etcd coredns; do is_built "$group" || missing+=("$group"); done
@@ -154,12 +154,18 @@ fi
 say "checking the requirements of Kubernetes"
 install_system_packages
 mkdir -p "$cache"
+built=no
 if [ -z "${DTKV_BUILD_KUBERNETES:-}" ] && install_conda_packages "$packaged" "${packages[@]}"; then
+  is_built etcd || install_go
+  build_etcd
+  ln -sfr "$bin/etcd" "$packaged/bin/etcd"
   bin=$packaged/bin
 else
   build_all
   install_helm
 fi
+# Sources and object files take several GiB and are no longer needed.
+[ "$built" = no ] || rm -rf "$cache/build"
 build_pause
 install_promtool
 ln -sfnr "$(dirname "$bin")" "$cache/current"
