@@ -158,7 +158,8 @@ built=no
 if [ -z "${DTKV_BUILD_KUBERNETES:-}" ] && install_conda_packages "$packaged" "${packages[@]}"; then
   is_built etcd || install_go
   build_etcd
-  ln -sfr "$bin/etcd" "$packaged/bin/etcd"
+  # Not a symbolic link: the cluster mounts this directory elsewhere.
+  ln -f "$bin/etcd" "$packaged/bin/etcd"
   bin=$packaged/bin
 else
   build_all
