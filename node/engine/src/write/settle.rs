@@ -17,7 +17,7 @@ use tokio::sync::watch;
 /// How often the thread looks whether there is enough to write.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// A point in the order of all writes of state. It is durable if [`super::Engine::settled`] has reached it.
+/// A point in the order of all writes of state. It is durable if [`crate::Engine::settled`] has reached it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(pub(crate) u64);
 
