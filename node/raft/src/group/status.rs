@@ -77,6 +77,7 @@ impl Group {
             tree_nodes,
             history_bytes: self.0.replica.hub().history_bytes(),
             peers: self.peers(&metrics),
+            commit_wait_ms: 0,
             confirmed: false,
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
