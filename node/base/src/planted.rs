@@ -31,6 +31,10 @@ pub enum Mistake {
     SilenceForAge,
     /// The answer to an append request also confirms requests that were sent later.
     LaterRequestsConfirmed,
+    /// A link counts as working while its peer is heard, even if only on the peer's own connections.
+    LinkJudgedByContact,
+    /// A node is ready although a group has no leader, as long as a majority of the nodes runs.
+    StuckGroupReady,
     /// A vote is answered before it is on disk.
     VoteNotPersisted,
     /// A node starts on a disk that has lost acknowledged writes.
