@@ -2,15 +2,15 @@
 //!
 //! [`Admin`] sends requests to the leader of a group, and offers larger steps: initialize a cluster, create or destroy
 //! a group, wait for leaders. They are safe to repeat, and complete what a failed attempt has left. [`NodeAdmin`] sends
-//! requests to one node.
+//! requests to one node. [`health`] judges what the nodes report.
 //!
 //! # Errors
 //! Every call can fail with [`ErrorKind::DidNotHappen`](crate::ErrorKind::DidNotHappen), and a change also with
 //! [`ErrorKind::OutcomeUnknown`](crate::ErrorKind::OutcomeUnknown). [`Error::reason`] returns the cause. Each call
 //! lists its own reasons.
 
+pub mod health;
 mod init;
-mod integrity;
 mod node;
 mod round;
 mod survey;

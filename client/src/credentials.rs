@@ -83,7 +83,10 @@ fn read(directory: &Path) -> Result<Files, Problem> {
 }
 
 fn unusable(directory: &Path, problem: &Problem) -> Error {
-    Error::invalid(format!("the credentials in {} cannot be used: {problem}", directory.display()))
+    Error::unusable_credentials(format!(
+        "the credentials in {} cannot be used: {problem}",
+        directory.display()
+    ))
 }
 
 #[cfg(test)]

@@ -31,11 +31,13 @@ struct Inner {
     message: String,
     leader: Option<NodeAddress>,
     retry_after: Option<Duration>,
+    has_unusable_credentials: bool,
 }
 
 impl Error {
     fn new(kind: ErrorKind, reason: Reason, message: impl Into<String>) -> Error {
-        Error(Arc::new(Inner { kind, reason, message: message.into(), leader: None, retry_after: None }))
+        let (message, leader, retry_after) = (message.into(), None, None);
+        Error(Arc::new(Inner { kind, reason, message, leader, retry_after, has_unusable_credentials: false }))
     }
 
     /// Creates an error for an operation that the store refused.
@@ -104,6 +106,16 @@ impl Error {
         self.0.retry_after
     }
 
+    /// Returns whether the client could not read or use its own credentials.
+    pub fn has_unusable_credentials(&self) -> bool {
+        self.0.has_unusable_credentials
+    }
+
+    pub(crate) fn unusable_credentials(message: String) -> Error {
+        let inner = Arc::unwrap_or_clone(Error::invalid(message).0);
+        Error(Arc::new(Inner { has_unusable_credentials: true, ..inner }))
+    }
+
     /// Returns the same error with `place` in front of its message.
     #[must_use]
     pub fn context(&self, place: impl fmt::Display) -> Error {
@@ -162,7 +174,14 @@ impl From<Failure> for Error {
             (failure.retry_after_ms > 0).then(|| Duration::from_millis(failure.retry_after_ms.into()));
         let message =
             if failure.message.is_empty() { reason.as_str_name().to_string() } else { failure.message };
-        Error(Arc::new(Inner { kind, reason, message, leader: failure.leader, retry_after }))
+        Error(Arc::new(Inner {
+            kind,
+            reason,
+            message,
+            leader: failure.leader,
+            retry_after,
+            has_unusable_credentials: false,
+        }))
     }
 }
 

@@ -10,6 +10,8 @@ mod disk;
 mod external;
 #[path = "service/harness.rs"]
 mod harness;
+#[path = "service/health.rs"]
+mod health;
 #[path = "service/lifecycle.rs"]
 mod lifecycle;
 #[path = "service/once.rs"]

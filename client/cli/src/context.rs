@@ -100,8 +100,7 @@ pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder 
 /// A failure to connect, with advice.
 pub fn advised(e: Error, settings: &Settings) -> CommandError {
     // Other endpoints would not help with these.
-    let is_unusable = e.kind() == ErrorKind::InvalidRequest && e.message().contains("credentials");
-    if is_unusable || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
+    if e.has_unusable_credentials() || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
         return CommandError::from(e).then(settings.credentials.advice());
     }
     let question = if e.kind() == ErrorKind::InvalidRequest { "" } else { "Is a node running there? " };

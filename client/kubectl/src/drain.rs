@@ -3,7 +3,7 @@
 use crate::args::{DrainArgs, Global, NodeArg};
 use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use dtkv_client::text::count;
 use dtkv_crds::{DtKvNode, condition, names};
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) ->
         format!("{name} will be drained; to see the progress: kubectl dtkv status {} --watch", objects.name())
     };
     output::print(
-        &Outcome::new(text, json!({ "node": name, "drain": true, "drained": args.wait })),
+        &Confirmation::new(text, json!({ "node": name, "drain": true, "drained": args.wait })),
         global.output,
     )?;
     if objects.cluster.spec.paused {
@@ -53,7 +53,7 @@ pub async fn undrain(kubernetes: &Kubernetes, global: &Global, node: &NodeArg) -
     let name = names::node(objects.name(), id);
     let _: DtKvNode = kubernetes.patch(&name, &annotation(None)).await?;
     let text = format!("{name} accepts groups again");
-    output::print(&Outcome::new(text, json!({ "node": name, "drain": false })), global.output)?;
+    output::print(&Confirmation::new(text, json!({ "node": name, "drain": false })), global.output)?;
     if objects.nodes.len() > objects.cluster.spec.nodes as usize {
         eprintln!(
             "kubectl dtkv: note: there are more nodes than spec.nodes ({}), so the operator may still drain it",

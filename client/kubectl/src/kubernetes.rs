@@ -1,5 +1,7 @@
 //! Connects to the API server, and reads and changes the objects of a cluster.
 
+pub mod forward;
+
 use crate::args::{Global, NodeName};
 use crate::error::{CommandError, deepest, from_api};
 use dtkv_client::input::{self, Unreadable};

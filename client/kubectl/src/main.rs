@@ -8,7 +8,6 @@ mod credentials;
 mod drain;
 mod error;
 mod everywhere;
-mod forward;
 mod groups;
 mod kubernetes;
 mod moving;

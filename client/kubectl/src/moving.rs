@@ -5,7 +5,7 @@ mod next;
 use crate::args::{Global, MoveArgs};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use crate::paused;
 use crate::store::Store;
 use dtkv_client::admin::Admin;
@@ -56,7 +56,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
         text += &format!("; {name} is still paused, to continue: kubectl dtkv resume {name}");
     }
     let json = json!({ "group": plan.group, "from": plan.from, "to": plan.to, "paused": !paused_here });
-    output::print(&Outcome::new(text, json), global.output)?;
+    output::print(&Confirmation::new(text, json), global.output)?;
     Ok(Exit::Done)
 }
 

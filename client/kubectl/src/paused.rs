@@ -3,7 +3,7 @@
 use crate::args::Global;
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use dtkv_crds::DtKvCluster;
 use serde_json::json;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub async fn run(
         (false, true) => format!("{name} was not paused"),
     };
     output::print(
-        &Outcome::new(text, json!({ "cluster": name, "paused": paused, "was": was })),
+        &Confirmation::new(text, json!({ "cluster": name, "paused": paused, "was": was })),
         global.output,
     )?;
     Ok(Exit::Done)

@@ -5,7 +5,7 @@ mod page;
 use crate::args::{ClusterOption, Global, Mode, NodeName, RebalanceCommand};
 use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::{Kubernetes, MANAGER, cluster_of};
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use dtkv_crds::{
     Approval, ClusterRef, DtKvRebalance, DtKvRebalanceSpec, Proposal, RebalanceKind, RebalancePhase,
 };
@@ -97,7 +97,7 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
         return Ok(Exit::Done);
     }
     let text = format!("{name} created; to see its proposal: kubectl dtkv rebalance show {name}");
-    output::print(&Outcome::new(text, json!({ "rebalance": name })), global.output)?;
+    output::print(&Confirmation::new(text, json!({ "rebalance": name })), global.output)?;
     Ok(Exit::Done)
 }
 
@@ -139,7 +139,10 @@ async fn approve(
         ))
         .then(format!("Review and approve the new one: kubectl dtkv rebalance show {name}")));
     }
-    output::print(&Outcome::new(text, json!({ "rebalance": name, "hash": proposal.hash })), global.output)?;
+    output::print(
+        &Confirmation::new(text, json!({ "rebalance": name, "hash": proposal.hash })),
+        global.output,
+    )?;
     Ok(Exit::Done)
 }
 
@@ -192,7 +195,7 @@ async fn stop(kubernetes: &Kubernetes, global: &Global, name: &str) -> Result<Ex
     get(kubernetes, name).await?;
     let _: DtKvRebalance = kubernetes.patch(name, &json!({ "spec": { "stopped": true } })).await?;
     let text = format!("{name} stops after the moves that are already running");
-    output::print(&Outcome::new(text, json!({ "rebalance": name, "stopped": true })), global.output)?;
+    output::print(&Confirmation::new(text, json!({ "rebalance": name, "stopped": true })), global.output)?;
     Ok(Exit::Done)
 }
 

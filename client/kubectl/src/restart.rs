@@ -3,7 +3,7 @@
 use crate::args::{Global, RestartArgs};
 use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::Kubernetes;
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use dtkv_client::text::count;
 use dtkv_crds::{DtKvCluster, UpgradeStrategy, condition};
 use jiff::Timestamp;
@@ -36,7 +36,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: RestartArgs) ->
         )
     };
     let answer = json!({ "cluster": name, "restarted_at": at, "restarted": args.wait });
-    output::print(&Outcome::new(text, answer), global.output)?;
+    output::print(&Confirmation::new(text, answer), global.output)?;
     if cluster.spec.paused {
         eprintln!(
             "kubectl dtkv: note: {name} is paused, so nothing restarts until kubectl dtkv resume {name}"

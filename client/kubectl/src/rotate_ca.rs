@@ -3,7 +3,7 @@
 use crate::args::Global;
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use dtkv_crds::{DtKvCluster, TlsMode, names};
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -25,7 +25,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -
          one from the ConfigMap {}",
         names::trust(&name)
     );
-    output::print(&Outcome::new(text, json!({ "cluster": name, "requested_at": now })), global.output)?;
+    output::print(&Confirmation::new(text, json!({ "cluster": name, "requested_at": now })), global.output)?;
     Ok(Exit::Done)
 }
 

@@ -3,9 +3,10 @@
 use crate::args::Global;
 use crate::credentials;
 use crate::error::CommandError;
-use crate::forward::Forward;
+use crate::kubernetes::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
-use dtkv_client::admin::{Admin, GroupView, NodeView};
+use dtkv_client::admin::health::{self, Finding, Reports};
+use dtkv_client::admin::{Admin, GroupView, GroupsReport, NodeInfo, NodeView};
 use dtkv_client::{Client, Error};
 use dtkv_crds::names;
 use dtkv_credentials::Credentials;
@@ -31,8 +32,26 @@ pub struct Answers {
     pub nodes: BTreeMap<u64, NodeView>,
     /// Sorted by id.
     pub groups: Vec<GroupView>,
+    /// What is wrong with them.
+    pub findings: Vec<Finding>,
     /// If no node answered, the reason.
     pub silence: Option<String>,
+}
+
+impl Answers {
+    pub fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Answers {
+        // Without a time: the operator knows when certificates are due, and reports that in a condition.
+        let health = health::assess(&Reports::new(&nodes, &report));
+        Answers {
+            nodes: nodes
+                .into_iter()
+                .map(|node| (node.address.node_id, NodeView::new(node, &health)))
+                .collect(),
+            groups: report.groups.into_iter().map(|group| GroupView::new(group, &health)).collect(),
+            findings: health.findings,
+            silence: None,
+        }
+    }
 }
 
 /// For each node, the address that it advertises and the forwarded port of this machine.
@@ -119,23 +138,23 @@ impl Store {
         }
         let admin = self.ask();
         let (nodes, groups) = tokio::join!(admin.nodes(), admin.groups());
-        let nodes = match nodes {
+        let mut nodes = match nodes {
             Ok(nodes) => nodes,
             Err(e) => return Answers { silence: Some(self.why(e.message())), ..Answers::default() },
         };
-        let nodes = nodes.into_iter().map(|mut info| {
+        for info in &mut nodes {
             let forward = self.forwards.get(&info.address.node_id).and_then(Forward::failure);
             if let (Err(error), Some(why)) = (&mut info.identity, forward) {
                 *error = Error::did_not_happen(error.reason(), why);
             }
-            (info.address.node_id, NodeView::from(info))
-        });
-        let (groups, silence) = match groups {
-            Ok(report) => (report.groups, None),
-            Err(e) => (Vec::new(), Some(self.why(e.message()))),
-        };
-        let groups = groups.into_iter().map(GroupView::from).collect();
-        Answers { nodes: nodes.collect(), groups, silence }
+        }
+        match groups {
+            Ok(report) => Answers::of(nodes, report),
+            Err(e) => {
+                let unknown = GroupsReport { is_partial: true, ..GroupsReport::default() };
+                Answers { silence: Some(self.why(e.message())), ..Answers::of(nodes, unknown) }
+            }
+        }
     }
 
     /// Why no node answers. Errors of the forwarded ports are closer to the cause than `message`.

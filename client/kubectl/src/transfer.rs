@@ -3,7 +3,7 @@
 use crate::args::{Global, NodeName};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use crate::store::Store;
 use dtkv_client::text::nodes;
 use serde_json::json;
@@ -44,6 +44,9 @@ pub async fn run(
     } else {
         format!("n{id} leads group {group} now; the previous leader was n{from}")
     };
-    output::print(&Outcome::new(text, json!({ "group": group, "from": from, "leader": id })), global.output)?;
+    output::print(
+        &Confirmation::new(text, json!({ "group": group, "from": from, "leader": id })),
+        global.output,
+    )?;
     Ok(Exit::Done)
 }

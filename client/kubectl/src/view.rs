@@ -14,6 +14,7 @@ pub use pod::statuses as pod_containers;
 
 use crate::kubernetes::Objects;
 use crate::store::Answers;
+use dtkv_client::admin::health::Finding;
 use dtkv_crds::condition::Condition;
 use dtkv_crds::{Move, Operation};
 use jiff::Timestamp;
@@ -38,6 +39,8 @@ pub struct ClusterView {
     /// Groups with warnings.
     pub unhealthy: Vec<GroupRow>,
     pub moves: Vec<MoveView>,
+    /// What is wrong with the store. The warnings also cover Kubernetes.
+    pub findings: Vec<Finding>,
     /// Empty if nothing needs attention.
     pub warnings: Vec<String>,
 }
@@ -96,6 +99,7 @@ impl ClusterView {
             nodes,
             unhealthy: groups.into_iter().filter(|group| !group.warnings.is_empty()).collect(),
             moves: status.moves.into_iter().map(|one| MoveView::of(one, now)).collect(),
+            findings: answers.findings.clone(),
             warnings: Vec::new(),
         };
         view.warnings = warnings::of(objects, answers, &view);

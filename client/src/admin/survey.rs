@@ -71,12 +71,7 @@ impl Admin {
         }
         let here = hosts(&round);
         let unreachable = members(&round).difference(&here).count();
-        let mut by_id: BTreeMap<u32, Vec<GroupStatus>> = BTreeMap::new();
-        for status in round.answers.into_values().flat_map(|answer| answer.groups) {
-            by_id.entry(status.group_id).or_default().push(status);
-        }
-        let groups = by_id.into_iter().map(|(group_id, replicas)| merge_replicas(group_id, replicas, &here));
-        let groups: Vec<GroupInfo> = groups.collect();
+        let groups = merge_groups(round.answers.into_values().flat_map(|answer| answer.groups), &here);
         let is_partial = can_hide(&groups, unreachable);
         let unreachable = round.failures.into_iter().map(|(address, error)| (address.to_string(), error));
         Ok(GroupsReport { is_partial, unreachable: unreachable.collect(), groups })
@@ -133,6 +128,18 @@ fn members<T>(round: &Round<T>) -> BTreeSet<u64> {
     &ids(false) - &ids(true)
 }
 
+/// The groups of these replicas, by id. `hosts` are the nodes that have reported theirs.
+pub(super) fn merge_groups(
+    replicas: impl IntoIterator<Item = GroupStatus>,
+    hosts: &BTreeSet<u64>,
+) -> Vec<GroupInfo> {
+    let mut by_id: BTreeMap<u32, Vec<GroupStatus>> = BTreeMap::new();
+    for status in replicas {
+        by_id.entry(status.group_id).or_default().push(status);
+    }
+    by_id.into_iter().map(|(group_id, replicas)| merge_replicas(group_id, replicas, hosts)).collect()
+}
+
 fn merge_replicas(group_id: u32, mut replicas: Vec<GroupStatus>, hosts: &BTreeSet<u64>) -> GroupInfo {
     replicas.sort_by_key(|status| status.node_id);
     // A node can answer at two addresses.
@@ -155,7 +162,7 @@ fn merge_replicas(group_id: u32, mut replicas: Vec<GroupStatus>, hosts: &BTreeSe
 }
 
 /// Whether this number of unreachable nodes can have all replicas of a group.
-fn can_hide(groups: &[GroupInfo], unreachable: usize) -> bool {
+pub(super) fn can_hide(groups: &[GroupInfo], unreachable: usize) -> bool {
     let fewest = groups.iter().map(|group| group.voters.len()).min().unwrap_or(0);
     unreachable >= fewest.max(1)
 }

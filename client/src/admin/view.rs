@@ -1,15 +1,11 @@
 //! Nodes and groups in the form that the command lines print, with warnings.
 
+use super::health::{self, Health, Reports};
 use super::survey::newest_config;
-use super::{GroupInfo, NodeInfo, integrity};
-use crate::error::Error;
-use crate::text::{age, size};
-use crate::v1::{GroupStatus, IdentityResponse, Integrity, Role};
+use super::{GroupInfo, GroupsReport, NodeInfo};
+use crate::v1::{GroupStatus, Role};
 use serde::Serialize;
 use std::collections::BTreeSet;
-
-/// A replica that is more entries behind has a warning.
-const LAG_ENTRIES_MAX: u64 = 100_000;
 
 /// A node with its state and warnings, for output. Convert it from a [`NodeInfo`].
 #[derive(Clone, Debug, Serialize)]
@@ -49,10 +45,19 @@ pub struct NodeView {
     pub warnings: Vec<String>,
 }
 
+/// With the warnings that follow from the report of this node alone.
 impl From<NodeInfo> for NodeView {
     fn from(info: NodeInfo) -> NodeView {
+        let health = health::assess(&Reports::new(std::slice::from_ref(&info), &GroupsReport::default()));
+        NodeView::new(info, &health)
+    }
+}
+
+impl NodeView {
+    /// With the warnings that the assessment of its cluster has for it.
+    pub fn new(info: NodeInfo, health: &Health) -> NodeView {
         let failure = info.identity.as_ref().err().map(|e| e.message().to_string());
-        let warnings = if info.tombstone { Vec::new() } else { node_warnings(info.identity.as_ref()) };
+        let warnings = health.node_warnings.get(&info.address.node_id).cloned().unwrap_or_default();
         let identity = info.identity.unwrap_or_default();
         let state = match () {
             () if info.tombstone => "tombstone",
@@ -81,30 +86,6 @@ impl From<NodeInfo> for NodeView {
             warnings,
         }
     }
-}
-
-fn node_warnings(identity: Result<&IdentityResponse, &Error>) -> Vec<String> {
-    let identity = match identity {
-        Ok(identity) => identity,
-        Err(error) => return vec![format!("does not answer: {}", error.message())],
-    };
-    let low = identity.disk_low.then(|| {
-        format!(
-            "has a nearly full disk and refuses writes that grow: {} are free, node.disk_reserve_bytes is {}; free \
-             some space, or move groups to other nodes",
-            size(identity.disk_free_bytes),
-            size(identity.disk_reserve_bytes)
-        )
-    });
-    let full = identity.memory_low.then(|| {
-        format!(
-            "has nearly full memory and refuses writes that grow: the limit is {}; remove keys, move groups to other \
-             nodes, or raise the limit",
-            size(identity.memory_limit_bytes)
-        )
-    });
-    let set_aside = integrity::of_node(identity);
-    low.into_iter().chain(full).chain(identity.problems.iter().cloned()).chain(set_aside).collect()
 }
 
 /// A group with its state and warnings, for output. Convert it from a [`GroupInfo`].
@@ -171,18 +152,25 @@ pub struct ReplicaView {
     pub failure: String,
 }
 
+/// With the warnings that follow from the reports of its replicas alone.
 impl From<GroupInfo> for GroupView {
     fn from(info: GroupInfo) -> GroupView {
+        let health = health::assess(&Reports { groups: vec![info.clone()], ..Reports::default() });
+        GroupView::new(info, &health)
+    }
+}
+
+impl GroupView {
+    /// With the warnings that the assessment of its cluster has for it.
+    pub fn new(info: GroupInfo, health: &Health) -> GroupView {
         let newest = newest_config(&info.replicas);
         let outgoing_voters = newest.map(|status| status.outgoing_voters.clone()).unwrap_or_default();
         let commit_index = info.replicas.iter().map(|status| status.commit_index).max().unwrap_or(0);
         let leader = info.leader.and_then(|id| info.replicas.iter().find(|status| status.node_id == id));
         let shown = leader.or(newest).cloned().unwrap_or_default();
         let replicas = replicas(&info, &outgoing_voters, commit_index);
-        let gone_back: Vec<u64> =
-            info.replicas.iter().filter(|status| status.gone_back).map(|status| status.node_id).collect();
-        let of_states = integrity::of_group(&info, &outgoing_voters);
-        let mut view = GroupView {
+        let judged = health.groups.get(&info.group_id).cloned().unwrap_or_default();
+        GroupView {
             group_id: info.group_id,
             leader: info.leader,
             term: info.term,
@@ -195,15 +183,10 @@ impl From<GroupInfo> for GroupView {
             tree_bytes: shown.tree_bytes,
             log_bytes: shown.log_bytes,
             lag_entries: replicas.iter().map(|replica| replica.lag_entries).max().unwrap_or(0),
-            has_quorum: true,
+            has_quorum: judged.has_quorum,
             replicas,
-            warnings: Vec::new(),
-        };
-        let missing = missing_quorums(&view, &gone_back);
-        view.has_quorum = missing.is_empty();
-        view.warnings = warnings(&view, &info.replicas, missing);
-        view.warnings.extend(of_states);
-        view
+            warnings: judged.warnings,
+        }
     }
 }
 
@@ -256,77 +239,12 @@ fn replica(
     }
 }
 
-/// A warning for each set of voters without a majority.
-fn missing_quorums(group: &GroupView, gone_back: &[u64]) -> Vec<String> {
-    let is_alive = |id: &&u64| group.replicas.iter().any(|r| r.node_id == **id && is_alive(r));
-    let sets = [&group.voters, &group.outgoing_voters].into_iter().filter(|voters| !voters.is_empty());
-    let missing = sets.filter_map(|voters| {
-        let alive = voters.iter().filter(is_alive).count();
-        let whole = voters.iter().filter(is_alive).filter(|id| !gone_back.contains(id)).count();
-        let all = voters.len();
-        if alive * 2 <= all {
-            return Some(format!("no quorum: {alive} of {all} voters answer"));
-        }
-        (whole * 2 <= all).then(|| {
-            format!(
-                "no quorum: {whole} of {all} voters answer and have not gone back in time; bring back the others, or \
-                 see dtkv cluster accept-loss --help"
-            )
-        })
-    });
-    missing.collect()
-}
-
-fn warnings(group: &GroupView, statuses: &[GroupStatus], missing_quorums: Vec<String>) -> Vec<String> {
-    let is_damaged = |id| statuses.iter().any(|s| s.node_id == id && s.integrity() == Integrity::Damaged);
-    let mut warnings = missing_quorums;
-    if group.leader.is_none() {
-        warnings.push("no leader".into());
-    }
-    for replica in &group.replicas {
-        let id = replica.node_id;
-        match replica {
-            r if r.role == "unreachable" => warnings.push(format!("n{id} does not answer")),
-            r if r.role == "missing" => warnings.push(format!("n{id} is a member but has no replica")),
-            r if !r.failure.is_empty() => warnings.push(format!("n{id} stopped: {}", r.failure)),
-            r if r.member == "none" => warnings.push(format!("n{id} has a replica but is not a member")),
-            _ if statuses.iter().any(|s| s.node_id == id && s.gone_back) => {
-                warnings.push(format!("n{id} went back in time, and does not vote until it has caught up"));
-            }
-            // It is not ready and falls behind, but the cause has a warning of its own.
-            _ if is_damaged(id) => {}
-            r if !r.ready => warnings.push(format!("n{id} is not ready and {}", contact(r))),
-            r if r.lag_entries > LAG_ENTRIES_MAX => {
-                warnings.push(format!("n{id} is {} entries behind", r.lag_entries));
-            }
-            _ => {}
-        }
-    }
-    if !group.outgoing_voters.is_empty() {
-        warnings.push("membership change in progress".into());
-    }
-    warnings
-}
-
-/// The last contact, which shows whether a replica is not ready because it is disconnected or because it has to catch
-/// up.
-fn contact(replica: &ReplicaView) -> String {
-    let peer = if replica.role == "leader" { "a quorum" } else { "a leader" };
-    match replica.last_contact_ms {
-        Some(ms) => format!("had contact with {peer} {} ago", age(ms)),
-        None => format!("has never had contact with {peer}"),
-    }
-}
-
-fn is_alive(replica: &ReplicaView) -> bool {
-    replica.failure.is_empty() && !matches!(replica.role, "missing" | "unreachable" | "stopped")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::v1::NodeAddress;
+    use crate::error::Error;
     use crate::v1::failure::Reason;
+    use crate::v1::{IdentityResponse, Integrity, NodeAddress, PeerProgress};
 
     /// A healthy replica.
     fn status_of(node_id: u64, role: Role, voters: &[u64]) -> GroupStatus {
@@ -375,8 +293,7 @@ mod tests {
     #[test]
     fn quorum_is_lost_without_a_majority() {
         let group = group_of(healthy().split_off(2));
-        let wanted =
-            ["no quorum: 1 of 3 voters answer", "no leader", "n1 does not answer", "n2 does not answer"];
+        let wanted = ["no quorum: 1 of 3 voters answer", "n1 does not answer", "n2 does not answer"];
         assert_eq!(group.warnings, wanted);
     }
 
@@ -385,6 +302,7 @@ mod tests {
         let mut replicas = healthy();
         replicas[0].commit_index = 500_000;
         replicas[0].applied_index = 500_000;
+        replicas[0].peers = vec![PeerProgress { node_id: 3, match_index: 120, ..PeerProgress::default() }];
         replicas[1].failure = "bad record".into();
         replicas.push(status_of(4, Role::Learner, &[1, 2, 3]));
         let group = group_of(replicas);
@@ -408,13 +326,12 @@ mod tests {
     #[test]
     fn a_replica_that_is_not_ready_shows_its_last_contact() {
         let mut replicas = healthy();
-        for (replica, last_contact_ms) in replicas.iter_mut().zip([9_000, u64::MAX, 0]) {
+        for (replica, last_contact_ms) in replicas[1..].iter_mut().zip([u64::MAX, 9_000]) {
             (replica.ready, replica.last_contact_ms) = (false, last_contact_ms);
         }
         let wanted = [
-            "n1 is not ready and had contact with a quorum 9 s ago",
             "n2 is not ready and has never had contact with a leader",
-            "n3 is not ready and had contact with a leader 0 ms ago",
+            "n3 is not ready and had contact with a leader 9 s ago",
         ];
         assert_eq!(group_of(replicas).warnings, wanted);
     }
@@ -459,9 +376,9 @@ mod tests {
             group_of(replicas).warnings
         };
         let one = warnings([Integrity::Sound, Integrity::Damaged, Integrity::Unspecified]);
-        assert_eq!(one, ["n2 is damaged: why; it copies the state of a sound replica by itself"]);
+        assert_eq!(one, ["n2 is damaged: why"]);
         let all = warnings([Integrity::Damaged; 3]);
-        assert!(all[0] == "n1 is damaged: why" && all[3].starts_with("no sound replica answers"), "{all:?}");
+        assert!(all[1] == "n1 is damaged: why" && all[0].starts_with("no sound replica answers"), "{all:?}");
         let disputed = warnings([Integrity::Disputed; 3]);
         assert!(disputed.len() == 1 && disputed[0].ends_with("dtkv group repair"), "{disputed:?}");
     }

@@ -12,6 +12,7 @@ mod conditions;
 mod console;
 mod events;
 mod exchange;
+mod health;
 mod input;
 mod locks;
 mod openapi;
@@ -33,7 +34,7 @@ use axum::http::{HeaderValue, Method, Request, Response};
 use axum::response::IntoResponse;
 use body::Incoming;
 use exchange::Exchange;
-use reply::Reply;
+use reply::HttpResult;
 use tonic::body::Body;
 
 /// Default headers. They keep a browser from executing a value, caching it, or exposing it to other pages.
@@ -51,7 +52,10 @@ impl Service {
         let is_head = request.method() == Method::HEAD;
         let (head, body) = request.into_parts();
         let mut body = Incoming::new(&head.headers, body);
-        let reply = if is_late {
+        let is_health = head.uri.path() == health::PATH;
+        let reply = if is_health {
+            health::check(&self, &head.method, is_late)
+        } else if is_late {
             Err(self.too_many_connections().into())
         } else {
             self.dispatch(head, &mut body).await
@@ -62,10 +66,11 @@ impl Service {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
         self.0.metrics.http_responses.with_label_values(&[response.status().as_str()]).inc();
-        self.name_cluster(response.map(|body| if is_head { Body::empty() } else { Body::new(body) }))
+        let response = response.map(|body| if is_head { Body::empty() } else { Body::new(body) });
+        if is_health { response } else { self.name_cluster(response) }
     }
 
-    async fn dispatch(&self, head: Parts, body: &mut Incoming) -> Reply {
+    async fn dispatch(&self, head: Parts, body: &mut Incoming) -> HttpResult {
         let file = console::file(&head);
         browser::check(&head, file.is_some(), |host| self.has_name(host))?;
         if let Some(file) = file {

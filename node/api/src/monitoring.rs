@@ -3,6 +3,7 @@
 pub mod group_gauges;
 pub(crate) mod load;
 pub(crate) mod overview;
+mod own_state;
 pub mod page;
 pub mod port;
 mod readiness;

@@ -33,8 +33,6 @@ pub enum Mistake {
     LaterRequestsConfirmed,
     /// A link counts as working while its peer is heard, even if only on the peer's own connections.
     LinkJudgedByContact,
-    /// A node is ready although a group has no leader, as long as a majority of the nodes runs.
-    StuckGroupReady,
     /// A vote is answered before it is on disk.
     VoteNotPersisted,
     /// A node starts on a disk that has lost acknowledged writes.

@@ -8,6 +8,7 @@ mod dial;
 mod disks;
 mod forward;
 mod hello;
+mod links;
 mod liveness;
 mod metrics;
 mod options;

@@ -101,6 +101,11 @@ impl Running {
         get(self.config.listen.http, path).await
     }
 
+    /// Likewise, to the client port.
+    pub async fn get_as_client(&self, path: &str) -> (u16, String) {
+        get(self.config.listen.client, path).await
+    }
+
     /// The value of a metric, with its labels.
     pub async fn metric(&self, name: &str) -> f64 {
         let (_, text) = self.get("/metrics").await;
@@ -126,12 +131,19 @@ impl Running {
     }
 }
 
-async fn get(address: SocketAddr, path: &str) -> (u16, String) {
+/// The whole response to a request without a body.
+pub async fn exchange(address: SocketAddr, method: &str, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let request =
+        format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("an answer");
+    answer
+}
+
+async fn get(address: SocketAddr, path: &str) -> (u16, String) {
+    let answer = exchange(address, "GET", path, "").await;
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
     let status = head.split(' ').nth(1).expect("a status").parse().expect("a number");
     (status, body.to_owned())

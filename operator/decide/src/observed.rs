@@ -9,6 +9,7 @@ pub use loaded::{Clients, Loaded};
 use crate::memory::Memory;
 use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
+use dtkv_client::admin::health;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A store node's id; ids begin at 1 and are never reused.
@@ -19,10 +20,10 @@ pub type GroupId = u32;
 pub type Seconds = u64;
 
 /// A follower that lacks at most this many entries counts as caught up.
-pub const CAUGHT_UP_ENTRIES: u64 = 1_000;
+pub const CAUGHT_UP_ENTRIES: u64 = health::LAG_ENTRIES_MAX;
 /// A member is unhealthy after this time without contact between its node and the leader's. Nodes ping each other
-/// twice a second, which also counts for parked groups.
-pub const CONTACT_MS: u64 = 5_000;
+/// several times a second, which also counts for parked groups.
+pub const CONTACT_MS: u64 = health::WAIT_MS_MAX;
 
 /// After this many consecutive nodes that were created and removed without ever having served, no more are created.
 pub const FAILED_NODES_MAX: usize = 3;

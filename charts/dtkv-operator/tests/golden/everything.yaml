@@ -1589,7 +1589,7 @@ spec:
             summary: "{{ $value }} replicas of {{ $labels.pod }} do not serve"
             description: They may be waiting for a snapshot or for a leader.
         - alert: DtkvReplicaBehind
-          expr: dtkv_group_slowest_member_lag_entries > 100000
+          expr: dtkv_group_slowest_member_lag_entries > 1000
           for: 10m
           labels: {severity: warning}
           annotations:

@@ -25,7 +25,7 @@ use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GroupStatus, NodeAddress};
 use futures::future::join_all;
-use report::{Limits, Outcome};
+use report::{Confirmation, Limits};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -80,7 +80,7 @@ async fn create(
         create_on(&admin, id, members, leader).await?
     };
     let text = format!("group {id} is ready on {}", nodes(&placement.members));
-    context.print(&Outcome::new(text, json!({ "group_id": id, "members": placement.members })))?;
+    context.print(&Confirmation::new(text, json!({ "group_id": id, "members": placement.members })))?;
     Ok(Exit::Done)
 }
 
@@ -136,7 +136,7 @@ async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Resul
     let progress = if wait { " and has caught up" } else { "" };
     // Adding a voter changes nothing, so the node need not be a learner.
     let text = format!("n{node} receives the log of group {id}{progress} (config index {config_index})");
-    context.print(&Outcome::new(
+    context.print(&Confirmation::new(
         text,
         json!({ "group_id": id, "node_id": node, "config_index": config_index }),
     ))?;
@@ -170,7 +170,7 @@ async fn change(
     let messages: Vec<&str> = leftovers.iter().map(|error| error.message.as_str()).collect();
     let json = json!({ "group_id": id, "voters": voters, "learners": learners, "config_index": index,
         "removed": left, "leftovers": messages });
-    context.print(&Outcome::new(text, json))?;
+    context.print(&Confirmation::new(text, json))?;
     for message in messages {
         eprintln!("dtkv: note: {message}; repeat the command once it answers");
     }
@@ -235,7 +235,7 @@ async fn transfer(context: &Context, id: u32, to: Option<u64>) -> Result<Exit, C
     let answer = patient(context).transfer_leader(id, to).await?;
     let text = format!("n{} leads group {id} in term {}", answer.leader_id, answer.term);
     let json = json!({ "group_id": id, "leader": answer.leader_id, "term": answer.term });
-    context.print(&Outcome::new(text, json))?;
+    context.print(&Confirmation::new(text, json))?;
     Ok(Exit::Done)
 }
 
@@ -253,7 +253,7 @@ async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, Comm
         return Err(no_group(id, &GroupsReport::default()));
     }
     let text = format!("group {id} destroyed ({})", count(replicas, "replica"));
-    context.print(&Outcome::new(text, json!({ "group_id": id, "replicas": replicas })))?;
+    context.print(&Confirmation::new(text, json!({ "group_id": id, "replicas": replicas })))?;
     Ok(Exit::Done)
 }
 
@@ -271,7 +271,10 @@ pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Comma
             } else {
                 format!("n{id} will not lead for {} s; it still has to transfer {leads}", ttl.as_secs())
             };
-            Outcome::new(text, json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }))
+            Confirmation::new(
+                text,
+                json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }),
+            )
         }
         NodeCommand::Tombstone { id } => tombstone(&admin, id).await?,
     };
@@ -279,16 +282,16 @@ pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Comma
     Ok(Exit::Done)
 }
 
-async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Outcome, CommandError> {
+async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation, CommandError> {
     let replicas = admin.node(id).set_draining(draining).await?;
     let what = if draining { "accepts no new replicas" } else { "accepts new replicas again" };
     let text = format!("n{id} {what}; it has {}", count(replicas as usize, "replica"));
-    Ok(Outcome::new(text, json!({ "node_id": id, "draining": draining, "replicas": replicas })))
+    Ok(Confirmation::new(text, json!({ "node_id": id, "draining": draining, "replicas": replicas })))
 }
 
 /// Tombstones a node on all others. Fails if one does not answer, because that one would still accept
 /// messages of the lost node.
-async fn tombstone(admin: &Admin, id: u64) -> Result<Outcome, CommandError> {
+async fn tombstone(admin: &Admin, id: u64) -> Result<Confirmation, CommandError> {
     let is_other = |node: &NodeInfo| !node.tombstone && node.address.node_id != id;
     let others: Vec<NodeInfo> = admin.nodes().await?.into_iter().filter(is_other).collect();
     if others.is_empty() {
@@ -301,7 +304,7 @@ async fn tombstone(admin: &Admin, id: u64) -> Result<Outcome, CommandError> {
     let failures: Vec<CommandError> = tombstoned.await.into_iter().filter_map(Result::err).collect();
     match failures.into_iter().max_by_key(|error| error.exit) {
         Some(error) => Err(error.at(format!("some nodes still accept n{id}; repeat the command"))),
-        None => Ok(Outcome::new(
+        None => Ok(Confirmation::new(
             format!("n{id} removed for good; {} will refuse it", count(others.len(), "node")),
             json!({ "node_id": id, "told": others.len() }),
         )),

@@ -3,37 +3,51 @@
 mod members;
 mod node;
 mod report;
-mod warnings;
 
 use crate::context::Context;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::admin::health::{self, Finding, Reports};
 use dtkv_client::admin::{GroupInfo, GroupView, GroupsReport, NodeInfo};
 pub use members::MembersTable;
-use node::NodeReport;
+use node::NodeDetails;
 use report::{GroupsTable, NodesPage, StatusPage};
 use serde::Serialize;
+use std::time::SystemTime;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Overview {
     pub cluster_id: String,
-    pub nodes: Vec<NodeReport>,
+    pub nodes: Vec<NodeDetails>,
     pub groups: Vec<GroupView>,
+    /// One for each cause.
+    pub findings: Vec<Finding>,
+    /// The same in short: one for each node and group that a cause affects.
     pub warnings: Vec<String>,
-    /// The same warnings for people: fewer, if many groups have the same problem.
-    #[serde(skip)]
-    pub summary: Vec<String>,
 }
 
 impl Overview {
     fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Overview {
-        let nodes: Vec<NodeReport> = nodes.into_iter().map(NodeReport::from).collect();
+        let health = health::assess(&Reports::new(&nodes, &report).at(SystemTime::now()));
+        let nodes: Vec<_> = nodes.into_iter().map(|node| NodeDetails::new(node, &health)).collect();
+        let groups: Vec<_> = report.groups.into_iter().map(|group| GroupView::new(group, &health)).collect();
         let cluster_id = nodes.iter().map(|node| &node.cluster_id).find(|id| !id.is_empty()).cloned();
-        let of_cluster = warnings::of_cluster(&nodes, &report);
-        let groups: Vec<GroupView> = report.groups.into_iter().map(GroupView::from).collect();
-        let warnings = warnings::all(&of_cluster, &groups);
-        let summary = warnings::summed_up(&of_cluster, &groups);
-        Overview { cluster_id: cluster_id.unwrap_or_default(), nodes, groups, warnings, summary }
+        let of_nodes = nodes.iter().flat_map(|node| {
+            node.warnings
+                .iter()
+                .map(|warning| format!("n{} at {} {warning}", node.node_id, node.client_address))
+        });
+        let of_groups = groups
+            .iter()
+            .flat_map(|group| group.warnings.iter().map(|warning| format!("g{}: {warning}", group.group_id)));
+        let warnings = of_nodes.chain(health.cluster_warnings).chain(of_groups).collect();
+        Overview {
+            cluster_id: cluster_id.unwrap_or_default(),
+            nodes,
+            groups,
+            findings: health.findings,
+            warnings,
+        }
     }
 }
 
@@ -59,8 +73,8 @@ pub async fn groups(context: &Context) -> Result<Exit, CommandError> {
 }
 
 pub async fn nodes(context: &Context) -> Result<Exit, CommandError> {
-    let nodes: Vec<NodeReport> = context.admin().nodes().await?.into_iter().map(NodeReport::from).collect();
-    context.print(&NodesPage(&nodes))?;
+    let overview = Overview::of(context.admin().nodes().await?, GroupsReport::default());
+    context.print(&NodesPage(&overview.nodes))?;
     Ok(Exit::Done)
 }
 
@@ -99,7 +113,7 @@ pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, Command
         );
     }
     let overview = Overview::of(nodes, report);
-    let exit = if overview.warnings.is_empty() { Exit::Done } else { Exit::Refused };
+    let exit = if overview.findings.is_empty() { Exit::Done } else { Exit::Refused };
     context.print(&StatusPage { overview: &overview, all_groups })?;
     Ok(exit)
 }
@@ -198,7 +212,7 @@ pub mod tests {
         let warnings = overview.warnings;
         assert!(warnings[0].starts_with("n1 at 10.0.0.1:9332 has a nearly full disk"), "{warnings:?}");
         let wanted = [
-            "n2 at 10.0.0.2:9332 did not answer every request: no answer",
+            "n2 at 10.0.0.2:9332 does not answer: no answer",
             "groups may be missing, because some nodes did not answer",
         ];
         assert_eq!(warnings[1..], wanted);

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::io::{self, Write};
 
 /// The values of `-o`.
@@ -22,6 +23,31 @@ pub trait Report: Serialize {
     /// The values of keys that the text shows.
     fn values(&self) -> Vec<&[u8]> {
         Vec::new()
+    }
+}
+
+/// What a command has done: a sentence as text, and an object as JSON.
+pub struct Confirmation {
+    text: String,
+    json: Value,
+}
+
+impl Confirmation {
+    /// The text has no line end.
+    pub fn new(text: impl Into<String>, json: Value) -> Confirmation {
+        Confirmation { text: text.into(), json }
+    }
+}
+
+impl Serialize for Confirmation {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.json.serialize(to)
+    }
+}
+
+impl Report for Confirmation {
+    fn text(&self) -> String {
+        format!("{}\n", self.text)
     }
 }
 

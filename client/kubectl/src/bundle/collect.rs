@@ -5,7 +5,7 @@ use super::archive::Archive;
 use super::redact;
 use crate::args::Global;
 use crate::error::{CommandError, from_api};
-use crate::forward::http_get;
+use crate::kubernetes::forward::http_get;
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::output::Report;
 use crate::status::StatusPage;

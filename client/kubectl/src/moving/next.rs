@@ -2,14 +2,9 @@
 //! else, so that a repeated command continues an interrupted move.
 
 use crate::error::CommandError;
+use dtkv_client::admin::health::{LAG_ENTRIES_MAX, WAIT_MS_MAX};
 use dtkv_client::text::nodes;
 use dtkv_client::v1::{GroupStatus, Integrity};
-
-/// A learner that is at most this many entries behind counts as caught up.
-const CAUGHT_UP_ENTRIES: u64 = 1_000;
-/// A voter that the leader has not heard from for this long is not healthy. Nodes ping each other twice a
-/// second.
-const CONTACT_MS: u64 = 5_000;
 
 /// The move of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +68,7 @@ pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, CommandError> {
     }
     let matched = leader.peers.iter().find(|peer| peer.node_id == to).map_or(0, |peer| peer.match_index);
     let behind = leader.commit_index.saturating_sub(matched);
-    if behind > CAUGHT_UP_ENTRIES || !is_heard(leader, to) {
+    if behind > LAG_ENTRIES_MAX || !is_heard(leader, to) {
         return Ok(Next::CatchUp { behind });
     }
     if leader.node_id == from {
@@ -103,7 +98,7 @@ fn successor(leader: &GroupStatus, from: u64) -> Option<u64> {
 
 fn is_heard(leader: &GroupStatus, node: u64) -> bool {
     let contact = leader.peers.iter().find(|peer| peer.node_id == node).map(|peer| peer.last_contact_ms);
-    node == leader.node_id || contact.is_some_and(|ms| ms <= CONTACT_MS)
+    node == leader.node_id || contact.is_some_and(|ms| ms <= WAIT_MS_MAX)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 use super::*;
 use crate::kubernetes::fake;
-use dtkv_client::admin::{GroupInfo, GroupView, NodeInfo, NodeView};
+use dtkv_client::admin::{GroupInfo, GroupsReport, NodeInfo, NodeView};
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{GroupStatus, IdentityResponse, NodeAddress, Role};
+use dtkv_client::v1::{GroupStatus, IdentityResponse, NodeAddress, NodeHealth, PeerLink, Role};
 use serde_json::{Value, json};
 
 /// 2026-11-24 03:00:00 UTC.
@@ -28,9 +28,11 @@ pub fn objects(cluster: &Value, node_3: &Value, pod_3: Option<&Value>) -> Object
 
 /// The answers of a store with two groups on three nodes, of which only `up` answer.
 pub fn answers(up: &[u64]) -> Answers {
-    let nodes = (1..=3).map(|id| (id, NodeView::from(node(id, up.contains(&id)))));
-    let groups = (1..=2).map(|id| GroupView::from(group(id, up)));
-    Answers { nodes: nodes.collect(), groups: groups.collect(), silence: None }
+    Answers::of((1..=3).map(|id| node(id, up.contains(&id))).collect(), groups(up))
+}
+
+fn groups(up: &[u64]) -> GroupsReport {
+    GroupsReport { groups: (1..=2).map(|id| group(id, up)).collect(), ..GroupsReport::default() }
 }
 
 fn node(node_id: u64, answers: bool) -> NodeInfo {
@@ -41,6 +43,7 @@ fn node(node_id: u64, answers: bool) -> NodeInfo {
         version: "0.4.1".into(),
         disk_free_bytes: 8 << 30,
         operator_epoch: 3,
+        uptime_ms: 60_000,
         ..IdentityResponse::default()
     };
     let refused = || dtkv_client::Error::did_not_happen(Reason::Unspecified, "connection refused");
@@ -111,6 +114,19 @@ fn nodes_that_refuse_writes_and_missing_groups_are_warnings() {
     assert_eq!(warnings[0], "the nodes that answer have only 1 of 2 groups");
     assert!(warnings[1].starts_with("orders-2: has a nearly full disk and refuses writes"), "{warnings:?}");
     assert_eq!(warnings[2], "orders-2: is stopping: wait");
+}
+
+#[test]
+fn a_group_that_cannot_commit_comes_first_with_its_cause() {
+    let mut nodes: Vec<NodeInfo> = (1..=3).map(|id| node(id, true)).collect();
+    let links =
+        [2, 3].map(|node_id| PeerLink { node_id, unanswered_ms: 9_000, ..PeerLink::default() }).into();
+    nodes[0].identity.as_mut().expect("it answers").health =
+        Some(NodeHealth { links, ..NodeHealth::default() });
+    let view =
+        view(&objects(&json!({}), &json!({}), Some(&json!({}))), &Answers::of(nodes, groups(&[1, 2, 3])));
+    assert_eq!(view.warnings[0], "g1 cannot commit, because n1 cannot open connections to n2 and n3");
+    assert_eq!(json!(view)["findings"][1]["kind"], "cannot_connect");
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
             "the store does not answer, so the numbers are from the operator's last status: {silence}"
         ));
     }
-    warnings.extend(quorums(view));
+    warnings.extend(stopped_groups(view));
     warnings.extend(missing_groups(view));
     warnings.extend(identities(answers, view));
     warnings.extend(operator(objects));
@@ -35,13 +35,14 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
     warnings
 }
 
-fn quorums(view: &ClusterView) -> Option<String> {
-    (view.groups.without_quorum > 0).then(|| {
-        format!(
-            "{} cannot serve: a majority of the voters is missing",
-            count(view.groups.without_quorum, "group")
-        )
-    })
+/// Groups that cannot commit, and why.
+fn stopped_groups(view: &ClusterView) -> Vec<String> {
+    if !view.groups.asked && view.groups.without_quorum > 0 {
+        let groups = count(view.groups.without_quorum, "group");
+        return vec![format!("{groups} cannot serve: a majority of the voters is missing")];
+    }
+    let stopping = view.findings.iter().filter(|finding| finding.kind.stops_groups());
+    stopping.map(|finding| finding.text.trim_end_matches('.').to_owned()).collect()
 }
 
 /// Groups may be missing because the nodes that have them do not answer.

@@ -4,7 +4,7 @@ use super::{Inventory, State, VolumeRow};
 use crate::args::{DeleteArgs, Global};
 use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::Kubernetes;
-use crate::output::{self, Outcome};
+use crate::output::{self, Confirmation};
 use dtkv_client::text::count;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -31,7 +31,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> 
         deleted.push(row.name.clone());
     }
     let text = format!("deleted {}:\n{}", count(deleted.len(), "volume claim"), listed(&chosen));
-    output::print(&Outcome::new(text, json!({ "deleted": deleted })), global.output)?;
+    output::print(&Confirmation::new(text, json!({ "deleted": deleted })), global.output)?;
     Ok(Exit::Done)
 }
 

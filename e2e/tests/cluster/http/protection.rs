@@ -35,6 +35,7 @@ async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Resu
     anyone
         .steps(&[
             ("", "/console/", 200, ""),
+            ("", "/v1/health", 200, r#"{"serving":true}"#),
             ("--data-binary @<(head -c 900k /dev/zero)", "keys/app", 401, "needs credentials"),
             ("-H 'Authorization: Bearer wrong'", "keys/app", 401, "UNAUTHENTICATED"),
         ])

@@ -22,15 +22,14 @@ use tonic::{Request, Response};
 #[tonic::async_trait]
 impl Admin for Service {
     async fn identity(&self, request: Request<v1::IdentityRequest>) -> CallResult<v1::IdentityResponse> {
-        let (memory_bytes, problems) = (self.0.memory.bytes(), self.problems());
-        let identity = self.0.store.identity();
+        let identity = self.own_state();
         let address = identity.address.map(|address| self.as_reached(address));
         let (entrance, may_operate) = (&self.0.access.entrance, Pass::of(&request).may_operate());
         let [plaintext, encrypted] =
             [false, true].map(|is_tls| Some(entrance.census.clients(is_tls, may_operate)));
-        let tls = Some(v1::TlsState { plaintext, encrypted, ..entrance.tls.state() });
+        let tls = identity.tls.map(|tls| v1::TlsState { plaintext, encrypted, ..tls });
         let access = Some(self.0.access.state());
-        Ok(Response::new(v1::IdentityResponse { memory_bytes, problems, address, tls, access, ..identity }))
+        Ok(Response::new(v1::IdentityResponse { address, tls, access, ..identity }))
     }
 
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> CallResult<v1::WhoAmIResponse> {

@@ -3,8 +3,8 @@
 use super::exchange::Exchange;
 use super::input::{self, bounded};
 use super::parameters::PARENTS;
-use super::problem::{Problem, accepted};
-use super::reply::{self, Headers, Reply};
+use super::problem::{ProblemDetails, accepted};
+use super::reply::{self, Headers, HttpResult};
 use super::tree_node::ItemResult;
 use crate::calls;
 use bytes::Bytes;
@@ -46,12 +46,12 @@ pub struct BatchResult {
     results: Vec<ItemResult>,
 }
 
-fn keys(exchange: &Exchange) -> Result<Vec<Bytes>, Problem> {
+fn keys(exchange: &Exchange) -> Result<Vec<Bytes>, ProblemDetails> {
     let Batch::<Key> { items } = input::json(&exchange.body)?;
     input::each("items", items, |item| input::bytes("key", item.key, item.key_base64))
 }
 
-pub async fn get(exchange: Exchange) -> Reply {
+pub async fn get(exchange: Exchange) -> HttpResult {
     let request = v1::BatchGetRequest {
         group_id: exchange.group_id,
         keys: keys(&exchange)?,
@@ -63,7 +63,7 @@ pub async fn get(exchange: Exchange) -> Reply {
     Ok(reply::json(&BatchResult { index, results }).with("dtkv-index", index).with_any("dtkv-lag-ms", lag_ms))
 }
 
-pub async fn put(exchange: Exchange) -> Reply {
+pub async fn put(exchange: Exchange) -> HttpResult {
     let Batch::<KeyValue> { items } = input::json(&exchange.body)?;
     let items = input::each("items", items, |item| {
         let key = input::bytes("key", item.key, item.key_base64)?;
@@ -75,14 +75,14 @@ pub async fn put(exchange: Exchange) -> Reply {
     written(&exchange.write::<calls::BatchPut>(&request).await?)
 }
 
-pub async fn remove(exchange: Exchange) -> Reply {
+pub async fn remove(exchange: Exchange) -> HttpResult {
     let (group_id, session, guard) = (exchange.group_id, exchange.owner()?.session(), exchange.guard()?);
     let request = v1::BatchRemoveRequest { group_id, keys: keys(&exchange)?, session, guard };
     written(&exchange.write::<calls::BatchRemove>(&request).await?)
 }
 
 /// The first item that was refused sets the status, so that `curl --fail` notices it.
-fn written(done: &v1::BatchWriteResponse) -> Reply {
+fn written(done: &v1::BatchWriteResponse) -> HttpResult {
     accepted(done.code(), "")?;
     let codes: Vec<Code> = done.codes().collect();
     let result = |code| accepted(code, "").map(|()| ItemResult::new(code, None));

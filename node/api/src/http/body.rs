@@ -1,6 +1,6 @@
 //! The body of a request, bounded in size and time.
 
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use super::routes::Takes;
 use crate::admission::Hold;
 use crate::service::Service;
@@ -43,18 +43,18 @@ impl Incoming {
         service: &Service,
         takes: Takes,
         headers: &HeaderMap,
-    ) -> Result<(Bytes, Vec<Hold>), Problem> {
+    ) -> Result<(Bytes, Vec<Hold>), ProblemDetails> {
         if headers.contains_key("content-range")
             || headers.get("content-encoding").is_some_and(|name| name != "identity")
         {
             let detail = "send the body whole and as it is, without Content-Range and Content-Encoding";
-            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "INVALID_ARGUMENT", detail));
+            return Err(ProblemDetails::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "INVALID_ARGUMENT", detail));
         }
         check_size(service, takes, self.announced)?;
         self.is_arriving = true;
         let collect = async {
             let (mut bytes, mut holds) = (Vec::new(), Vec::new());
-            let broken = |_| Problem::invalid("the body is incomplete; send it again");
+            let broken = |_| ProblemDetails::invalid("the body is incomplete; send it again");
             while let Some(chunk) = self.chunks.try_next().await.map_err(broken)? {
                 check_size(service, takes, bytes.len() + chunk.len())?;
                 let before = bytes.capacity();
@@ -68,23 +68,23 @@ impl Incoming {
         };
         tokio::time::timeout(TIME_MAX, collect).await.unwrap_or_else(|_| {
             let detail = format!("the body did not arrive within {} s; send it again", TIME_MAX.as_secs());
-            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail))
+            Err(ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail))
         })
     }
 }
 
-fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), Problem> {
+fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), ProblemDetails> {
     let limit = service.0.options.request_bytes_max;
     match takes {
         Takes::Nothing if bytes > 0 => {
-            Err(Problem::invalid("this call takes no body; put its parameters into the query"))
+            Err(ProblemDetails::invalid("this call takes no body; put its parameters into the query"))
         }
         Takes::Value if bytes > VALUE_BYTES_MAX => Err(Code::ValueTooLong.into()),
         _ if bytes > limit => {
             let detail = format!(
                 "the body is larger than the limit of {limit} bytes (limits.request_bytes_max); send less at a time"
             );
-            Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", detail))
+            Err(ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", detail))
         }
         _ => Ok(()),
     }

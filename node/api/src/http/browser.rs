@@ -3,14 +3,14 @@
 //! A browser sends the `Origin` of the page with every write, and it must be this port. That is not enough: a page can make
 //! its own name resolve to a node (DNS rebinding). So a browser must also use a name that is known to be this node's.
 
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use crate::service::Service;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use std::net::IpAddr;
 
 /// Other sites may link to a request that `is_public`.
-pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Result<(), Problem> {
+pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemDetails> {
     let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let (origin, site) = (header("origin"), header("sec-fetch-site"));
     if origin.is_none()
@@ -19,7 +19,7 @@ pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Re
     {
         return Ok(());
     }
-    let refuse = |detail: String| Err(Problem::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
+    let refuse = |detail: String| Err(ProblemDetails::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
     let authority =
         header("host").or(head.uri.authority().map(|authority| authority.as_str())).unwrap_or_default();
     let name = host(authority);

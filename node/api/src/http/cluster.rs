@@ -2,7 +2,7 @@
 
 use super::exchange::Exchange;
 use super::parameters::NODE;
-use super::reply::{self, Reply};
+use super::reply::{self, HttpResult};
 use crate::access::Right;
 use dtkv_contract::v1;
 use dtkv_node_base::failure::Failure;
@@ -39,23 +39,23 @@ pub struct Limits {
     ttl_ms_max: u64,
 }
 
-pub async fn status(exchange: Exchange) -> Reply {
+pub async fn status(exchange: Exchange) -> HttpResult {
     Ok(reply::typed(reply::JSON, exchange.service.overview().await))
 }
 
-pub async fn history(exchange: Exchange) -> Reply {
+pub async fn history(exchange: Exchange) -> HttpResult {
     let _hold = exchange.service.hold_page()?;
     let load = exchange.service.load(exchange.query.number(NODE).map(NodeId)).await;
     Ok(reply::json(&load.map_err(|failure| Failure { outcome_unknown: false, ..failure })?))
 }
 
-pub async fn who_am_i(exchange: Exchange) -> Reply {
+pub async fn who_am_i(exchange: Exchange) -> HttpResult {
     let v1::WhoAmIResponse { identity, mode, may_operate, not_after, .. } = exchange.pass.describe();
     let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
     Ok(reply::json(&Identity { identity, mode, may_operate, expires_ms, rights: exchange.pass.rights() }))
 }
 
-pub async fn limits(exchange: Exchange) -> Reply {
+pub async fn limits(exchange: Exchange) -> HttpResult {
     let all = exchange.service.limits_response();
     Ok(reply::json(&Limits {
         key_bytes_max: all.key_bytes_max,

@@ -2,7 +2,7 @@
 
 use super::exchange::Exchange;
 use super::parameters::{IF_MATCH, IF_NONE_MATCH};
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use dtkv_contract::v1::compare::{Relation, Target};
 use dtkv_contract::v1::{self, Code};
 
@@ -48,24 +48,26 @@ impl Conditions {
     }
 
     /// For a read: whether the caller already has the node.
-    pub fn is_unchanged(&self, node: &v1::Node) -> Result<bool, Problem> {
+    pub fn is_unchanged(&self, node: &v1::Node) -> Result<bool, ProblemDetails> {
         if self.one_of.as_ref().is_some_and(|tags| !tags.contain(node.update_index)) {
-            return Err(Problem::from(Code::CasMismatch).at(&node.key));
+            return Err(ProblemDetails::from(Code::CasMismatch).at(&node.key));
         }
         Ok(self.none_of.as_ref().is_some_and(|tags| tags.contain(node.update_index)))
     }
 
     /// For a write: how the update index, which is 0 without a node, must compare.
-    pub fn comparisons(&self) -> Result<Vec<(Relation, u64)>, Problem> {
+    pub fn comparisons(&self) -> Result<Vec<(Relation, u64)>, ProblemDetails> {
         let mut all = match &self.one_of {
             None => Vec::new(),
             Some(Tags::Any) => vec![(Relation::NotEqual, 0)],
             Some(Tags::Indexes(indexes)) => match indexes[..] {
                 [] | [0] => {
-                    return Err(Problem::from(Code::CasMismatch).at("If-Match names no ETag of a node"));
+                    return Err(
+                        ProblemDetails::from(Code::CasMismatch).at("If-Match names no ETag of a node")
+                    );
                 }
                 [index] => vec![(Relation::Equal, index)],
-                _ => return Err(Problem::invalid("a write takes only one ETag in If-Match")),
+                _ => return Err(ProblemDetails::invalid("a write takes only one ETag in If-Match")),
             },
         };
         match &self.none_of {

@@ -4,8 +4,8 @@ use super::exchange::Exchange;
 use super::parameters::{
     AFTER, CONSISTENCY, COUNT, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP, TEMPORARY, WATCH,
 };
-use super::problem::Problem;
-use super::reply::{self, Headers, Reply};
+use super::problem::ProblemDetails;
+use super::reply::{self, Headers, HttpResult};
 use super::tree_node::Content;
 use crate::watch::plain::{Responses, StateWatch};
 use axum::body::Body;
@@ -38,7 +38,7 @@ pub struct Event {
     time_ms: Option<u64>,
 }
 
-pub async fn watch(exchange: &Exchange) -> Reply {
+pub async fn watch(exchange: &Exchange) -> HttpResult {
     let Exchange { group_id, ref key, ref query, .. } = *exchange;
     query.refuse(&[CONSISTENCY, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT], "with watch")?;
     let last =
@@ -65,8 +65,8 @@ pub async fn watch(exchange: &Exchange) -> Reply {
 /// A problem in the first response becomes the HTTP status; a later problem becomes the last event.
 async fn send<R: 'static>(
     responses: Responses<R>,
-    mut show: impl FnMut(R) -> Result<String, Problem> + Send + 'static,
-) -> Reply {
+    mut show: impl FnMut(R) -> Result<String, ProblemDetails> + Send + 'static,
+) -> HttpResult {
     let mut blocks = responses.map(move |response| show(response?));
     let first = blocks.next().await.transpose()?;
     let rest = blocks.map(|block| {
@@ -77,7 +77,7 @@ async fn send<R: 'static>(
     Ok(Response::new(body).with("content-type", reply::EVENTS).with("x-accel-buffering", "no"))
 }
 
-fn changes(cursor: &mut WatchCursor, response: v1::WatchEventsResponse) -> Result<String, Problem> {
+fn changes(cursor: &mut WatchCursor, response: v1::WatchEventsResponse) -> Result<String, ProblemDetails> {
     check_end(response.end)?;
     let (next, mut text) = (response.cursor.unwrap_or_default(), String::new());
     for change in &response.events {
@@ -103,7 +103,7 @@ fn changes(cursor: &mut WatchCursor, response: v1::WatchEventsResponse) -> Resul
     Ok(if text.is_empty() { block(next, None) } else { text })
 }
 
-fn states(response: v1::WatchStateResponse) -> Result<String, Problem> {
+fn states(response: v1::WatchStateResponse) -> Result<String, ProblemDetails> {
     check_end(response.end)?;
     let Some(state) = response.states.last() else { return Ok(":\n\n".to_owned()) };
     let event = Event {
@@ -122,9 +122,9 @@ fn kind(is_dir: bool) -> &'static str {
     if is_dir { "dir" } else { "value" }
 }
 
-fn check_end(end: Option<v1::WatchEnd>) -> Result<(), Problem> {
+fn check_end(end: Option<v1::WatchEnd>) -> Result<(), ProblemDetails> {
     let Some(end) = end else { return Ok(()) };
-    Err(Problem::from(end.code()).at(match end.code() {
+    Err(ProblemDetails::from(end.code()).at(match end.code() {
         Code::Compacted => format!("the history begins at index {}", end.oldest_index),
         _ => format!("the group is at index {}", end.latest_index),
     }))
@@ -135,7 +135,7 @@ fn block(WatchCursor { index, skip, generation }: WatchCursor, event: Option<&Ev
     format!("id: {index}-{skip}-{generation:x}\n{data}\n")
 }
 
-fn read_id(id: &str) -> Result<WatchCursor, Problem> {
+fn read_id(id: &str) -> Result<WatchCursor, ProblemDetails> {
     let cursor = id.split_once('-').and_then(|(index, rest)| {
         let (skip, generation) = rest.split_once('-')?;
         Some(WatchCursor {
@@ -145,6 +145,6 @@ fn read_id(id: &str) -> Result<WatchCursor, Problem> {
         })
     });
     cursor.ok_or_else(|| {
-        Problem::invalid("Last-Event-ID must be the id of an event; to begin at an index, use ?from=")
+        ProblemDetails::invalid("Last-Event-ID must be the id of an event; to begin at an index, use ?from=")
     })
 }

@@ -2,7 +2,7 @@
 
 use super::body::Incoming;
 use super::parameters::{IF_MATCH, IF_NONE_MATCH, Parameter, TIMEOUT};
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use super::query::{self, Query};
 use super::routes::Route;
 use crate::access::{Need, Pass};
@@ -43,11 +43,11 @@ impl Exchange {
         route: &Route,
         mut head: Parts,
         body: &mut Incoming,
-    ) -> Result<Exchange, Problem> {
+    ) -> Result<Exchange, ProblemDetails> {
         let pass = let_in(&service, route, &mut head)?;
         let (group, key) = route.matches(head.uri.path()).unwrap_or_default();
         let group_id =
-            group.parse().map_err(|_| Problem::invalid("a group is a number, like 1").at(group))?;
+            group.parse().map_err(|_| ProblemDetails::invalid("a group is a number, like 1").at(group))?;
         let (key, query) =
             (query::decode(key), Query::parse(head.uri.query().unwrap_or_default(), route.parameters())?);
         for Parameter { name, .. } in [IF_MATCH, IF_NONE_MATCH] {
@@ -55,7 +55,7 @@ impl Exchange {
                 && !head.method.is_safe()
                 && route.parameters().all(|known| known.name != name)
             {
-                return Err(Problem::invalid(format!(
+                return Err(ProblemDetails::invalid(format!(
                     "this call cannot check {name}; use the conditions of a transaction"
                 )));
             }
@@ -110,7 +110,7 @@ impl Exchange {
     }
 }
 
-fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Problem> {
+fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, ProblemDetails> {
     let origin = head.extensions.remove::<Arc<Origin>>();
     let origin = origin.ok_or_else(|| Failure::internal("the request has not come through a client port"))?;
     let pass = service.0.access.pass(route.name, origin, head.headers.remove(AUTHORIZATION))?;
@@ -118,7 +118,7 @@ fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Pr
         ANYONE => {
             let detail =
                 "this cluster needs credentials; send `Authorization: Bearer TOKEN`, or a client certificate";
-            Problem::new(StatusCode::UNAUTHORIZED, failure.reason.as_str_name(), detail)
+            ProblemDetails::new(StatusCode::UNAUTHORIZED, failure.reason.as_str_name(), detail)
         }
         _ => failure.into(),
     })?;

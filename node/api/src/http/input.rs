@@ -1,6 +1,6 @@
 //! The JSON in a request.
 
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -9,9 +9,9 @@ use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 /// Reads JSON in the encodings that editors write. Ignores the content type, because `curl -d` always declares a form.
-pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ProblemDetails> {
     let unreadable = |cause: String| {
-        Problem::invalid(format!("the body is not the JSON that this call takes: {cause:.400}"))
+        ProblemDetails::invalid(format!("the body is not the JSON that this call takes: {cause:.400}"))
     };
     let parsed = match std::str::from_utf8(body) {
         Ok(text) if !text.contains('\0') => serde_json::from_str(text.trim_start_matches('\u{feff}')),
@@ -27,27 +27,27 @@ pub fn optional_bytes(
     name: &str,
     text: Option<String>,
     base64: Option<String>,
-) -> Result<Option<Bytes>, Problem> {
+) -> Result<Option<Bytes>, ProblemDetails> {
     match (text, base64) {
         (text, None) => Ok(text.map(Bytes::from)),
         (None, Some(base64)) => match BASE64_STANDARD.decode(base64) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(cause) => Err(Problem::invalid(format!("{name}_base64 is not base64: {cause}"))),
+            Err(cause) => Err(ProblemDetails::invalid(format!("{name}_base64 is not base64: {cause}"))),
         },
-        (Some(_), Some(_)) => Err(Problem::invalid(format!("give {name} or {name}_base64, not both"))),
+        (Some(_), Some(_)) => Err(ProblemDetails::invalid(format!("give {name} or {name}_base64, not both"))),
     }
 }
 
-pub fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
-    optional_bytes(name, text, base64)?.ok_or_else(|| Problem::invalid(format!("{name} is missing")))
+pub fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, ProblemDetails> {
+    optional_bytes(name, text, base64)?.ok_or_else(|| ProblemDetails::invalid(format!("{name} is missing")))
 }
 
 /// Converts the items of a list. A problem names its item.
 pub fn each<T, U>(
     name: &str,
     items: Vec<T>,
-    convert: impl Fn(T) -> Result<U, Problem>,
-) -> Result<Vec<U>, Problem> {
+    convert: impl Fn(T) -> Result<U, ProblemDetails>,
+) -> Result<Vec<U>, ProblemDetails> {
     let convert = |(at, item)| convert(item).map_err(|problem| problem.at(format!("{name}[{at}]")));
     items.into_iter().enumerate().map(convert).collect()
 }

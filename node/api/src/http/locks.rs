@@ -2,9 +2,9 @@
 
 use super::exchange::Exchange;
 use super::parameters::{HOLD, WAIT};
-use super::problem::{Problem, accepted};
+use super::problem::{ProblemDetails, accepted};
 use super::query::encode;
-use super::reply::{self, Headers, Reply};
+use super::reply::{self, Headers, HttpResult};
 use super::tree_node::Node;
 use super::write_key::written;
 use super::write_options::Owner;
@@ -51,11 +51,11 @@ pub struct Queue {
     waiting: Vec<Node>,
 }
 
-pub async fn acquire(exchange: Exchange) -> Reply {
+pub async fn acquire(exchange: Exchange) -> HttpResult {
     let (owner, wait) =
         (exchange.contender()?, Duration::from_millis(exchange.query.number(WAIT).unwrap_or(0)));
     if wait > TIMEOUT_MAX {
-        return Err(Problem::invalid("wait is at most 1h; repeat the request to wait longer"));
+        return Err(ProblemDetails::invalid("wait is at most 1h; repeat the request to wait longer"));
     }
     let (group_id, key, until) = (exchange.group_id, exchange.key.clone(), clock::now() + wait);
     let take = v1::TryLockRequest {
@@ -116,7 +116,7 @@ async fn grant(exchange: &Exchange, owner: Owner) -> Result<(), Failure> {
     Ok(())
 }
 
-pub async fn renew(exchange: Exchange) -> Reply {
+pub async fn renew(exchange: Exchange) -> HttpResult {
     let (group_id, key, owner, guard) =
         (exchange.group_id, exchange.key.clone(), exchange.owner()?, exchange.guard()?);
     let request = v1::UpdateLeaseRequest {
@@ -129,7 +129,7 @@ pub async fn renew(exchange: Exchange) -> Reply {
     granted(&exchange, owner, exchange.write::<calls::UpdateLease>(&request).await?)
 }
 
-pub async fn release(exchange: Exchange) -> Reply {
+pub async fn release(exchange: Exchange) -> HttpResult {
     let (group_id, key, session) = (exchange.group_id, exchange.key.clone(), exchange.owner()?.session());
     let done = exchange
         .write::<calls::Unlock>(&v1::UnlockRequest { group_id, key, session, guard: exchange.guard()? })
@@ -137,7 +137,7 @@ pub async fn release(exchange: Exchange) -> Reply {
     accepted(done.code(), &exchange.key).map(|()| written(done, None))
 }
 
-pub async fn show(exchange: Exchange) -> Reply {
+pub async fn show(exchange: Exchange) -> HttpResult {
     let (group_id, key, consistency) =
         (exchange.group_id, exchange.key.clone(), exchange.query.consistency());
     let request =
@@ -147,7 +147,7 @@ pub async fn show(exchange: Exchange) -> Reply {
         None if page.code() == Code::NotFound => {}
         Some(node) if !(node.lock && node.dir) => accepted(Code::NotLockNode, &exchange.key)?,
         Some(_) if !page.next.is_empty() => {
-            return Err(Problem::invalid(
+            return Err(ProblemDetails::invalid(
                 "the queue is larger than 1 MiB; list the lock in pages, under keys/",
             ));
         }
@@ -164,7 +164,7 @@ fn hold_ms(exchange: &Exchange) -> u64 {
     exchange.query.number(HOLD).unwrap_or(HOLD_MS)
 }
 
-fn granted(exchange: &Exchange, owner: Owner, answer: v1::LockResponse) -> Reply {
+fn granted(exchange: &Exchange, owner: Owner, answer: v1::LockResponse) -> HttpResult {
     accepted(answer.code(), &exchange.key)?;
     let v1::LockResponse { index, fencing_token, .. } = answer;
     let guard = format!("{}:{fencing_token}", encode(&exchange.key));

@@ -1,12 +1,13 @@
 //! The OpenAPI document, made from the routes and the types that answer them.
 
 use super::events::Event;
+use super::health;
 use super::parameters::{Kind, Parameter, WATCH};
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use super::reply::{BYTES, EVENTS, JSON, PROBLEM, TEXT};
 use super::routes::{ROUTES, Route, Takes};
-use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
+use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
@@ -31,6 +32,12 @@ fn document() -> Value {
     for route in ROUTES {
         paths[route.path][route.method.to_lowercase()] = operation(route, &mut schemas);
     }
+    paths[health::PATH]["get"] = json!({
+        "operationId": "Health",
+        "summary": health::ABOUT,
+        "security": [{}],
+        "responses": plain_responses(schemas.subschema_for::<health::Serving>(), &mut schemas),
+    });
     let header = |(name, about): (&str, &str)| {
         (name.to_owned(), json!({"description": about, "schema": {"type": "string"}}))
     };
@@ -67,11 +74,15 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     operation
 }
 
+fn plain_responses(done: Schema, schemas: &mut SchemaGenerator) -> Value {
+    json!({
+        "200": {"description": "Done.", "content": {JSON: {"schema": done}}},
+        "default": {"description": "Failed.", "content": {PROBLEM: {"schema": schemas.subschema_for::<ProblemDetails>()}}},
+    })
+}
+
 fn responses(route: &Route, schemas: &mut SchemaGenerator) -> Value {
-    let mut all = json!({
-        "200": {"description": "Done.", "content": {JSON: {"schema": (route.returns)(schemas)}}},
-        "default": {"description": "Failed.", "content": {PROBLEM: {"schema": schemas.subschema_for::<Problem>()}}},
-    });
+    let mut all = plain_responses((route.returns)(schemas), schemas);
     if route.path.contains("{group}") {
         for (name, _) in HEADERS {
             all["200"]["headers"][name] = json!({"$ref": format!("#/components/headers/{name}")});

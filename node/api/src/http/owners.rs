@@ -2,10 +2,10 @@
 
 use super::exchange::Exchange;
 use super::parameters::{AFTER, KEYS_ONLY};
-use super::problem::{Problem, accepted};
+use super::problem::{ProblemDetails, accepted};
 use super::query::encode;
 use super::read::{limit, link};
-use super::reply::{self, Headers, Reply};
+use super::reply::{self, Headers, HttpResult};
 use super::tree_node::Node;
 use super::write_options::Owner;
 use crate::calls;
@@ -31,14 +31,14 @@ pub struct Counted {
 }
 
 /// Here an id is taken as it is, so that an administrator can name the owners of others.
-fn owner(exchange: &Exchange) -> Result<Owner, Problem> {
+fn owner(exchange: &Exchange) -> Result<Owner, ProblemDetails> {
     match uuid::Uuid::try_parse_ascii(&exchange.key) {
         Ok(id) => Ok(Owner(id.into_bytes())),
         Err(_) => exchange.owner_named(&exchange.key),
     }
 }
 
-pub async fn list(exchange: Exchange) -> Reply {
+pub async fn list(exchange: Exchange) -> HttpResult {
     let request = v1::ListOwnedRequest {
         group_id: exchange.group_id,
         client_id: owner(&exchange)?.0.to_vec().into(),
@@ -48,7 +48,8 @@ pub async fn list(exchange: Exchange) -> Reply {
         keys_only: exchange.query.flag(KEYS_ONLY),
     };
     let page = exchange.call::<calls::ListOwned>(&request).await?;
-    accepted(page.code(), "").map_err(|_| Problem::invalid("after must be `next` of the previous page"))?;
+    accepted(page.code(), "")
+        .map_err(|_| ProblemDetails::invalid("after must be `next` of the previous page"))?;
     let next = (!page.continuation.is_empty()).then(|| encode(&page.continuation));
     let owned = Owned { index: page.index, nodes: page.nodes.iter().map(Node::from).collect(), next };
     Ok(reply::json(&owned)
@@ -56,17 +57,17 @@ pub async fn list(exchange: Exchange) -> Reply {
         .with_any("link", owned.next.map(|next| link(&exchange, &next))))
 }
 
-pub async fn renew(exchange: Exchange) -> Reply {
+pub async fn renew(exchange: Exchange) -> HttpResult {
     let request = v1::KeepAliveRequest { group_id: exchange.group_id, session: owner(&exchange)?.session() };
     counted(exchange.write::<calls::KeepAlive>(&request).await?)
 }
 
-pub async fn remove(exchange: Exchange) -> Reply {
+pub async fn remove(exchange: Exchange) -> HttpResult {
     let request = v1::DropOwnerRequest { group_id: exchange.group_id, session: owner(&exchange)?.session() };
     counted(exchange.write::<calls::DropOwner>(&request).await?)
 }
 
-fn counted(done: v1::OwnedResponse) -> Reply {
+fn counted(done: v1::OwnedResponse) -> HttpResult {
     accepted(done.code(), "")?;
     Ok(reply::json(&Counted { index: done.index, count: done.count }).with("dtkv-index", done.index))
 }

@@ -12,7 +12,8 @@ use serde::Serialize;
 
 /// Why a request has failed.
 #[derive(Debug, Serialize, JsonSchema)]
-pub struct Problem {
+#[schemars(rename = "Problem")]
+pub struct ProblemDetails {
     /// The name of the status.
     title: &'static str,
     status: u16,
@@ -20,7 +21,7 @@ pub struct Problem {
     code: &'static str,
     /// What was wrong, and what to do.
     detail: Box<str>,
-    outcome: Outcome,
+    outcome: Effect,
     /// Of a batch: the code of each item.
     #[serde(skip_serializing_if = "Option::is_none")]
     codes: Option<Box<[&'static str]>>,
@@ -31,39 +32,50 @@ pub struct Problem {
 /// Whether the request has changed anything. `partial`: some items of a batch have.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-enum Outcome {
+#[schemars(rename = "Outcome")]
+enum Effect {
     DidNotHappen,
     Unknown,
     Partial,
 }
 
-impl Problem {
+impl ProblemDetails {
     /// A definite failure.
-    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<Box<str>>) -> Problem {
+    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<Box<str>>) -> ProblemDetails {
         let header = (status == StatusCode::UNAUTHORIZED).then(|| ("www-authenticate", "Bearer".into()));
-        let (title, outcome) = (status.canonical_reason().unwrap_or_default(), Outcome::DidNotHappen);
-        Problem { title, status: status.as_u16(), code, detail: detail.into(), outcome, codes: None, header }
+        let (title, outcome) = (status.canonical_reason().unwrap_or_default(), Effect::DidNotHappen);
+        ProblemDetails {
+            title,
+            status: status.as_u16(),
+            code,
+            detail: detail.into(),
+            outcome,
+            codes: None,
+            header,
+        }
     }
 
-    pub fn invalid(detail: impl Into<String>) -> Problem {
+    pub fn invalid(detail: impl Into<String>) -> ProblemDetails {
         Failure::invalid(detail).into()
     }
 
     /// Says which part of the request has failed.
-    pub fn at(self, place: impl AsRef<[u8]>) -> Problem {
+    pub fn at(self, place: impl AsRef<[u8]>) -> ProblemDetails {
         match place.as_ref() {
             [] => self,
-            place => Problem { detail: format!("{}: {}", shortened(place), self.detail).into(), ..self },
+            place => {
+                ProblemDetails { detail: format!("{}: {}", shortened(place), self.detail).into(), ..self }
+            }
         }
     }
 
-    pub fn with_header(self, name: &'static str, value: String) -> Problem {
-        Problem { header: Some((name, value.into())), ..self }
+    pub fn with_header(self, name: &'static str, value: String) -> ProblemDetails {
+        ProblemDetails { header: Some((name, value.into())), ..self }
     }
 
-    pub fn in_batch(self, codes: &[Code]) -> Problem {
-        let outcome = if codes.iter().copied().any(is_success) { Outcome::Partial } else { self.outcome };
-        Problem { outcome, codes: Some(codes.iter().map(Code::as_str_name).collect()), ..self }
+    pub fn in_batch(self, codes: &[Code]) -> ProblemDetails {
+        let outcome = if codes.iter().copied().any(is_success) { Effect::Partial } else { self.outcome };
+        ProblemDetails { outcome, codes: Some(codes.iter().map(Code::as_str_name).collect()), ..self }
     }
 }
 
@@ -72,12 +84,12 @@ pub fn is_success(code: Code) -> bool {
 }
 
 /// Turns a refusal by the store into a problem.
-pub fn accepted(code: Code, place: impl AsRef<[u8]>) -> Result<(), Problem> {
-    if is_success(code) { Ok(()) } else { Err(Problem::from(code).at(place)) }
+pub fn accepted(code: Code, place: impl AsRef<[u8]>) -> Result<(), ProblemDetails> {
+    if is_success(code) { Ok(()) } else { Err(ProblemDetails::from(code).at(place)) }
 }
 
-impl From<Code> for Problem {
-    fn from(code: Code) -> Problem {
+impl From<Code> for ProblemDetails {
+    fn from(code: Code) -> ProblemDetails {
         let status = match code {
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::InvalidKey
@@ -102,13 +114,13 @@ impl From<Code> for Problem {
             }
             code => dtkv_client::explain(code),
         };
-        let outcome = if code == Code::SessionExpired { Outcome::Unknown } else { Outcome::DidNotHappen };
-        Problem { outcome, ..Problem::new(status, code.as_str_name(), detail) }
+        let outcome = if code == Code::SessionExpired { Effect::Unknown } else { Effect::DidNotHappen };
+        ProblemDetails { outcome, ..ProblemDetails::new(status, code.as_str_name(), detail) }
     }
 }
 
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Problem {
+impl From<Failure> for ProblemDetails {
+    fn from(failure: Failure) -> ProblemDetails {
         let status = match failure.reason {
             Reason::InvalidArgument => StatusCode::BAD_REQUEST,
             Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
@@ -123,9 +135,11 @@ impl From<Failure> for Problem {
             }
             Reason::Timeout => StatusCode::GATEWAY_TIMEOUT,
         };
-        let outcome = if failure.outcome_unknown { Outcome::Unknown } else { Outcome::DidNotHappen };
-        let problem =
-            Problem { outcome, ..Problem::new(status, failure.reason.as_str_name(), failure.message) };
+        let outcome = if failure.outcome_unknown { Effect::Unknown } else { Effect::DidNotHappen };
+        let problem = ProblemDetails {
+            outcome,
+            ..ProblemDetails::new(status, failure.reason.as_str_name(), failure.message)
+        };
         match failure.retry_after_ms {
             Some(ms) => problem.with_header("retry-after", ms.div_ceil(1_000).to_string()),
             None => problem,
@@ -133,7 +147,7 @@ impl From<Failure> for Problem {
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for ProblemDetails {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).expect("it came from a status");
         let response = (status, reply::typed(reply::PROBLEM, reply::line(&self))).into_response();

@@ -1,7 +1,7 @@
 //! The query of a request. A mistyped parameter is refused: ignoring `?tll=30s` would store a value for ever.
 
 use super::parameters::{CONSISTENCY, Kind, Parameter};
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use bytes::Bytes;
 use dtkv_client::text::parse_duration;
 use dtkv_contract::v1::Consistency;
@@ -53,28 +53,28 @@ impl Value {
 }
 
 impl Query {
-    pub fn parse(text: &str, parameters: impl Iterator<Item = Parameter>) -> Result<Query, Problem> {
+    pub fn parse(text: &str, parameters: impl Iterator<Item = Parameter>) -> Result<Query, ProblemDetails> {
         let known: Vec<Parameter> = parameters.filter(|parameter| parameter.kind != Kind::Header).collect();
         let mut query = Query(Vec::new());
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let Some(parameter) = known.iter().find(|parameter| parameter.name == name) else {
                 let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
-                return Err(Problem::invalid(format!(
+                return Err(ProblemDetails::invalid(format!(
                     "this call has no such parameter; it takes {}",
                     names.join(", ")
                 ))
                 .at(name));
             };
             if query.get(*parameter).is_some() {
-                return Err(Problem::invalid("give this parameter only once").at(name));
+                return Err(ProblemDetails::invalid("give this parameter only once").at(name));
             }
             let value = Value::read(parameter.kind, decode(value))
-                .map_err(|advice| Problem::invalid(advice).at(pair))?;
+                .map_err(|advice| ProblemDetails::invalid(advice).at(pair))?;
             query.0.push((parameter.name, value));
         }
         match known.iter().find(|parameter| parameter.is_required && query.get(**parameter).is_none()) {
-            Some(missing) => Err(Problem::invalid(format!("this call needs ?{}=", missing.name))),
+            Some(missing) => Err(ProblemDetails::invalid(format!("this call needs ?{}=", missing.name))),
             None => Ok(query),
         }
     }
@@ -106,9 +106,11 @@ impl Query {
     }
 
     /// Refuses parameters that would have no effect.
-    pub fn refuse(&self, parameters: &[Parameter], when: &str) -> Result<(), Problem> {
+    pub fn refuse(&self, parameters: &[Parameter], when: &str) -> Result<(), ProblemDetails> {
         match parameters.iter().find(|parameter| self.get(**parameter).is_some()) {
-            Some(parameter) => Err(Problem::invalid(format!("{} cannot be used {when}", parameter.name))),
+            Some(parameter) => {
+                Err(ProblemDetails::invalid(format!("{} cannot be used {when}", parameter.name)))
+            }
             None => Ok(()),
         }
     }

@@ -4,9 +4,9 @@ use super::conditions::Conditions;
 use super::events;
 use super::exchange::Exchange;
 use super::parameters::{AFTER, COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH};
-use super::problem::{Problem, accepted};
+use super::problem::{ProblemDetails, accepted};
 use super::query::encode;
-use super::reply::{self, Headers, Reply};
+use super::reply::{self, Headers, HttpResult};
 use super::tree_node::{self, Node};
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
@@ -49,7 +49,7 @@ struct Page {
     matched: u32,
 }
 
-pub async fn get(exchange: Exchange) -> Reply {
+pub async fn get(exchange: Exchange) -> HttpResult {
     let Exchange { group_id, ref key, ref query, .. } = exchange;
     if query.text(WATCH).is_some() {
         return events::watch(&exchange).await;
@@ -59,7 +59,7 @@ pub async fn get(exchange: Exchange) -> Reply {
     let found = exchange.call::<calls::Get>(&request).await?;
     let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
     // With the index, the caller can watch for the key from here on.
-    let missing = || Problem::from(code).at(key).with_header("dtkv-index", index.to_string());
+    let missing = || ProblemDetails::from(code).at(key).with_header("dtkv-index", index.to_string());
     let mut node = node.ok_or_else(missing)?;
     let response = if Conditions::of(&exchange).is_unchanged(&node)? {
         StatusCode::NOT_MODIFIED.into_response()
@@ -91,7 +91,7 @@ fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64
         .with_any("dtkv-lag-ms", lag_ms)
 }
 
-async fn list(exchange: &Exchange) -> Reply {
+async fn list(exchange: &Exchange) -> HttpResult {
     let ScanResponse { directory, index, lag_ms, nodes, next, scanned, discovered, matched, .. } =
         scan(exchange).await?;
     let mut directory = directory.ok_or(Code::NotFound)?;
@@ -131,7 +131,7 @@ pub fn limit(exchange: &Exchange) -> u32 {
     exchange.query.number(LIMIT).unwrap_or(1_000) as u32
 }
 
-async fn scan(exchange: &Exchange) -> Result<ScanResponse, Problem> {
+async fn scan(exchange: &Exchange) -> Result<ScanResponse, ProblemDetails> {
     let query = &exchange.query;
     let mut request = ScanRequest {
         group_id: exchange.group_id,
@@ -147,7 +147,7 @@ async fn scan(exchange: &Exchange) -> Result<ScanResponse, Problem> {
         bytes_before: 0,
     };
     if !request.after.is_empty() && request.query().path(&request.after).is_none() {
-        return Err(Problem::invalid("after must be a whole key below the directory"));
+        return Err(ProblemDetails::invalid("after must be a whole key below the directory"));
     }
     if let Some(skip @ 1..) = query.number(SKIP) {
         let skipped =
@@ -166,7 +166,7 @@ async fn steps(
     exchange: &Exchange,
     mut request: ScanRequest,
     time_max: Option<Duration>,
-) -> Result<ScanResponse, Problem> {
+) -> Result<ScanResponse, ProblemDetails> {
     let (began, limit) = (clock::now(), request.limit);
     let mut page = exchange.call::<calls::Scan>(&request).await?;
     accepted(page.code(), &request.key)?;

@@ -1,13 +1,13 @@
 //! Builds responses.
 
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
 use std::fmt::Display;
 
-pub type Reply = Result<Response, Problem>;
+pub type HttpResult = Result<Response, ProblemDetails>;
 
 pub const JSON: &str = "application/json";
 pub const TEXT: &str = "text/plain; charset=utf-8";

@@ -2,8 +2,8 @@
 
 use super::exchange::Exchange;
 use super::parameters::*;
-use super::problem::Problem;
-use super::reply::Reply;
+use super::problem::ProblemDetails;
+use super::reply::HttpResult;
 use super::{batch, cluster, locks, owners, read, txn, write_key};
 use crate::monitoring::load;
 use crate::monitoring::overview;
@@ -20,7 +20,7 @@ pub struct Route {
     pub takes: Takes,
     /// Its answer in JSON.
     pub returns: Describe,
-    pub answer: fn(Exchange) -> BoxFuture<'static, Reply>,
+    pub answer: fn(Exchange) -> BoxFuture<'static, HttpResult>,
 }
 
 /// The body of a request.
@@ -140,7 +140,7 @@ impl Route {
     }
 }
 
-pub fn find(method: &Method, path: &str) -> Result<&'static Route, Problem> {
+pub fn find(method: &Method, path: &str) -> Result<&'static Route, ProblemDetails> {
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
     let here = ROUTES.iter().filter(|route| route.matches(path).is_some());
     if let Some(route) = here.clone().find(|route| route.method == method) {
@@ -149,8 +149,9 @@ pub fn find(method: &Method, path: &str) -> Result<&'static Route, Problem> {
     let allowed = here.map(|route| route.method).collect::<Vec<_>>().join(", ").replace("GET", "GET, HEAD");
     if allowed.is_empty() {
         let detail = "there is no such path; keys are at /v1/groups/GROUP/keys/KEY, and /v1/openapi.json lists all calls";
-        return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
+        return Err(ProblemDetails::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
     }
     let detail = format!("this path takes {allowed}, not {method:.20}");
-    Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "NO_SUCH_CALL", detail).with_header("allow", allowed))
+    Err(ProblemDetails::new(StatusCode::METHOD_NOT_ALLOWED, "NO_SUCH_CALL", detail)
+        .with_header("allow", allowed))
 }

@@ -2,9 +2,9 @@
 
 use super::exchange::Exchange;
 use super::input::{self, bounded};
-use super::problem::{Problem, accepted};
+use super::problem::{ProblemDetails, accepted};
 use super::query::milliseconds;
-use super::reply::{self, Headers, Reply};
+use super::reply::{self, Headers, HttpResult};
 use super::tree_node::ItemResult;
 use crate::calls;
 use dtkv_contract::v1::compare::Target;
@@ -91,7 +91,7 @@ pub struct TransactionResult {
 }
 
 impl Condition {
-    fn convert(self) -> Result<v1::Compare, Problem> {
+    fn convert(self) -> Result<v1::Compare, ProblemDetails> {
         let targets = [
             input::optional_bytes("value", self.value, self.value_base64)?.map(Target::Value),
             self.update_index.map(Target::UpdateIndex),
@@ -100,7 +100,7 @@ impl Condition {
         ];
         let mut targets = targets.into_iter().flatten();
         let (target @ Some(_), None) = (targets.next(), targets.next()) else {
-            return Err(Problem::invalid(
+            return Err(ProblemDetails::invalid(
                 "give exactly one of value, update_index, create_index and fencing_token",
             ));
         };
@@ -119,7 +119,7 @@ impl Condition {
 }
 
 impl Operation {
-    fn convert(self) -> Result<v1::TxnOp, Problem> {
+    fn convert(self) -> Result<v1::TxnOp, ProblemDetails> {
         let key = input::bytes("key", self.key, self.key_base64)?;
         let value = input::optional_bytes("value", self.value, self.value_base64)?;
         let ttl_ms = self
@@ -127,7 +127,7 @@ impl Operation {
             .as_deref()
             .map(milliseconds)
             .transpose()
-            .map_err(|advice| Problem::invalid(advice).at("ttl"))?;
+            .map_err(|advice| ProblemDetails::invalid(advice).at("ttl"))?;
         let op = match (self.op, value, ttl_ms, self.parents, self.recursive) {
             (Verb::Get, None, None, false, false) => Op::Get(v1::GetRequest { key, ..Default::default() }),
             (Verb::Put, Some(value), ttl_ms, create_parents, false) => {
@@ -142,7 +142,7 @@ impl Operation {
             (Verb::Renew, None, Some(ttl_ms), false, false) => {
                 Op::UpdateTtl(v1::UpdateTtlRequest { key, ttl_ms, ..Default::default() })
             }
-            (verb, ..) => return Err(Problem::invalid(verb.usage())),
+            (verb, ..) => return Err(ProblemDetails::invalid(verb.usage())),
         };
         Ok(v1::TxnOp { op: Some(op) })
     }
@@ -160,7 +160,7 @@ impl Verb {
     }
 }
 
-pub async fn commit(exchange: Exchange) -> Reply {
+pub async fn commit(exchange: Exchange) -> HttpResult {
     let Transaction { conditions, then, otherwise } = input::json(&exchange.body)?;
     let request = v1::TxnRequest {
         group_id: exchange.group_id,
@@ -175,7 +175,7 @@ pub async fn commit(exchange: Exchange) -> Reply {
     let branch = if succeeded { "then" } else { "else" };
     accepted(done.code(), failed_op.map_or_else(String::new, |at| format!("{branch}[{at}]")))?;
     if !succeeded && request.else_ops.is_empty() {
-        return Err(Problem::from(Code::CasMismatch).at("a condition does not hold"));
+        return Err(ProblemDetails::from(Code::CasMismatch).at("a condition does not hold"));
     }
     let results =
         done.results.iter().map(|result| ItemResult::new(result.code(), result.node.as_ref())).collect();

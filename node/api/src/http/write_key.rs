@@ -3,8 +3,8 @@
 use super::conditions::{Conditions, compare};
 use super::exchange::Exchange;
 use super::parameters::{DIR, OWNER, PARENTS, RECURSIVE, TTL};
-use super::problem::{Problem, accepted};
-use super::reply::{self, Headers, Reply};
+use super::problem::{ProblemDetails, accepted};
+use super::reply::{self, Headers, HttpResult};
 use super::write_options::Owner;
 use crate::calls;
 use axum::http::StatusCode;
@@ -31,7 +31,7 @@ pub fn written(done: v1::WriteResponse, owner: Option<Owner>) -> Response {
     reply::json(&body).with("dtkv-index", body.index).with_any("dtkv-owner", body.owner)
 }
 
-pub async fn put(exchange: Exchange) -> Reply {
+pub async fn put(exchange: Exchange) -> HttpResult {
     let Exchange { ref key, ref query, ref body, .. } = exchange;
     let (key, create_parents, ttl_ms, is_dir) =
         (key.clone(), query.flag(PARENTS), query.number(TTL), query.flag(DIR));
@@ -42,7 +42,7 @@ pub async fn put(exchange: Exchange) -> Reply {
         true if body.is_empty() => {
             Op::Mkdir(v1::MkdirRequest { key, create_parents, ttl_ms, ..Default::default() })
         }
-        true => return Err(Problem::invalid("a directory has no value; leave out the body, or ?dir")),
+        true => return Err(ProblemDetails::invalid("a directory has no value; leave out the body, or ?dir")),
         false => {
             Op::Put(v1::PutRequest { key, value: body.clone(), create_parents, ttl_ms, ..Default::default() })
         }
@@ -56,14 +56,14 @@ pub async fn put(exchange: Exchange) -> Reply {
     Ok((status, written(done, owner)).into_response())
 }
 
-pub async fn remove(exchange: Exchange) -> Reply {
+pub async fn remove(exchange: Exchange) -> HttpResult {
     let (key, recursive) = (exchange.key.clone(), exchange.query.flag(RECURSIVE));
     let op = Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() });
     let done = apply(&exchange, op, Some(exchange.owner()?)).await?;
     accepted(done.code(), &exchange.key).map(|()| written(done, None))
 }
 
-pub async fn renew(exchange: Exchange) -> Reply {
+pub async fn renew(exchange: Exchange) -> HttpResult {
     let (key, ttl_ms, owner) =
         (exchange.key.clone(), exchange.query.number(TTL).unwrap_or(0), Some(exchange.owner()?));
     let done =
@@ -73,7 +73,11 @@ pub async fn renew(exchange: Exchange) -> Reply {
 }
 
 /// Conditions that the call itself cannot check make it a transaction.
-async fn apply(exchange: &Exchange, op: Op, owner: Option<Owner>) -> Result<v1::WriteResponse, Problem> {
+async fn apply(
+    exchange: &Exchange,
+    op: Op,
+    owner: Option<Owner>,
+) -> Result<v1::WriteResponse, ProblemDetails> {
     let (group_id, session, guard) = (exchange.group_id, owner.and_then(Owner::session), exchange.guard()?);
     let comparisons = Conditions::of(exchange).comparisons()?;
     let expect_index = comparisons.first().map(|(_, index)| *index);

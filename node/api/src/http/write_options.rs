@@ -2,7 +2,7 @@
 
 use super::exchange::Exchange;
 use super::parameters::{GUARD, IDEMPOTENCY_KEY, OWNER};
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use crate::caller::Caller;
 use crate::calls::Call;
 use bytes::Bytes;
@@ -43,22 +43,24 @@ impl Exchange {
     }
 
     /// Like `dtkv --owner`, this ties an id to the caller.
-    pub fn owner_named(&self, name: &[u8]) -> Result<Owner, Problem> {
+    pub fn owner_named(&self, name: &[u8]) -> Result<Owner, ProblemDetails> {
         match Uuid::try_parse_ascii(name) {
             Ok(id) => Ok(Owner(self.pass.bind(id.into_bytes()))),
-            Err(_) if name.is_empty() => Err(Problem::invalid("the owner is empty; give a name or an id")),
+            Err(_) if name.is_empty() => {
+                Err(ProblemDetails::invalid("the owner is empty; give a name or an id"))
+            }
             Err(_) => Ok(Owner(self.id_of(&[b"owner", name]))),
         }
     }
 
     /// All requests of an identity that name no owner share one, so that each can renew what another has created.
-    pub fn owner(&self) -> Result<Owner, Problem> {
+    pub fn owner(&self) -> Result<Owner, ProblemDetails> {
         self.owner_named(self.query.text(OWNER).as_deref().unwrap_or(b"default"))
     }
 
     /// The owner for a lock. It is never shared by default: contenders with the same owner would not exclude each
     /// other.
-    pub fn contender(&self) -> Result<Owner, Problem> {
+    pub fn contender(&self) -> Result<Owner, ProblemDetails> {
         if self.query.text(OWNER).is_some() {
             return self.owner();
         }
@@ -66,22 +68,22 @@ impl Exchange {
         Ok(Owner(self.id_of(&[b"contender", unique.as_bytes()])))
     }
 
-    pub fn guard(&self) -> Result<Option<v1::Guard>, Problem> {
+    pub fn guard(&self) -> Result<Option<v1::Guard>, ProblemDetails> {
         let Some(text) = self.query.text(GUARD) else { return Ok(None) };
         let guard = text.iter().rposition(|byte| *byte == b':').and_then(|colon| {
             let fencing_token = std::str::from_utf8(&text[colon + 1..]).ok()?.parse().ok()?;
             Some(v1::Guard { lock: text.slice(..colon), fencing_token })
         });
         guard.map(Some).ok_or_else(|| {
-            Problem::invalid("guard must be LOCK:TOKEN, the key of a lock and its fencing token")
+            ProblemDetails::invalid("guard must be LOCK:TOKEN, the key of a lock and its fencing token")
         })
     }
 
-    fn idempotency_key(&self) -> Result<Option<String>, Problem> {
+    fn idempotency_key(&self) -> Result<Option<String>, ProblemDetails> {
         let Some(key) = self.header(IDEMPOTENCY_KEY) else { return Ok(None) };
         let key = key.trim_matches('"');
         if !key.is_ascii() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
-            return Err(Problem::invalid(format!(
+            return Err(ProblemDetails::invalid(format!(
                 "Idempotency-Key must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} ASCII characters; use a UUID"
             )));
         }
@@ -90,7 +92,7 @@ impl Exchange {
 
     /// Makes a call that an idempotency key applies to. The request is part of the id that the group remembers, so a key
     /// that is used again for something else never returns the wrong answer.
-    pub async fn write<C: Call>(&self, request: &C::Request) -> Result<C::Response, Problem> {
+    pub async fn write<C: Call>(&self, request: &C::Request) -> Result<C::Response, ProblemDetails> {
         let id = |key: String| self.id_of(&[key.as_bytes(), C::METHOD.as_bytes(), &request.encode_to_vec()]);
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.

@@ -1,26 +1,23 @@
-//! The whole cluster as one node sees it. It collects a report from every node, merges their `groups`, and sums up the
-//! `problems`.
+//! The whole cluster as one node sees it. It collects a report from every node, and has `dtkv_client` judge them.
 
 mod groups;
-mod integrity;
-mod problems;
 #[cfg(test)]
 mod tests;
 
 use crate::monitoring::statuses;
 use crate::service::Service;
 use bytes::Bytes;
+use dtkv_client::admin::health::{self, FindingKind, NodeReport, Reports};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use groups::GroupStatus;
-use problems::Finding;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::sync::Mutex;
 
 /// Under this name, nodes ask each other for a [`Report`].
@@ -41,16 +38,8 @@ pub struct Report {
     pub temporary: BTreeMap<u32, u64>,
 }
 
-/// What a node has answered.
-enum ReportOutcome {
-    Report(Box<Report>),
-    /// Its release makes no reports.
-    Outdated,
-    Silent,
-}
-
-/// By node id.
-type ReportsByNode = BTreeMap<u64, ReportOutcome>;
+/// Number of temporary nodes and lock entries, by node and group.
+type Temporary = BTreeMap<u64, BTreeMap<u32, u64>>;
 
 /// The last overview for each audience, as JSON.
 #[derive(Default)]
@@ -71,6 +60,28 @@ pub struct Status {
 }
 
 #[derive(Serialize, JsonSchema)]
+struct Finding {
+    /// What is wrong, for programs, like `no_quorum` or `cannot_connect`. Later releases add kinds.
+    #[schemars(with = "String")]
+    kind: FindingKind,
+    severity: Severity,
+    /// What is wrong, for people.
+    text: String,
+    /// What to do, with commands in backticks.
+    advice: String,
+    /// For links: first the node that calls, then those that it cannot reach.
+    nodes: Vec<u64>,
+    groups: Vec<u32>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Severity {
+    Error,
+    Warning,
+}
+
+#[derive(Serialize, JsonSchema)]
 struct NodeStatus {
     id: u64,
     state: NodeState,
@@ -80,7 +91,8 @@ struct NodeStatus {
     details: Option<Details>,
 }
 
-/// An `empty` node has not joined a cluster. An `unknown` one runs a release before 0.9.0.
+/// An `empty` node has not joined a cluster. An `unknown` one runs, but its release is older than 0.9.0, or the node that
+/// answers cannot call it.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum NodeState {
@@ -106,23 +118,25 @@ struct Details {
     states_set_aside: u32,
 }
 
-impl ReportOutcome {
-    fn report(&self) -> Option<&Report> {
-        if let ReportOutcome::Report(report) = self { Some(report) } else { None }
+impl From<health::Finding> for Finding {
+    fn from(finding: health::Finding) -> Finding {
+        let health::Finding { kind, severity, text, advice, nodes, groups, .. } = finding;
+        let severity = if severity == health::Severity::Error { Severity::Error } else { Severity::Warning };
+        Finding { kind, severity, text, advice, nodes, groups }
     }
 }
 
 impl NodeStatus {
-    fn new(address: v1::NodeAddress, answer: &ReportOutcome) -> NodeStatus {
-        let state = match answer {
-            ReportOutcome::Silent => NodeState::Down,
-            ReportOutcome::Outdated => NodeState::Unknown,
-            ReportOutcome::Report(report) if report.identity.cluster_id.is_empty() => NodeState::Empty,
-            ReportOutcome::Report(report) if report.identity.draining => NodeState::Draining,
-            ReportOutcome::Report(report) if report.identity.evicting_leaders => NodeState::Evicting,
-            ReportOutcome::Report(_) => NodeState::Up,
+    fn new(address: v1::NodeAddress, report: &NodeReport) -> NodeStatus {
+        let state = match report {
+            NodeReport::Answered(identity) if identity.cluster_id.is_empty() => NodeState::Empty,
+            NodeReport::Answered(identity) if identity.draining => NodeState::Draining,
+            NodeReport::Answered(identity) if identity.evicting_leaders => NodeState::Evicting,
+            NodeReport::Answered(_) => NodeState::Up,
+            NodeReport::Silent(_) => NodeState::Down,
+            _ => NodeState::Unknown,
         };
-        let details = answer.report().map(|Report { identity, .. }| Details {
+        let details = report.identity().map(|identity| Details {
             version: identity.version.clone(),
             uptime_ms: identity.uptime_ms,
             replicas: identity.groups,
@@ -138,9 +152,9 @@ impl NodeStatus {
 
 impl Service {
     pub(crate) fn report(&self) -> Report {
-        let (store, memory_bytes) = (&self.0.store, self.0.memory.bytes());
+        let store = &self.0.store;
         Report {
-            identity: v1::IdentityResponse { memory_bytes, problems: self.problems(), ..store.identity() },
+            identity: self.own_state(),
             replicas: statuses(store),
             temporary: store.groups().iter().map(|group| (group.id().0, group.temporary_count())).collect(),
         }
@@ -152,39 +166,59 @@ impl Service {
         if let Some((_, json)) = last.as_ref().filter(|(made, _)| made.elapsed() < AGE_MAX) {
             return json.clone();
         }
-        let json = serde_json::to_string(&self.gather().await).unwrap_or_default() + "\n";
+        let json = serde_json::to_string(&self.cluster_status().await).unwrap_or_default() + "\n";
         last.insert((clock::now(), json.into())).1.clone()
     }
 
-    async fn gather(&self) -> Status {
-        let nodes = self.nodes();
-        let answers =
-            futures::future::join_all(nodes.iter().map(|node| self.answer_of(NodeId(node.node_id)))).await;
-        let answers: ReportsByNode = nodes.iter().map(|node| node.node_id).zip(answers).collect();
-        let (nodes, groups) = (nodes.into_iter().zip(answers.values()), groups::merge(&answers));
+    async fn cluster_status(&self) -> Status {
+        let (nodes, time_ms) = (self.nodes(), clock::wall_ms());
+        let (reports, temporary) = self.collect_reports(&nodes).await;
+        let reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
+        let health = health::assess(&reports);
+        let node = |(address, report)| NodeStatus::new(self.as_reached(address), report);
         Status {
             cluster_id: self.0.store.cluster_id().to_string(),
             node_id: self.0.store.node_id().0,
-            time_ms: clock::wall_ms(),
-            problems: problems::find(&answers, &groups),
-            nodes: nodes.map(|(node, answer)| NodeStatus::new(self.as_reached(node), answer)).collect(),
-            groups,
+            time_ms,
+            nodes: nodes.into_iter().zip(reports.nodes.values()).map(node).collect(),
+            groups: groups::all(&reports, &health, &temporary),
+            problems: health.findings.into_iter().map(Finding::from).collect(),
         }
     }
 
-    async fn answer_of(&self, node: NodeId) -> ReportOutcome {
-        let report = if node == self.0.store.node_id() {
-            Ok(self.report())
-        } else {
-            self.ask_node(node, METHOD).await
+    /// Asks these nodes for their reports.
+    async fn collect_reports(&self, nodes: &[v1::NodeAddress]) -> (Reports, Temporary) {
+        let ask = |node: NodeId| async move {
+            let is_own = node == self.0.store.node_id();
+            (node, if is_own { Ok(self.report()) } else { self.ask_node::<Report>(node, METHOD).await })
         };
-        match report {
-            Ok(report) => ReportOutcome::Report(Box::new(report)),
-            Err(Failure { reason: Reason::Precondition, .. }) => ReportOutcome::Outdated,
-            Err(_) if self.0.transport.predates_forwarding(node) && self.0.transport.is_connected(node) => {
-                ReportOutcome::Outdated
-            }
-            Err(_) => ReportOutcome::Silent,
+        let (mut by_node, mut replicas, mut temporary) = (BTreeMap::new(), Vec::new(), Temporary::new());
+        for (node, answer) in
+            futures::future::join_all(nodes.iter().map(|node| ask(NodeId(node.node_id)))).await
+        {
+            let report = match answer {
+                Ok(report) => {
+                    replicas.extend(report.replicas);
+                    temporary.insert(node.0, report.temporary);
+                    NodeReport::Answered(Box::new(report.identity))
+                }
+                Err(failure) => self.missing_report(node, &failure),
+            };
+            by_node.insert(node.0, report);
+        }
+        (Reports::from_replicas(by_node, replicas), temporary)
+    }
+
+    fn missing_report(&self, node: NodeId, failure: &Failure) -> NodeReport {
+        let transport = &self.0.transport;
+        if failure.reason == Reason::Precondition
+            || transport.predates_forwarding(node) && transport.is_connected(node)
+        {
+            NodeReport::Outdated
+        } else if transport.links().iter().any(|link| link.node_id == node.0 && health::is_one_way(link)) {
+            NodeReport::OutOfReach
+        } else {
+            NodeReport::Silent(String::new())
         }
     }
 }

@@ -60,10 +60,10 @@ impl MonitoringPort {
     }
 
     fn view(&self) -> Page {
-        let store = &self.service.0.store;
+        let (store, access) = (&self.service.0.store, &self.service.0.access);
         let nodes = store.list_nodes().nodes;
         let mut notices = self.notices.clone();
-        notices.extend(self.service.file_problems());
+        notices.extend(access.entrance.tls.problem().into_iter().chain(access.problem()));
         notices.extend(store.check_space().err().map(|failure| failure.message));
         Page::new(&store.identity(), &nodes, &statuses(store), self.service.is_ready(), notices)
     }
@@ -93,22 +93,11 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
 }
 
 async fn ready(State(port): Shared) -> impl IntoResponse {
-    if port.service.is_ready() {
-        // A node whose disk or memory is nearly full still serves reads and removes, so it stays ready.
-        let space = port.service.0.store.check_space().err();
-        let warning = space.map_or_else(String::new, |failure| format!("warning: {}\n", failure.message));
-        return (StatusCode::OK, format!("ready\n{warning}"));
+    if let Some(why) = port.service.obstacle() {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }
-    let waiting = statuses(&port.service.0.store).into_iter().filter(|status| !status.ready);
-    let waiting: Vec<String> = waiting.map(|status| format!("g{}", status.group_id)).take(20).collect();
-    let why = if let Some(file) = port.service.awaited_file() {
-        format!("waiting for {file}")
-    } else if port.service.0.store.is_disk_stalled() {
-        "the disk is stalled".to_owned()
-    } else if waiting.is_empty() {
-        "stopping".to_owned()
-    } else {
-        format!("waiting for {}", waiting.join(" "))
-    };
-    (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
+    // A node whose disk or memory is nearly full still serves reads and removes, so it stays ready.
+    let space = port.service.0.store.check_space().err();
+    let warning = space.map_or_else(String::new, |failure| format!("warning: {}\n", failure.message));
+    (StatusCode::OK, format!("ready\n{warning}"))
 }

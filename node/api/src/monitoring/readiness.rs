@@ -1,15 +1,53 @@
 //! Whether this node is ready, and what keeps it from serving.
 
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use crate::monitoring::statuses;
+use crate::service::Service;
+use dtkv_client::admin::health::WAIT_MS_MAX;
+use dtkv_node_raft::group::Group;
+
+/// Maximum number of groups that a reason names.
+const NAMED_GROUPS_MAX: usize = 20;
 
 impl Service {
-    /// Whether every group of this node serves, it has its certificate and rules, and it is not stopping.
+    /// Whether this node can serve all of its groups.
     pub fn is_ready(&self) -> bool {
-        !self.0.stopping.is_cancelled() && self.0.store.is_ready() && self.awaited_file().is_none()
+        self.obstacle().is_none()
+    }
+
+    /// Why this node is not ready.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let store = &self.0.store;
+        if self.0.stopping.is_cancelled() {
+            return Some("stopping".to_owned());
+        }
+        if let Some(file) = self.awaited_file() {
+            return Some(format!("waiting for {file}"));
+        }
+        if store.is_disk_stalled() {
+            return Some("the disk is stalled".to_owned());
+        }
+        if self.is_cut_off() {
+            return Some("it cannot open connections to any other node".to_owned());
+        }
+        if store.is_ready() {
+            return None;
+        }
+        let waiting = statuses(store).into_iter().filter(|status| !status.ready).take(NAMED_GROUPS_MAX);
+        let named: String = waiting.map(|status| format!(" g{}", status.group_id)).collect();
+        Some(format!("waiting for{}", if named.is_empty() { " its groups" } else { &named }))
+    }
+
+    /// Whether the node needs others but can call none. Its replicas may still receive entries, and so be ready, but it
+    /// cannot forward a call.
+    fn is_cut_off(&self) -> bool {
+        let (links, groups) = (self.0.transport.links(), self.0.store.groups());
+        !links.is_empty()
+            && links.iter().all(|link| !link.connected && link.unanswered_ms > WAIT_MS_MAX)
+            && (groups.is_empty() || !groups.iter().all(Group::is_leader))
     }
 
     /// The certificate or rules that the node lacks, and why.
-    pub(super) fn awaited_file(&self) -> Option<String> {
+    fn awaited_file(&self) -> Option<String> {
         let (access, tls) = (&self.0.access, &self.0.access.entrance.tls);
         if !tls.is_ready() {
             return Some(format!(
@@ -18,44 +56,5 @@ impl Service {
             ));
         }
         (!access.is_ready()).then(|| format!("rules: {}", access.problem().unwrap_or_default()))
-    }
-
-    /// Files that the node cannot use.
-    pub(super) fn file_problems(&self) -> impl Iterator<Item = String> {
-        self.0.access.entrance.tls.problem().into_iter().chain(self.0.access.problem())
-    }
-
-    /// Problems that keep the node as a whole from accepting writes or from being ready. A nearly full disk
-    /// and replicas that are not ready have fields of their own.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self.file_problems().collect();
-        if self.0.stopping.is_cancelled() {
-            problems
-                .push("is stopping: other nodes take over its groups until it is started again".to_owned());
-        }
-        if self.0.store.is_disk_stalled() {
-            problems.push(
-                "has a stalled disk: one write or sync takes longer than node.disk_stall_ms, and other nodes lead \
-                 meanwhile; check the disk and the kernel's log"
-                    .to_owned(),
-            );
-        }
-        let gone_back = self.0.store.groups().iter().filter(|group| group.has_gone_back()).count();
-        if gone_back > 0 {
-            problems.push(format!(
-                "has a disk that went back in time, and does not vote in {gone_back} of its groups; it catches up by \
-                 itself wherever the other voters are a majority"
-            ));
-        }
-        // If the smallest request is refused, all requests are.
-        let room = self.0.budget.take(REQUEST_OVERHEAD_BYTES).map(drop);
-        let refusals = [self.check_disk(&[]), room].into_iter().filter_map(Result::err);
-        problems.extend(refusals.map(|failure| {
-            format!(
-                "refuses requests: {}; send less at a time, or spread the groups over more nodes",
-                failure.message
-            )
-        }));
-        problems
     }
 }

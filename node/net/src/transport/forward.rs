@@ -40,6 +40,11 @@ impl ForwardLane {
         }
     }
 
+    /// The link, if it cannot be opened. An open one gets no pings, so its silence means nothing.
+    pub fn failed_link(&self) -> Option<&Arc<Link>> {
+        self.link.get().filter(|link| self.is_offered() == Some(true) && link.failure().is_some())
+    }
+
     fn is_offered(&self) -> Option<bool> {
         *self.is_offered.lock()
     }

@@ -1,4 +1,5 @@
-//! Watches which peers are alive, by pings on the control lane.
+//! Watches which peers are alive, by pings on the control lane. A quiet append lane gets pings too, so that a
+//! break shows in the report of links.
 
 use super::Shared;
 use super::peer_stream::ping;
@@ -8,6 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
+
+/// The append lane gets a ping after this time without an answer.
+const APPEND_QUIET_MAX: Duration = Duration::from_secs(1);
 
 /// When a peer was last heard.
 #[derive(Debug)]
@@ -88,8 +92,17 @@ fn look(shared: &Shared, stalled: bool) {
             // A full queue or a closing stream does not matter here.
             drop(peer.control.send(ping(nonce)));
         }
+        if peer.append.is_connected() && peer.append.silence() > APPEND_QUIET_MAX {
+            drop(peer.append.send(ping(nonce)));
+        }
         if stalled {
             peer.contact.excuse();
+            peer.control.excuse();
+            peer.append.excuse();
+        }
+        if peer.control.silence() > silence_max * 2 {
+            // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
+            peer.control.cut();
         }
         let silence = peer.contact.silence();
         if silence > silence_max * 2 {

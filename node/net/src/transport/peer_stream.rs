@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -49,6 +49,8 @@ struct LinkState {
     outbound: Arc<Outbound>,
     pending: FxHashMap<u64, Pending>,
     next_call: u64,
+    /// When the last answer arrived; at first, when the link was made.
+    answered: Instant,
     /// Cancelled to close the stream.
     cut: CancellationToken,
 }
@@ -89,6 +91,7 @@ impl Link {
             outbound: Outbound::new(queue_limits, metrics.clone()),
             pending: FxHashMap::default(),
             next_call: 1,
+            answered: clock::now(),
             cut: CancellationToken::new(),
         };
         Arc::new(Link {
@@ -108,6 +111,21 @@ impl Link {
 
     pub fn is_connected(&self) -> bool {
         matches!(self.state.lock().phase, Phase::Connected)
+    }
+
+    /// Time since the last answer on this lane, over all connections.
+    pub fn silence(&self) -> Duration {
+        clock::now().saturating_duration_since(self.state.lock().answered)
+    }
+
+    /// Why the last attempt to connect has failed.
+    pub fn failure(&self) -> Option<String> {
+        if let Phase::Down(failure) = &self.state.lock().phase { Some(failure.message.clone()) } else { None }
+    }
+
+    /// Counts the silence from now on, although nothing has arrived.
+    pub fn excuse(&self) {
+        self.state.lock().answered = clock::now();
     }
 
     /// Reserves a call id. Answers with this id go to `pending`.
@@ -278,6 +296,7 @@ impl Link {
         tracing::info!(peer = %self.peer, lane = ?self.lane, "connected");
         let mut state = self.state.lock();
         state.phase = Phase::Connected;
+        state.answered = clock::now();
         state.cut = CancellationToken::new();
         state.outbound.open();
         state.cut.clone()
@@ -323,6 +342,7 @@ impl Link {
         let bytes = messages.iter().map(Message::encoded_len).sum();
         self.metrics.received.batch(messages.len(), bytes);
         let mut state = self.state.lock();
+        state.answered = clock::now();
         for message in messages {
             match state.pending.get(&message.call) {
                 Some(Pending::Session(inbox)) => inbox.push(message.body),

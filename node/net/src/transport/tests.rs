@@ -2,6 +2,7 @@
 
 mod earlier_release;
 mod forward;
+mod links;
 mod tls;
 
 use super::dial::dial;

@@ -1,6 +1,6 @@
 //! Creating a cluster, and adding nodes to it.
 
-use super::report::{InitTable, Outcome};
+use super::report::{Confirmation, InitTable};
 use super::{cluster_id, external, loss, patient};
 use crate::args::ClusterCommand;
 use crate::context::Context;
@@ -111,7 +111,7 @@ async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, Co
     }
     let ids: Vec<u64> = new.iter().map(|node| node.node_id).collect();
     let text = format!("{} joined cluster {cluster_id}", nodes(&ids));
-    context.print(&Outcome::new(text, json!({ "cluster_id": cluster_id, "nodes": ids })))?;
+    context.print(&Confirmation::new(text, json!({ "cluster_id": cluster_id, "nodes": ids })))?;
     Ok(Exit::Done)
 }
 

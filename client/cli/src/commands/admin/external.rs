@@ -1,7 +1,7 @@
 //! The addresses of nodes for clients outside the nodes' network.
 
 use super::patient;
-use super::report::Outcome;
+use super::report::Confirmation;
 use crate::context::Context;
 use crate::output::count;
 use dtkv_cli::error::CommandError;
@@ -58,7 +58,7 @@ pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exi
             format!("external addresses of {} set on {}", count(some, "node"), count(nodes.len(), "node"))
         }
     };
-    context.print(&Outcome::new(text, by_node(wanted)))?;
+    context.print(&Confirmation::new(text, by_node(wanted)))?;
     Ok(Exit::Done)
 }
 
@@ -66,11 +66,11 @@ async fn nodes(admin: &Admin) -> Result<Vec<NodeInfo>, CommandError> {
     Ok(admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect())
 }
 
-fn listed(addresses: &[ExternalAddress]) -> Outcome {
+fn listed(addresses: &[ExternalAddress]) -> Confirmation {
     let line = |one: &ExternalAddress| format!("n{} {}", one.node_id, one.address);
     let lines: Vec<String> = addresses.iter().map(line).collect();
     let text = if lines.is_empty() { "there are no external addresses".to_owned() } else { lines.join("\n") };
-    Outcome::new(text, by_node(addresses))
+    Confirmation::new(text, by_node(addresses))
 }
 
 fn by_node(addresses: &[ExternalAddress]) -> Value {

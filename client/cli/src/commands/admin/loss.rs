@@ -1,6 +1,6 @@
 //! `cluster accept-loss`: resumes groups in which a majority of the replicas has lost acknowledged writes.
 
-use super::report::Outcome;
+use super::report::Confirmation;
 use super::{cluster_id, patient};
 use crate::context::Context;
 use crate::output::{count, nodes};
@@ -68,8 +68,10 @@ pub async fn accept(
         (_, None) => format!("nothing was changed; to do this, add --confirm {cluster_id}"),
     });
     let groups: Vec<_> = plan.iter().map(|(id, nodes)| json!({ "group_id": id, "nodes": nodes })).collect();
-    context
-        .print(&Outcome::new(lines.join("\n"), json!({ "accepted": confirm.is_some(), "groups": groups })))?;
+    context.print(&Confirmation::new(
+        lines.join("\n"),
+        json!({ "accepted": confirm.is_some(), "groups": groups }),
+    ))?;
     Ok(Exit::Done)
 }
 

@@ -2,7 +2,7 @@
 
 use super::confirm::confirm;
 use super::patient;
-use super::report::Outcome;
+use super::report::Confirmation;
 use crate::args::RepairArgs;
 use crate::commands::overview::{MembersTable, find_group};
 use crate::context::Context;
@@ -56,7 +56,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
         ),
     };
     let json = json!({ "group_id": id, "source": from, "replaced": others, "skipped": absent });
-    context.print(&Outcome::new(text, json))?;
+    context.print(&Confirmation::new(text, json))?;
     for node in absent {
         eprintln!(
             "dtkv: note: n{node} has no running replica and was skipped; check dtkv status once it is back"

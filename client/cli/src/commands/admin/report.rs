@@ -1,35 +1,12 @@
 //! The output of the administrative commands.
 
 use crate::output::{Report, age, count, size, table};
+pub use dtkv_cli::report::Confirmation;
 use dtkv_client::admin::InitReport;
 use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::LimitsResponse;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
-
-/// A sentence as text, and an object as JSON.
-pub struct Outcome {
-    text: String,
-    json: Value,
-}
-
-impl Outcome {
-    pub fn new(text: String, json: Value) -> Outcome {
-        Outcome { text, json }
-    }
-}
-
-impl Serialize for Outcome {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        self.json.serialize(to)
-    }
-}
-
-impl Report for Outcome {
-    fn text(&self) -> String {
-        format!("{}\n", self.text)
-    }
-}
 
 /// The output of `cluster init`.
 pub struct InitTable<'a>(pub &'a InitReport);
@@ -143,7 +120,7 @@ mod tests {
 
     #[test]
     fn outcomes_are_a_sentence_or_an_object() {
-        let outcome = Outcome::new(format!("ready on {}", nodes(&[1, 2])), json!({ "members": [1, 2] }));
+        let outcome = Confirmation::new(format!("ready on {}", nodes(&[1, 2])), json!({ "members": [1, 2] }));
         assert_eq!(outcome.text(), "ready on n1 n2\n");
         assert!(render(&outcome, Layout::Json).contains("\"members\""));
     }

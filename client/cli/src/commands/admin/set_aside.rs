@@ -1,7 +1,7 @@
 //! `dtkv set-aside`: the states that replicas had before a repair.
 
 use super::confirm::confirm;
-use super::report::Outcome;
+use super::report::Confirmation;
 use crate::args::SetAsideCommand;
 use crate::context::Context;
 use crate::output::{Report, for_reader, size, table, time};
@@ -88,7 +88,7 @@ async fn remove(context: &Context, node: u64, name: &str, yes: bool) -> Result<E
     );
     confirm(yes, &step)?;
     context.admin().node(node).remove_set_aside(name).await?;
-    context.print(&Outcome::new(
+    context.print(&Confirmation::new(
         format!("{name} removed from n{node}"),
         json!({ "node_id": node, "name": name }),
     ))?;

@@ -17,7 +17,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
 /// The result of one operation: success, or a short reason of the failure.
-pub type Outcome = Result<(), String>;
+pub type IssueResult = Result<(), String>;
 
 /// One independent client.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl Submitted {
     }
 
     #[inline]
-    pub fn issue(&self, drawn: Drawn, done: impl FnOnce(Outcome) + Send + 'static) {
+    pub fn issue(&self, drawn: Drawn, done: impl FnOnce(IssueResult) + Send + 'static) {
         let key = &self.work.keys[drawn.key];
         let op = match drawn.is_read {
             true => Op::new(Kind::Get, key, b""),
@@ -62,7 +62,7 @@ impl Awaited {
         Awaited { groups: groups.into(), work: work.clone() }
     }
 
-    async fn issue(&self, drawn: Drawn) -> Outcome {
+    async fn issue(&self, drawn: Drawn) -> IssueResult {
         let (group, key) = (&self.groups[drawn.group], &self.work.keys[drawn.key]);
         match drawn.is_read {
             true => match group.get(key).await {
@@ -113,7 +113,7 @@ impl Unary {
         })
     }
 
-    async fn issue(&self, drawn: Drawn) -> Outcome {
+    async fn issue(&self, drawn: Drawn) -> IssueResult {
         let (group_id, kv) = &self.targets[drawn.group];
         let (mut kv, group_id, key) = (kv.clone(), *group_id, self.keys[drawn.key].clone());
         let code = match drawn.is_read {
@@ -145,17 +145,17 @@ impl Unary {
 
 /// A client whose operations are awaited.
 pub trait Issue: Clone + Send + Sync + 'static {
-    fn issue(&self, drawn: Drawn) -> impl Future<Output = Outcome> + Send;
+    fn issue(&self, drawn: Drawn) -> impl Future<Output = IssueResult> + Send;
 }
 
 impl Issue for Awaited {
-    fn issue(&self, drawn: Drawn) -> impl Future<Output = Outcome> + Send {
+    fn issue(&self, drawn: Drawn) -> impl Future<Output = IssueResult> + Send {
         Awaited::issue(self, drawn)
     }
 }
 
 impl Issue for Unary {
-    fn issue(&self, drawn: Drawn) -> impl Future<Output = Outcome> + Send {
+    fn issue(&self, drawn: Drawn) -> impl Future<Output = IssueResult> + Send {
         Unary::issue(self, drawn)
     }
 }
@@ -195,11 +195,11 @@ pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> R
     })
 }
 
-fn outcome(result: Result<&OpResult, &Error>) -> Outcome {
+fn outcome(result: Result<&OpResult, &Error>) -> IssueResult {
     result.map_err(reason).and_then(|result| of_code(result.code()))
 }
 
-fn of_code(code: Code) -> Outcome {
+fn of_code(code: Code) -> IssueResult {
     match code {
         Code::Success | Code::SuccessOverwrite => Ok(()),
         code => Err(code.as_str_name().into()),

@@ -1,7 +1,7 @@
 //! One run: keeps operations in flight or starts them on a schedule, and measures.
 
 use super::gate::Gate;
-use super::issue::{Connection, Issue, Outcome, Submitted};
+use super::issue::{Connection, Issue, IssueResult, Submitted};
 use super::record::{CpuTimes, Recorder};
 use super::report::Run;
 use super::work::{Dice, Drawn, Work};
@@ -25,7 +25,7 @@ struct Lane {
 
 impl Lane {
     #[inline]
-    fn done(&self, is_read: bool, since: Instant, outcome: Outcome) {
+    fn done(&self, is_read: bool, since: Instant, outcome: IssueResult) {
         match outcome {
             Ok(()) => self.recorder.succeeded(self.number, is_read, since),
             Err(reason) => self.recorder.failed(reason),
@@ -285,7 +285,7 @@ pub mod tests {
     struct Slow(Duration);
 
     impl Issue for Slow {
-        async fn issue(&self, drawn: Drawn) -> Outcome {
+        async fn issue(&self, drawn: Drawn) -> IssueResult {
             tokio::time::sleep(self.0).await;
             if drawn.key == 0 { Err("UNLUCKY".into()) } else { Ok(()) }
         }

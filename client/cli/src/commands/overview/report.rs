@@ -1,13 +1,16 @@
 //! The output of `groups`, `nodes` and `status`.
 
 use super::Overview;
-use super::node::NodeReport;
+use super::node::NodeDetails;
 use crate::output::{Report, age, count, nodes, size, table};
 use dtkv_client::admin::GroupView;
+use dtkv_client::admin::health::Finding;
 use serde::Serialize;
 
 /// `status` shows this number of groups with the same state, and sums up the others.
 const SAME_STATE_MAX: usize = 20;
+/// A finding that affects more groups than this names only the first ones.
+const NAMED_GROUPS_MAX: usize = 8;
 
 /// The output of `groups`.
 #[derive(Serialize)]
@@ -69,11 +72,11 @@ fn short_groups_table(groups: &[GroupView]) -> String {
 /// The output of `nodes`.
 #[derive(Serialize)]
 #[serde(transparent)]
-pub struct NodesPage<'a>(pub &'a [NodeReport]);
+pub struct NodesPage<'a>(pub &'a [NodeDetails]);
 
 impl Report for NodesPage<'_> {
     fn text(&self) -> String {
-        let of_node = |node: &NodeReport| {
+        let of_node = |node: &NodeDetails| {
             let id = node.node_id;
             node.warnings.iter().map(move |warning| format!("n{id} {warning}")).collect::<Vec<_>>()
         };
@@ -81,12 +84,12 @@ impl Report for NodesPage<'_> {
     }
 }
 
-fn nodes_table(nodes: &[NodeReport]) -> String {
-    let known = |node: &NodeReport, text: String| match node.state {
+fn nodes_table(nodes: &[NodeDetails]) -> String {
+    let known = |node: &NodeDetails, text: String| match node.state {
         "down" | "tombstone" => "-".to_string(),
         _ => text,
     };
-    let row = |node: &NodeReport| {
+    let row = |node: &NodeDetails| {
         [
             format!("n{}", node.node_id),
             node.state.to_string(),
@@ -134,8 +137,21 @@ impl Report for StatusPage<'_> {
             };
             text += &table;
         }
-        text + &warning_lines(&overview.summary)
+        text + &warning_lines(&overview.findings.iter().map(finding_lines).collect::<Vec<_>>())
     }
+}
+
+/// The text of a finding, and its advice on a second line.
+fn finding_lines(finding: &Finding) -> String {
+    let named: Vec<String> =
+        finding.groups.iter().take(NAMED_GROUPS_MAX).map(|id| format!("g{id}")).collect();
+    let groups = match finding.groups.len() {
+        // The text names a single group.
+        0 | 1 => String::new(),
+        2..=NAMED_GROUPS_MAX => format!(" ({})", named.join(" ")),
+        _ => format!(" ({} ...)", named.join(" ")),
+    };
+    format!("{}{groups}\n    {}", finding.text, finding.advice)
 }
 
 pub fn warning_lines(warnings: &[String]) -> String {
@@ -148,10 +164,11 @@ pub fn warning_lines(warnings: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{group_of, healthy, node_of};
+    use super::super::tests::{group_of, healthy, info_of, node_of};
     use super::*;
     use crate::args::Layout;
     use crate::output::render;
+    use dtkv_client::admin::{GroupInfo, GroupsReport};
 
     #[test]
     fn groups_are_one_line_each() {
@@ -164,13 +181,8 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
 
     #[test]
     fn status_has_nodes_groups_and_warnings() {
-        let overview = Overview {
-            cluster_id: "c-1".into(),
-            nodes: vec![node_of(1, true).into(), node_of(2, false).into()],
-            groups: vec![group_of(healthy())],
-            warnings: vec!["n2 is down".into()],
-            summary: vec!["n2 is down".into()],
-        };
+        let report = GroupsReport { groups: vec![info_of(healthy())], ..GroupsReport::default() };
+        let overview = Overview::of(vec![node_of(1, true), node_of(2, false)], report);
         let page = StatusPage { overview: &overview, all_groups: false };
         let wanted = "\
 cluster c-1: 1 of 2 nodes up, 1 of 1 group with a leader, 9 keys
@@ -183,13 +195,43 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
     1  n1         3  n1 n2 n3  -            120    0     9  2.0 KiB  4.0 KiB  ok
 
 1 warning:
-  n2 is down
+  n2 does not respond: connection refused.
+    Check its process or pod, and the network. If its disk is lost, replace the node.
 ";
         assert_eq!(page.text(), wanted);
         let json: serde_json::Value = serde_json::from_str(&render(&page, Layout::Json)).unwrap();
         assert_eq!(json["nodes"][1]["failure"], "connection refused");
         assert_eq!(json["groups"][0]["replicas"][0]["role"], "leader");
-        assert_eq!(json["warnings"][0], "n2 is down");
+        assert_eq!(json["warnings"][0], "n2 at 10.0.0.2:9332 does not answer: connection refused");
+        assert_eq!(json["findings"][0]["kind"], "node_down");
+    }
+
+    /// The status of groups whose replicas are these of n1, n2 and n3.
+    fn overview_of(groups: u32, up: std::ops::Range<usize>) -> Overview {
+        let group = |group_id| GroupInfo { group_id, ..info_of(healthy()[up.clone()].to_vec()) };
+        let report = GroupsReport { groups: (1..=groups).map(group).collect(), ..GroupsReport::default() };
+        Overview::of((0..3).map(|at| node_of(at as u64 + 1, up.contains(&at))).collect(), report)
+    }
+
+    #[test]
+    fn a_lost_node_is_one_warning_with_the_number_of_its_groups() {
+        let overview = overview_of(300, 0..2);
+        let text = StatusPage { overview: &overview, all_groups: false }.text();
+        let wanted = "1 warning:\n  n3 does not respond, which leaves 300 groups one replica short: connection refused.";
+        assert!(text.contains(wanted), "{text}");
+        assert_eq!((overview.warnings.len(), &*overview.warnings[300]), (301, "g300: n3 does not answer"));
+    }
+
+    #[test]
+    fn equal_warnings_of_groups_are_summed_up() {
+        for (groups, wanted) in [
+            (1, "g1 cannot serve until a leader is elected.\n"),
+            (2, "2 groups cannot serve until a leader is elected. (g1 g2)\n"),
+            (10, "10 groups cannot serve until a leader is elected. (g1 g2 g3 g4 g5 g6 g7 g8 ...)\n"),
+        ] {
+            let lines = finding_lines(&overview_of(groups, 1..3).findings[0]);
+            assert!(lines.starts_with(wanted), "{lines}");
+        }
     }
 
     #[test]
@@ -204,7 +246,7 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
             nodes: Vec::new(),
             groups: (1..=300).map(of).collect(),
             warnings: Vec::new(),
-            summary: Vec::new(),
+            findings: Vec::new(),
         };
         let lines = |all_groups| {
             let text = StatusPage { overview: &overview, all_groups }.text();
@@ -218,6 +260,5 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
         let json = render(&StatusPage { overview: &overview, all_groups: false }, Layout::Json);
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(json["groups"].as_array().unwrap().len(), 300);
-        assert!(json.get("summary").is_none());
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which requests and headers reach the nodes.
 
-use super::problem::Problem;
+use super::problem::RelayProblem;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 
@@ -19,9 +19,9 @@ const HEADERS: [&str; 9] = [
 ];
 
 /// Refuses requests of foreign pages, and everything but the console and the HTTP API.
-pub fn check(request: &Parts) -> Result<(), Problem> {
+pub fn check(request: &Parts) -> Result<(), RelayProblem> {
     let header = |name| request.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let foreign = |detail| Err(Problem::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
+    let foreign = |detail| Err(RelayProblem::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
     let Some(host) = header("host").filter(|host| is_local(host)) else {
         return foreign("the relay responds only to the host names 127.0.0.1 and localhost");
     };
@@ -37,7 +37,7 @@ pub fn check(request: &Parts) -> Result<(), Problem> {
     let is_grpc = header("content-type").is_some_and(|it| it.to_lowercase().starts_with("application/grpc"));
     if is_grpc || !(is_api || is_console) {
         let detail = "the relay serves only /console/ and /v1/, and no gRPC";
-        return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
+        return Err(RelayProblem::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Sends requests to one node, and moves to another when it fails.
 
-use super::problem::{MEDIA_TYPE, Problem};
+use super::problem::{MEDIA_TYPE, RelayProblem};
 use axum::body::{Body, to_bytes};
 use axum::response::Response;
 use bytes::Bytes;
@@ -165,7 +165,7 @@ async fn exchange(link: &HttpLink, request: Request<Bytes>) -> Result<(Response,
     let broken =
         |e| Error::outcome_unknown(Reason::Unspecified, format!("{address}: incomplete response: {e}"));
     let body = to_bytes(Body::new(body), PROBLEM_BYTES_MAX).await.map_err(broken)?;
-    match serde_json::from_slice(&body).ok().map(Problem::into_error) {
+    match serde_json::from_slice(&body).ok().map(RelayProblem::into_error) {
         Some(error) if matches!(error.reason(), Reason::Stopping | Reason::ClusterMismatch) => {
             Err(error.context(address))
         }

@@ -11,55 +11,55 @@ pub const MEDIA_TYPE: &str = "application/problem+json";
 
 /// An error of the relay or of a node.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Problem {
+pub struct RelayProblem {
     title: String,
     status: u16,
     code: String,
     detail: String,
-    outcome: Outcome,
+    outcome: RelayEffect,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Outcome {
+enum RelayEffect {
     DidNotHappen,
     Unknown,
 }
 
-impl Problem {
+impl RelayProblem {
     /// A definite failure.
-    pub fn new(status: StatusCode, code: &str, detail: &str) -> Problem {
-        Problem {
+    pub fn new(status: StatusCode, code: &str, detail: &str) -> RelayProblem {
+        RelayProblem {
             title: status.canonical_reason().unwrap_or_default().to_owned(),
             status: status.as_u16(),
             code: code.to_owned(),
             detail: detail.to_owned(),
-            outcome: Outcome::DidNotHappen,
+            outcome: RelayEffect::DidNotHappen,
         }
     }
 
     pub fn into_error(self) -> Error {
         let reason = Reason::from_str_name(&self.code).unwrap_or_default();
         match self.outcome {
-            Outcome::DidNotHappen => Error::did_not_happen(reason, self.detail),
-            Outcome::Unknown => Error::outcome_unknown(reason, self.detail),
+            RelayEffect::DidNotHappen => Error::did_not_happen(reason, self.detail),
+            RelayEffect::Unknown => Error::outcome_unknown(reason, self.detail),
         }
     }
 }
 
-impl From<Error> for Problem {
-    fn from(error: Error) -> Problem {
+impl From<Error> for RelayProblem {
+    fn from(error: Error) -> RelayProblem {
         let status = match error.reason() {
             Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
             Reason::Timeout => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        let outcome = if error.is_definite() { Outcome::DidNotHappen } else { Outcome::Unknown };
-        Problem { outcome, ..Problem::new(status, error.reason().as_str_name(), error.message()) }
+        let outcome = if error.is_definite() { RelayEffect::DidNotHappen } else { RelayEffect::Unknown };
+        RelayProblem { outcome, ..RelayProblem::new(status, error.reason().as_str_name(), error.message()) }
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for RelayProblem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
         let headers =

@@ -2,7 +2,7 @@
 
 use super::guard;
 use super::nodes::Nodes;
-use super::problem::Problem;
+use super::problem::RelayProblem;
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -77,7 +77,7 @@ impl Relay {
         let _ = server.serve_connection(TokioIo::new(socket), service).await;
     }
 
-    async fn pass(&self, request: Request<Incoming>) -> Result<Response, Problem> {
+    async fn pass(&self, request: Request<Incoming>) -> Result<Response, RelayProblem> {
         let (head, body) = request.into_parts();
         guard::check(&head)?;
         let mut headers = guard::passed(&head.headers);
@@ -102,10 +102,11 @@ impl Relay {
 }
 
 /// Reads a whole body, so that it can go to another node if the first cannot be reached.
-async fn read(body: Incoming) -> Result<Bytes, Problem> {
-    let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", "the body did not arrive in time");
+async fn read(body: Incoming) -> Result<Bytes, RelayProblem> {
+    let late =
+        |_| RelayProblem::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", "the body did not arrive in time");
     timeout(READ_TIMEOUT, to_bytes(Body::new(body), BODY_BYTES_MAX)).await.map_err(late)?.map_err(|_| {
         let detail = format!("the body is incomplete, or larger than {BODY_BYTES_MAX} bytes");
-        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", &detail)
+        RelayProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", &detail)
     })
 }

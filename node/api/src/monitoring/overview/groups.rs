@@ -1,56 +1,49 @@
-//! Merges what the replicas of each group report.
+//! The groups in `/v1/status`.
 
-use super::integrity::Integrity;
-use super::{ReportOutcome, ReportsByNode};
+use super::Temporary;
+use dtkv_client::admin::GroupInfo;
+use dtkv_client::admin::health::{FindingKind, GroupHealth, Health, ReplicaHealth, Reports};
 use dtkv_contract::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// Under load, a healthy follower is a few dozen entries behind.
-const LAG_ENTRIES_MAX: u64 = 1_000;
 
 #[derive(Serialize, JsonSchema)]
 pub struct GroupStatus {
-    pub id: u32,
-    pub state: GroupState,
+    id: u32,
+    state: GroupState,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub leader: Option<u64>,
+    leader: Option<u64>,
     /// Number of nodes in the tree, without the root.
     keys: u64,
     /// Size of the tree in memory.
     bytes: u64,
     /// Number of temporary nodes and lock entries.
     temporary: u64,
-    pub replicas: Vec<ReplicaStatus>,
-    #[serde(skip)]
-    pub has_quorum: bool,
-    /// Its majority includes replicas that do not vote, because their disks went back in time.
-    #[serde(skip)]
-    pub has_gone_back: bool,
+    replicas: Vec<ReplicaStatus>,
 }
 
-/// A `degraded` group serves, but one of its voters is not `ok`, or is `disputed`.
+/// A `degraded` group serves, but one of its voters is not `ok`, or is `disputed`. An `unavailable` one cannot
+/// commit.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum GroupState {
+enum GroupState {
     Ok,
     Degraded,
     Unavailable,
 }
 
 #[derive(Serialize, JsonSchema)]
-pub struct ReplicaStatus {
-    pub node: u64,
+struct ReplicaStatus {
+    node: u64,
     role: Role,
-    pub state: ReplicaState,
+    state: ReplicaState,
     /// Number of committed entries that it lacks.
-    pub lag: u64,
-    pub integrity: Integrity,
+    lag: u64,
+    integrity: Integrity,
     /// What was found in a `damaged` or `disputed` replica.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(default)]
-    pub integrity_detail: String,
+    integrity_detail: String,
     /// The index at which its state last agreed with that of a majority; 0 = never.
     compared_index: u64,
 }
@@ -67,89 +60,71 @@ enum Role {
 /// `damaged` one is `lagging`: it votes, but applies nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum ReplicaState {
+enum ReplicaState {
     Ok,
     Lagging,
     Away,
     Stopped,
 }
 
-pub(super) fn merge(answers: &ReportsByNode) -> Vec<GroupStatus> {
-    let mut groups = BTreeMap::<u32, Vec<&v1::GroupStatus>>::new();
-    for replica in answers.values().filter_map(ReportOutcome::report).flat_map(|report| &report.replicas) {
-        groups.entry(replica.group_id).or_default().push(replica);
-    }
-    groups.values().filter_map(|reported| group(answers, reported)).collect()
+/// A `damaged` replica serves nothing until its state has been replaced. `disputed` ones differ without a majority that
+/// agrees, and still serve. An `unchecked` one waits for a comparison, does not respond, or runs an earlier release.
+#[derive(Clone, Copy, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Integrity {
+    Unchecked,
+    Sound,
+    Damaged,
+    Disputed,
 }
 
-fn group(answers: &ReportsByNode, reported: &[&v1::GroupStatus]) -> Option<GroupStatus> {
-    // A replica that is cut off may have a higher term than the leader, and a new one has no configuration.
-    let best = reported.iter().max_by_key(|own| {
-        (!own.voters.is_empty(), own.config_index, own.ready, own.term, own.role() == v1::Role::Leader)
-    })?;
-    let members: BTreeSet<u64> = match best.voters.is_empty() {
-        true => reported.iter().map(|own| own.node_id).collect(),
-        false => best.voters.iter().chain(&best.outgoing_voters).chain(&best.learners).copied().collect(),
-    };
-    let own = |node: u64| reported.iter().find(|own| own.node_id == node).copied();
+pub(super) fn all(reports: &Reports, health: &Health, temporary: &Temporary) -> Vec<GroupStatus> {
+    reports
+        .groups
+        .iter()
+        .filter_map(|info| group(info, health.groups.get(&info.group_id)?, temporary))
+        .collect()
+}
+
+fn group(info: &GroupInfo, health: &GroupHealth, temporary: &Temporary) -> Option<GroupStatus> {
+    let (id, leader) = (info.group_id, health.leader);
     let replicas: Vec<_> =
-        members.into_iter().map(|node| replica(node, answers.get(&node), own(node), best)).collect();
-    let runs = |node: &&u64| replicas.iter().any(|replica| replica.node == **node && replica.state.runs());
-    let is_quorum = |counts: &dyn Fn(&&u64) -> bool| {
-        let is_majority = |voters: &[u64]| 2 * voters.iter().filter(counts).count() > voters.len();
-        is_majority(&best.voters) && (best.outgoing_voters.is_empty() || is_majority(&best.outgoing_voters))
-    };
-    let has_quorum = is_quorum(&runs);
-    let has_gone_back =
-        has_quorum && !is_quorum(&|node| runs(node) && own(**node).is_none_or(|own| !own.gone_back));
-    let leader = replicas.iter().find(|replica| replica.role == Role::Leader).map(|replica| replica.node);
+        health.members.iter().map(|(node, own)| replica(info, leader, *node, own)).collect();
     let is_well = |replica: &ReplicaStatus| {
         replica.state == ReplicaState::Ok && replica.integrity != Integrity::Disputed
             || replica.role == Role::Learner
     };
-    let state = match has_quorum && !has_gone_back && leader.is_some() {
+    let state = match health.can_commit {
         true if replicas.iter().all(is_well) => GroupState::Ok,
         true => GroupState::Degraded,
         false => GroupState::Unavailable,
     };
-    let temporary = answers.get(&best.node_id)?.report()?.temporary.get(&best.group_id).copied().unwrap_or(0);
-    let (id, keys, bytes) = (best.group_id, best.tree_nodes.saturating_sub(1), best.tree_bytes);
-    Some(GroupStatus { id, state, leader, keys, bytes, temporary, replicas, has_quorum, has_gone_back })
+    let best = info.replicas.iter().max_by_key(|own| (leader == Some(own.node_id), own.applied_index))?;
+    let temporary = temporary.get(&best.node_id).and_then(|groups| groups.get(&id)).copied().unwrap_or(0);
+    let (keys, bytes) = (best.tree_nodes.saturating_sub(1), best.tree_bytes);
+    Some(GroupStatus { id, state, leader, keys, bytes, temporary, replicas })
 }
 
-fn replica(
-    node: u64,
-    answer: Option<&ReportOutcome>,
-    own: Option<&v1::GroupStatus>,
-    best: &v1::GroupStatus,
-) -> ReplicaStatus {
-    // From the leader's report alone, because reports are made at different times.
-    let progress = best.peers.iter().find(|peer| peer.node_id == node);
-    let lag = progress.map_or(0, |peer| best.commit_index.saturating_sub(peer.match_index));
-    let is_behind = lag > LAG_ENTRIES_MAX || progress.is_some_and(|peer| peer.snapshot_in_flight);
-    let integrity = Integrity::of(own);
-    let state = match answer {
-        None | Some(ReportOutcome::Silent) => ReplicaState::Away,
-        Some(ReportOutcome::Report(_)) if own.is_none_or(|own| !own.failure.is_empty()) => {
-            ReplicaState::Stopped
-        }
-        _ if integrity == Integrity::Damaged => ReplicaState::Lagging,
-        _ if is_behind || best.ready && own.is_some_and(|own| !own.ready) => ReplicaState::Lagging,
-        _ if own.is_some_and(|own| own.gone_back) => ReplicaState::Lagging,
-        _ => ReplicaState::Ok,
-    };
-    let role = match best.learners.contains(&node) {
+fn replica(info: &GroupInfo, leader: Option<u64>, node: u64, health: &ReplicaHealth) -> ReplicaStatus {
+    let role = match info.learners.contains(&node) {
         true => Role::Learner,
-        false if node == best.leader_id && best.ready && state.runs() => Role::Leader,
+        false if leader == Some(node) => Role::Leader,
         false => Role::Follower,
+    };
+    let state = match health.fault {
+        None => ReplicaState::Ok,
+        Some(FindingKind::NodeDown) => ReplicaState::Away,
+        Some(FindingKind::ReplicaMissing | FindingKind::ReplicaStopped) => ReplicaState::Stopped,
+        Some(_) => ReplicaState::Lagging,
+    };
+    let own = info.replicas.iter().find(|own| own.node_id == node);
+    let integrity = match own.map(v1::GroupStatus::integrity) {
+        None | Some(v1::Integrity::Unspecified) => Integrity::Unchecked,
+        Some(v1::Integrity::Sound) => Integrity::Sound,
+        Some(v1::Integrity::Damaged) => Integrity::Damaged,
+        Some(v1::Integrity::Disputed) => Integrity::Disputed,
     };
     let (integrity_detail, compared_index) =
         own.map(|own| (own.integrity_detail.clone(), own.compared_index)).unwrap_or_default();
-    ReplicaStatus { node, role, state, lag, integrity, integrity_detail, compared_index }
-}
-
-impl ReplicaState {
-    pub fn runs(self) -> bool {
-        matches!(self, ReplicaState::Ok | ReplicaState::Lagging)
-    }
+    ReplicaStatus { node, role, state, lag: health.lag_entries, integrity, integrity_detail, compared_index }
 }

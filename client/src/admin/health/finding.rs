@@ -1,0 +1,171 @@
+//! Findings, and the single faults that they sum up.
+
+use super::wording::words;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Something that is wrong, and what to do about it.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// What is wrong, for programs.
+    pub kind: FindingKind,
+    /// How bad it is.
+    pub severity: Severity,
+    /// What is wrong, for people. The wording may change.
+    pub text: String,
+    /// What to do, with commands in backticks.
+    pub advice: String,
+    /// The nodes that it is about. For links: first the node that calls, then those that it cannot reach.
+    pub nodes: Vec<u64>,
+    /// The groups that it affects.
+    pub groups: Vec<u32>,
+}
+
+/// How bad a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Severity {
+    /// Calls fail, or data is in doubt.
+    Error,
+    /// The cluster serves, but needs attention.
+    Warning,
+}
+
+/// What a finding is about. Later releases add kinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FindingKind {
+    /// Too few voters of a group are running.
+    NoQuorum,
+    /// Too few voters of a group can vote, because disks went back in time.
+    QuorumWentBack,
+    /// Every running replica of a group is damaged.
+    NoSoundReplica,
+    /// A majority of a group runs, but no leader is ready.
+    NoLeader,
+    /// A group has a leader, but it cannot commit.
+    NoProgress,
+    /// The replicas of a group differ, and no majority agrees.
+    Disputed,
+    /// The nodes belong to different clusters.
+    MixedClusters,
+    /// A node does not answer.
+    NodeDown,
+    /// A node cannot open connections to others that run.
+    CannotConnect,
+    /// A node gets no answers on its connections to others that run.
+    CallsUnanswered,
+    /// A write or sync of a node takes too long.
+    DiskStalled,
+    /// The disk of a node is nearly full.
+    DiskFull,
+    /// The memory of a node is nearly full.
+    MemoryFull,
+    /// A node refuses all requests.
+    Overloaded,
+    /// A node is stopping.
+    Stopping,
+    /// A node cannot use its certificate files or its access file.
+    UnusableFile,
+    /// The certificate of a node expires soon, or has expired.
+    CertificateExpires,
+    /// A node keeps states that a repair has replaced.
+    StatesSetAside,
+    /// A node runs a release that makes no reports.
+    OutdatedRelease,
+    /// A node before 0.11.0 has a problem, which it reports only in words.
+    Other,
+    /// A member has no replica.
+    ReplicaMissing,
+    /// A replica has stopped.
+    ReplicaStopped,
+    /// The state of a replica is wrong.
+    ReplicaDamaged,
+    /// A replica does not vote, because its disk went back in time.
+    ReplicaWentBack,
+    /// A replica gets no entries, because its leader cannot reach it.
+    ReplicaStarved,
+    /// A replica does not serve, although its group does.
+    ReplicaNotReady,
+    /// A replica lacks more than [`LAG_ENTRIES_MAX`](super::LAG_ENTRIES_MAX) entries, or receives a snapshot.
+    ReplicaBehind,
+    /// A node has a replica, but is not a member.
+    ReplicaLeftOver,
+    /// The voters of a group are changing.
+    MembershipChanging,
+    /// No node belongs to a cluster.
+    NoCluster,
+    /// Groups may be missing in the reports.
+    GroupsUnknown,
+    /// The cluster has no groups.
+    NoGroups,
+}
+
+impl FindingKind {
+    /// Whether the groups of such a finding cannot commit.
+    pub fn stops_groups(self) -> bool {
+        use FindingKind::*;
+        matches!(self, NoQuorum | QuorumWentBack | NoSoundReplica | NoLeader | NoProgress)
+    }
+
+    /// Whether the detail differs from group to group, although the cause is the same.
+    fn has_detail_per_group(self) -> bool {
+        use FindingKind::*;
+        matches!(
+            self,
+            NoQuorum
+                | QuorumWentBack
+                | ReplicaStopped
+                | ReplicaDamaged
+                | ReplicaWentBack
+                | ReplicaNotReady
+                | ReplicaBehind
+        )
+    }
+}
+
+/// What is wrong with one group, one node or the cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Fault {
+    pub kind: FindingKind,
+    pub nodes: Vec<u64>,
+    pub group: Option<u32>,
+    /// The part of its wording that the kind does not determine.
+    pub detail: String,
+}
+
+impl Fault {
+    pub fn new(kind: FindingKind, nodes: impl Into<Vec<u64>>, detail: impl Into<String>) -> Fault {
+        Fault { kind, nodes: nodes.into(), group: None, detail: detail.into() }
+    }
+}
+
+/// One finding for all faults with the same cause; the worst first.
+pub(super) fn merge(faults: &[Fault]) -> Vec<Finding> {
+    let mut causes: BTreeMap<_, (&Fault, Vec<u32>)> = BTreeMap::new();
+    for fault in faults {
+        let detail = if fault.kind.has_detail_per_group() { "" } else { &fault.detail };
+        let (_, groups) = causes.entry((fault.kind, &fault.nodes, detail)).or_insert((fault, Vec::new()));
+        groups.extend(fault.group);
+    }
+    let mut findings: Vec<Finding> =
+        causes.into_values().map(|(first, groups)| finding(first, groups)).collect();
+    findings.sort_by_key(|finding| finding.severity);
+    findings
+}
+
+fn finding(fault: &Fault, groups: Vec<u32>) -> Finding {
+    let named = match groups[..] {
+        [] => String::new(),
+        [id] => format!("g{id}"),
+        _ => format!("{} groups", groups.len()),
+    };
+    let words = words(fault, &named);
+    let mut advice = format!("{}.", words.advice);
+    advice[..1].make_ascii_uppercase();
+    let (kind, nodes) = (fault.kind, fault.nodes.clone());
+    Finding { kind, severity: words.severity, text: words.text + ".", advice, nodes, groups }
+}

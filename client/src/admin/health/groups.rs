@@ -1,0 +1,202 @@
+//! The faults of a group and of its replicas.
+
+use super::FindingKind::*;
+use super::finding::Fault;
+use super::links::{self, BrokenLinks};
+use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX, nodes, wording};
+use crate::admin::GroupInfo;
+use crate::admin::survey::newest_config;
+use crate::text::{age, count_of};
+use crate::v1::{GroupStatus, Integrity, Role};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A group in the light of all reports.
+struct Group<'a> {
+    info: &'a GroupInfo,
+    outgoing: &'a [u64],
+    reports: &'a Reports,
+    broken: &'a BrokenLinks<'a>,
+}
+
+pub(super) fn judge(info: &GroupInfo, reports: &Reports, broken: &BrokenLinks) -> (GroupHealth, Vec<Fault>) {
+    let outgoing = newest_config(&info.replicas).map_or(&[][..], |status| &status.outgoing_voters);
+    let group = Group { info, outgoing, reports, broken };
+    let (leader, no_quorum) = (group.leader(), group.missing_quorum());
+    let has_quorum = no_quorum.is_none();
+    let obstacle = no_quorum.or_else(|| group.only_damage()).or_else(|| group.standstill(leader));
+    let can_commit = obstacle.is_none();
+    let (mut faults, mut members) = (Vec::from_iter(obstacle), BTreeMap::new());
+    for node in group.members() {
+        let fault = group.replica_fault(node, leader, can_commit);
+        let lag_entries = group.lag(node, leader);
+        members.insert(node, ReplicaHealth { fault: fault.as_ref().map(|fault| fault.kind), lag_entries });
+        faults.extend(fault);
+        // A follower whose disk is nearly full still stores entries.
+        let full = reports.identity(node).into_iter().flat_map(|identity| nodes::fullness(node, identity));
+        faults.extend(full.filter(|fault| fault.kind != DiskFull || leader == Some(node)));
+    }
+    let strangers = info.replicas.iter().filter(|status| !members.contains_key(&status.node_id));
+    faults.extend(strangers.map(|status| Fault::new(ReplicaLeftOver, [status.node_id], "")));
+    if !outgoing.is_empty() {
+        faults.push(Fault::new(MembershipChanging, [], ""));
+    }
+    if group.running().any(|status| status.integrity() == Integrity::Disputed) {
+        faults.push(Fault::new(Disputed, [], ""));
+    }
+    faults.iter_mut().for_each(|fault| fault.group = Some(info.group_id));
+    let warnings = faults.iter().filter_map(|fault| wording::words(fault, "").of_group).collect();
+    (GroupHealth { leader, has_quorum, can_commit, members, warnings }, faults)
+}
+
+impl Group<'_> {
+    fn voters(&self) -> BTreeSet<u64> {
+        self.info.voters.iter().chain(self.outgoing).copied().collect()
+    }
+
+    /// Replicas that cannot be opened know no configuration, so their nodes stand in for it.
+    fn members(&self) -> BTreeSet<u64> {
+        match self.info.voters.is_empty() {
+            true => self.info.replicas.iter().map(|status| status.node_id).collect(),
+            false => self.voters().into_iter().chain(self.info.learners.iter().copied()).collect(),
+        }
+    }
+
+    fn status(&self, node: u64) -> Option<&GroupStatus> {
+        self.info.replicas.iter().find(|status| status.node_id == node)
+    }
+
+    /// Whether the node runs, but nothing is known about its replicas.
+    fn is_unseen(&self, node: u64) -> bool {
+        matches!(self.reports.nodes.get(&node), Some(NodeReport::Outdated | NodeReport::OutOfReach))
+    }
+
+    fn runs(&self, node: u64) -> bool {
+        self.status(node).map_or_else(|| self.is_unseen(node), |status| !has_stopped(status))
+    }
+
+    fn votes(&self, node: u64) -> bool {
+        self.runs(node) && self.status(node).is_none_or(|status| !status.gone_back)
+    }
+
+    fn running(&self) -> impl Iterator<Item = &GroupStatus> {
+        self.members().into_iter().filter_map(|node| self.status(node)).filter(|status| !has_stopped(status))
+    }
+
+    /// The leader that is ready, or would be if it could commit. For a node without a report, the word of its followers counts.
+    fn leader(&self) -> Option<u64> {
+        let named = |status: &GroupStatus| match status.role() {
+            Role::Leader => Some((status.term, status.node_id)),
+            _ => self.is_unseen(status.leader_id).then_some((status.term, status.leader_id)),
+        };
+        self.running()
+            .filter(|status| status.ready || status.commit_wait_ms > 0)
+            .filter_map(named)
+            .max()
+            .map(|(_, node)| node)
+    }
+
+    /// If too few voters count, or too few outgoing voters: how many do, like `1 of 3`.
+    fn shortfall(&self, counts: impl Fn(u64) -> bool) -> Option<String> {
+        let sets =
+            std::iter::once(&self.info.voters[..]).chain(Some(self.outgoing).filter(|set| !set.is_empty()));
+        let mut counted = sets.map(|set| (set.iter().filter(|node| counts(**node)).count(), set.len()));
+        counted.find(|(some, all)| 2 * some <= *all).map(|(some, all)| format!("{some} of {all}"))
+    }
+
+    fn missing_quorum(&self) -> Option<Fault> {
+        let lacking = |kind, shortfall: Option<String>| Some(Fault::new(kind, [], shortfall?));
+        lacking(NoQuorum, self.shortfall(|node| self.runs(node)))
+            .or_else(|| lacking(QuorumWentBack, self.shortfall(|node| self.votes(node))))
+    }
+
+    fn only_damage(&self) -> Option<Fault> {
+        let is_damaged =
+            |node| self.status(node).is_some_and(|status| status.integrity() == Integrity::Damaged);
+        let mut running = self.members().into_iter().filter(|node| self.runs(*node));
+        running.all(is_damaged).then(|| Fault::new(NoSoundReplica, [], ""))
+    }
+
+    /// Why the group cannot commit although a majority runs.
+    fn standstill(&self, leader: Option<u64>) -> Option<Fault> {
+        let has_stalled = |node| {
+            self.reports
+                .identity(node)
+                .and_then(|identity| identity.health.as_ref())
+                .is_some_and(nodes::is_stalled)
+        };
+        if let Some(leader) = leader {
+            let helps =
+                |node| self.votes(node) && !has_stalled(node) && !self.broken.contains_key(&(leader, node));
+            let is_waiting = self
+                .status(leader)
+                .is_some_and(|status| !status.ready || status.commit_wait_ms > WAIT_MS_MAX);
+            if !is_waiting && self.shortfall(helps).is_none() {
+                return None;
+            }
+        }
+        let voters = self.voters();
+        let stalled: Vec<u64> = voters.iter().copied().filter(|node| has_stalled(*node)).collect();
+        let mut broken = self.broken.clone();
+        broken.retain(|(from, to), _| {
+            voters.contains(from) && voters.contains(to) && leader.is_none_or(|leader| leader == *from)
+        });
+        let mut blamed: BTreeSet<u64> = broken.keys().map(|(from, _)| *from).collect();
+        blamed.extend(&stalled);
+        let mut causes: Vec<String> = links::faults(&broken).iter().map(wording::broken_links).collect();
+        causes.extend(wording::stalled_disks(&stalled));
+        if let (Some(leader), true) = (leader, causes.is_empty()) {
+            blamed.insert(leader);
+            causes.push(format!("the writes that n{leader} has proposed make no progress"));
+        }
+        let kind = if leader.is_some() { NoProgress } else { NoLeader };
+        Some(Fault::new(kind, Vec::from_iter(blamed), causes.join(", and ")))
+    }
+
+    /// Each difference is taken within one report, because reports are made at different times.
+    fn lag(&self, node: u64, leader: Option<u64>) -> u64 {
+        let unstored = leader.and_then(|leader| self.status(leader)).and_then(|leader| {
+            let peer = leader.peers.iter().find(|peer| peer.node_id == node)?;
+            Some(leader.commit_index.saturating_sub(peer.match_index))
+        });
+        let unapplied = self.status(node).map(|own| own.commit_index.saturating_sub(own.applied_index));
+        unstored.max(unapplied).unwrap_or(0)
+    }
+
+    /// The worst fault of a member's replica. The others follow from it.
+    fn replica_fault(&self, node: u64, leader: Option<u64>, can_commit: bool) -> Option<Fault> {
+        let mut peers =
+            leader.and_then(|leader| self.status(leader)).into_iter().flat_map(|status| &status.peers);
+        let gets_snapshot = peers.any(|peer| peer.node_id == node && peer.snapshot_in_flight);
+        let lag = self.lag(node, leader);
+        let (kind, detail) = match (self.status(node), self.reports.nodes.get(&node)) {
+            (None, _) if self.info.missing.contains(&node) => (ReplicaMissing, String::new()),
+            (None, Some(NodeReport::Silent(cause))) => (NodeDown, cause.clone()),
+            (None, _) if !self.is_unseen(node) => (NodeDown, String::new()),
+            (Some(own), _) if has_stopped(own) => (ReplicaStopped, own.failure.clone()),
+            (Some(own), _) if own.integrity() == Integrity::Damaged => {
+                (ReplicaDamaged, own.integrity_detail.clone())
+            }
+            (Some(own), _) if own.gone_back => (ReplicaWentBack, String::new()),
+            _ if gets_snapshot => (ReplicaBehind, "receives a snapshot".to_owned()),
+            _ if lag > LAG_ENTRIES_MAX => {
+                (ReplicaBehind, format!("is {} behind", count_of(lag, "entry", "entries")))
+            }
+            (Some(own), _) if can_commit && !own.ready => (ReplicaNotReady, last_contact(own)),
+            _ => return None,
+        };
+        Some(Fault::new(kind, [node], detail))
+    }
+}
+
+fn has_stopped(status: &GroupStatus) -> bool {
+    !status.failure.is_empty() || status.role() == Role::Shutdown
+}
+
+/// Shows whether a replica is not ready because it is disconnected, or because it has to catch up.
+fn last_contact(status: &GroupStatus) -> String {
+    let peer = if status.role() == Role::Leader { "a quorum" } else { "a leader" };
+    match status.last_contact_ms {
+        u64::MAX => format!("has never had contact with {peer}"),
+        ms => format!("had contact with {peer} {} ago", age(ms)),
+    }
+}

@@ -1,0 +1,86 @@
+//! The faults of single nodes, and of the cluster as a whole.
+
+use super::FindingKind::*;
+use super::finding::Fault;
+use super::{NodeReport, Reports, WAIT_MS_MAX};
+use crate::text::{age, count, size};
+use crate::v1::{IdentityResponse, NodeHealth};
+use std::collections::BTreeSet;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// A certificate with less time left is a fault.
+const CERTIFICATE_SECONDS_MIN: u64 = 3 * 86_400;
+
+pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) -> Vec<Fault> {
+    let identity = match report {
+        NodeReport::Answered(identity) => identity,
+        NodeReport::Silent(cause) => return vec![Fault::new(NodeDown, [node], cause)],
+        NodeReport::Outdated => return vec![Fault::new(OutdatedRelease, [node], "")],
+        // The link to it is the fault.
+        NodeReport::OutOfReach => return Vec::new(),
+    };
+    let mut faults: Vec<Fault> = fullness(node, identity).collect();
+    match &identity.health {
+        Some(health) => faults.extend(of_health(node, health)),
+        // Nodes before 0.11.0 report only sentences, which are passed on unread.
+        None => faults.extend(identity.problems.iter().map(|problem| Fault::new(Other, [node], problem))),
+    }
+    if identity.states_set_aside > 0 {
+        faults.push(Fault::new(StatesSetAside, [node], count(identity.states_set_aside as usize, "state")));
+    }
+    let expiry = identity.tls.as_ref().zip(now).and_then(|(tls, now)| expiry(tls.not_after, now));
+    faults.extend(expiry.map(|expiry| Fault::new(CertificateExpires, [node], expiry)));
+    faults
+}
+
+pub(super) fn fullness(node: u64, identity: &IdentityResponse) -> impl Iterator<Item = Fault> {
+    let disk = identity.disk_low.then(|| {
+        let (free, reserve) = (size(identity.disk_free_bytes), size(identity.disk_reserve_bytes));
+        Fault::new(DiskFull, [node], format!("{free} are free, node.disk_reserve_bytes is {reserve}"))
+    });
+    let memory = identity.memory_low.then(|| {
+        Fault::new(MemoryFull, [node], format!("the limit is {}", size(identity.memory_limit_bytes)))
+    });
+    disk.into_iter().chain(memory)
+}
+
+pub(super) fn of_health(node: u64, health: &NodeHealth) -> Vec<Fault> {
+    let stated = |kind, cause: &str| (!cause.is_empty()).then(|| Fault::new(kind, [node], cause));
+    let gone_back = health.replicas_gone_back;
+    let all = [
+        stated(UnusableFile, &health.certificate_problem),
+        stated(UnusableFile, &health.rules_problem),
+        health.stopping.then(|| Fault::new(Stopping, [node], "")),
+        is_stalled(health).then(|| Fault::new(DiskStalled, [node], age(health.disk_wait_ms))),
+        (gone_back > 0).then(|| Fault::new(ReplicaWentBack, [node], gone_back.to_string())),
+        stated(Overloaded, &health.overload),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// Groups are held up long before a high `node.disk_stall_ms` has passed.
+pub(super) fn is_stalled(health: &NodeHealth) -> bool {
+    health.disk_stalled || health.disk_wait_ms > WAIT_MS_MAX
+}
+
+fn expiry(not_after: u64, now: SystemTime) -> Option<String> {
+    match not_after.saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()) {
+        _ if not_after == 0 => None,
+        CERTIFICATE_SECONDS_MIN.. => None,
+        0 => Some("has expired".to_owned()),
+        left => Some(format!("expires in {}", age(left * 1000))),
+    }
+}
+
+pub(super) fn of_cluster(reports: &Reports) -> Option<Fault> {
+    let ids = reports.nodes.values().filter_map(NodeReport::identity).map(|node| node.cluster_id.as_str());
+    let clusters: BTreeSet<&str> = ids.filter(|id| !id.is_empty()).collect();
+    let (kind, detail) = match clusters.len() {
+        0 => (NoCluster, String::new()),
+        2.. => (MixedClusters, Vec::from_iter(clusters).join(", ")),
+        _ if reports.is_partial => (GroupsUnknown, String::new()),
+        _ if reports.groups.is_empty() => (NoGroups, String::new()),
+        _ => return None,
+    };
+    Some(Fault::new(kind, [], detail))
+}

@@ -1,0 +1,280 @@
+use super::FindingKind::*;
+use super::*;
+use crate::v1::{Integrity, PeerProgress, Role, TlsState};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Three nodes with 100 groups, all led by n1.
+struct Cluster {
+    nodes: BTreeMap<u64, NodeReport>,
+    replicas: Vec<GroupStatus>,
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let identity = IdentityResponse {
+            cluster_id: "c".into(),
+            uptime_ms: 60_000,
+            health: Some(NodeHealth::default()),
+            ..Default::default()
+        };
+        let replica = |group_id, node_id| GroupStatus {
+            group_id,
+            node_id,
+            role: if node_id == 1 { Role::Leader } else { Role::Follower }.into(),
+            voters: vec![1, 2, 3],
+            leader_id: 1,
+            ready: true,
+            ..Default::default()
+        };
+        Cluster {
+            nodes: (1..=3).map(|id| (id, NodeReport::Answered(Box::new(identity.clone())))).collect(),
+            replicas: (1..=100).flat_map(|group| (1..=3).map(move |node| replica(group, node))).collect(),
+        }
+    }
+
+    fn node(&mut self, id: u64) -> &mut IdentityResponse {
+        let Some(NodeReport::Answered(identity)) = self.nodes.get_mut(&id) else { panic!("n{id} is silent") };
+        identity
+    }
+
+    fn health(&mut self, id: u64) -> &mut NodeHealth {
+        self.node(id).health.as_mut().unwrap()
+    }
+
+    fn replica(&mut self, group: u32, node: u64) -> &mut GroupStatus {
+        self.replicas.iter_mut().find(|status| (status.group_id, status.node_id) == (group, node)).unwrap()
+    }
+
+    fn lose(&mut self, node: u64, report: NodeReport) {
+        self.nodes.insert(node, report);
+        self.replicas.retain(|status| status.node_id != node);
+    }
+
+    fn kill(&mut self, node: u64) {
+        self.lose(node, NodeReport::Silent(String::new()));
+    }
+
+    fn cut(&mut self, from: u64, node_id: u64) -> &mut PeerLink {
+        let links = &mut self.health(from).links;
+        links.push(PeerLink { node_id, unanswered_ms: WAIT_MS_MAX + 1, ..Default::default() });
+        links.last_mut().unwrap()
+    }
+
+    fn reports(&self) -> Reports {
+        Reports::from_replicas(self.nodes.clone(), self.replicas.clone())
+    }
+
+    /// Checks whether g1 can commit, and the kind and the beginning of every finding.
+    #[track_caller]
+    fn check(&self, can_commit: bool, expected: &[(FindingKind, &str)]) -> Health {
+        let health = assess(&self.reports());
+        let found: Vec<_> = health.findings.iter().map(|finding| (finding.kind, &finding.text)).collect();
+        assert_eq!((health.groups[&1].can_commit, found.len()), (can_commit, expected.len()), "{found:?}");
+        let fits = found
+            .iter()
+            .zip(expected)
+            .all(|(found, wanted)| found.0 == wanted.0 && found.1.starts_with(wanted.1));
+        assert!(fits, "{found:?}");
+        health
+    }
+}
+
+#[test]
+fn a_lost_node_is_one_finding_and_groups_that_cannot_serve_come_first() {
+    let mut cluster = Cluster::new();
+    cluster.check(true, &[]);
+    cluster.lose(3, NodeReport::Silent("refused".into()));
+    let down = (NodeDown, "n3 does not respond, which leaves 100 groups one replica short: refused.");
+    let health = cluster.check(true, &[down]);
+    assert_eq!((&health.findings[0].nodes, health.findings[0].groups.len()), (&vec![3], 100));
+    assert_eq!(health.node_warnings[&3], ["does not answer: refused"]);
+    assert_eq!(health.groups[&7].warnings, ["n3 does not answer"]);
+    cluster.kill(2);
+    cluster.check(false, &[(NoQuorum, "100 groups cannot serve, because too few"), (NodeDown, "n2"), down]);
+}
+
+#[test]
+fn a_leader_without_a_report_leads_and_a_lost_one_does_not() {
+    let mut cluster = Cluster::new();
+    cluster.lose(1, NodeReport::Outdated);
+    cluster.check(true, &[(OutdatedRelease, "n1 runs a release before")]);
+    cluster.kill(1);
+    cluster.check(false, &[(NoLeader, "100 groups cannot serve until"), (NodeDown, "n1 does not respond")]);
+}
+
+#[test]
+fn broken_links_are_named_and_stop_the_groups_that_need_them() {
+    let mut cluster = Cluster::new();
+    cluster.cut(1, 2);
+    cluster.check(true, &[(CannotConnect, "n1 cannot open connections to n2.")]);
+    cluster.cut(1, 3);
+    let links = (CannotConnect, "n1 cannot open connections to n2 and n3.");
+    let stuck = (NoProgress, "100 groups cannot commit, because n1 cannot open connections to n2 and n3.");
+    assert_eq!(cluster.check(false, &[stuck, links]).findings[1].nodes, [1, 2, 3]);
+
+    cluster.replica(1, 1).ready = false;
+    let leaderless = (NoLeader, "g1 cannot elect a leader, because n1 cannot open connections to n2 and n3.");
+    cluster.check(false, &[leaderless, (NoProgress, "99 groups"), links]);
+}
+
+#[test]
+fn links_of_followers_stop_no_group() {
+    let mut cluster = Cluster::new();
+    cluster.cut(2, 1).connected = true;
+    cluster.cut(3, 1).failure = "no such name".into();
+    let expected = [
+        (CannotConnect, "n3 cannot open connections to n1 (no such name)."),
+        (CallsUnanswered, "n2 gets no answers from n1."),
+    ];
+    cluster.check(true, &expected);
+}
+
+#[test]
+fn a_link_is_no_finding_while_it_may_recover_or_its_node_is_down() {
+    let mut cluster = Cluster::new();
+    cluster.cut(1, 2).unanswered_ms = WAIT_MS_MAX;
+    cluster.cut(1, 3).last_contact_ms = WAIT_MS_MAX;
+    cluster.node(3).uptime_ms = 100;
+    cluster.check(true, &[]);
+    cluster.kill(3);
+    cluster.check(true, &[(NodeDown, "n3")]);
+}
+
+#[test]
+fn a_node_that_cannot_call_the_others_does_not_take_them_for_lost() {
+    let mut cluster = Cluster::new();
+    for node in [1, 2] {
+        cluster.cut(3, node);
+        cluster.lose(node, NodeReport::OutOfReach);
+    }
+    let health = cluster.check(true, &[(CannotConnect, "n3 cannot open connections to n1 and n2.")]);
+    assert_eq!(health.groups[&1].leader, Some(1));
+}
+
+#[test]
+fn stalled_disks_are_the_cause_once_they_are_needed() {
+    let mut cluster = Cluster::new();
+    cluster.health(2).disk_wait_ms = WAIT_MS_MAX;
+    cluster.check(true, &[]);
+    cluster.health(2).disk_wait_ms = 6_000;
+    let stalled = (DiskStalled, "n2 has a stalled disk: one write or sync has taken 6 s so far.");
+    cluster.check(true, &[stalled]);
+    cluster.health(3).disk_stalled = true;
+    let stuck = (NoProgress, "100 groups cannot commit, because n2 and n3 have stalled disks.");
+    cluster.check(false, &[stuck, stalled, (DiskStalled, "n3")]);
+}
+
+#[test]
+fn writes_that_make_no_progress_are_a_finding_without_a_known_cause() {
+    let mut cluster = Cluster::new();
+    cluster.replica(1, 1).commit_wait_ms = WAIT_MS_MAX + 1;
+    cluster.replica(2, 1).commit_wait_ms = WAIT_MS_MAX;
+    (cluster.replica(3, 1).commit_wait_ms, cluster.replica(3, 1).ready) = (WAIT_MS_MAX, false);
+    cluster.check(
+        false,
+        &[(NoProgress, "2 groups cannot commit, because the writes that n1 has proposed make no")],
+    );
+}
+
+#[test]
+fn a_full_member_stops_the_growth_of_its_groups() {
+    let mut cluster = Cluster::new();
+    (cluster.node(3).memory_low, cluster.node(3).memory_limit_bytes) = (true, 1 << 30);
+    let full =
+        (MemoryFull, "100 groups cannot grow, because n3 has nearly full memory: the limit is 1.0 GiB.");
+    assert_eq!(cluster.check(true, &[full]).groups[&1].warnings, ["cannot grow: n3 has nearly full memory"]);
+    (cluster.node(1).disk_low, cluster.node(2).disk_low) = (true, true);
+    let leader = (DiskFull, "100 groups cannot grow, because n1 has a nearly full disk");
+    cluster.check(true, &[leader, (DiskFull, "n2 has a nearly full disk"), full]);
+}
+
+#[test]
+fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
+    let mut cluster = Cluster::new();
+    for (group, lag) in [(1, LAG_ENTRIES_MAX + 1), (2, LAG_ENTRIES_MAX)] {
+        let leader = cluster.replica(group, 1);
+        (leader.commit_index, leader.applied_index) = (5_000, 5_000);
+        leader.peers.push(PeerProgress { node_id: 2, match_index: 5_000 - lag, ..Default::default() });
+    }
+    cluster.replica(3, 2).commit_index = LAG_ENTRIES_MAX + 1;
+    cluster.replica(4, 1).peers.push(PeerProgress {
+        node_id: 2,
+        snapshot_in_flight: true,
+        ..Default::default()
+    });
+    let cut_off = cluster.replica(5, 2);
+    (cut_off.term, cut_off.leader_id, cut_off.ready) = (9, 0, false);
+    cluster.replica(7, 3).failure = "bad record".into();
+    let expected = [
+        (ReplicaStopped, "n3 has no running replica of g7: bad record."),
+        (ReplicaNotReady, "n2 is not ready in g5."),
+        (ReplicaBehind, "n2 is behind in 3 groups."),
+    ];
+    assert_eq!(cluster.check(true, &expected).findings[2].groups, [1, 3, 4]);
+}
+
+#[test]
+fn replicas_that_went_back_make_no_quorum() {
+    let mut cluster = Cluster::new();
+    cluster.replica(1, 2).gone_back = true;
+    cluster.health(2).replicas_gone_back = 1;
+    let gone_back = (ReplicaWentBack, "n2 has a disk that went back in time, and does not vote in g1.");
+    cluster.check(true, &[gone_back]);
+    cluster.kill(3);
+    cluster.check(
+        false,
+        &[(QuorumWentBack, "g1 cannot serve, because disks went back"), (NodeDown, "n3"), gone_back],
+    );
+}
+
+#[test]
+fn a_damaged_replica_is_one_finding_and_still_counts_for_the_quorum() {
+    let mut cluster = Cluster::new();
+    let damage = |replica: &mut GroupStatus| {
+        replica.set_integrity(Integrity::Damaged);
+        (replica.ready, replica.integrity_detail) = (false, "it lacks keys".into());
+    };
+    damage(cluster.replica(1, 2));
+    let damaged = (ReplicaDamaged, "n2 is damaged in g1: it lacks keys.");
+    cluster.check(true, &[damaged]);
+    cluster.kill(3);
+    cluster.check(true, &[damaged, (NodeDown, "n3")]);
+    damage(cluster.replica(1, 1));
+    let only_damage = (NoSoundReplica, "g1 cannot serve, because every running");
+    cluster.check(false, &[only_damage, (ReplicaDamaged, "n1"), damaged, (NodeDown, "n3")]);
+}
+
+#[test]
+fn disputes_and_states_set_aside_are_findings() {
+    let mut cluster = Cluster::new();
+    cluster.replicas.iter_mut().for_each(|status| status.set_integrity(Integrity::Disputed));
+    cluster.node(3).states_set_aside = 2;
+    let expected =
+        [(Disputed, "The replicas of 100 groups differ"), (StatesSetAside, "n3 keeps 2 states set aside")];
+    cluster.check(true, &expected);
+}
+
+#[test]
+fn sentences_count_only_from_nodes_that_report_nothing_else() {
+    let mut cluster = Cluster::new();
+    cluster.health(1).stopping = true;
+    let sentences = problems(cluster.health(1));
+    assert_eq!(sentences, ["is stopping; other nodes take over its groups until it is started again"]);
+    cluster.node(1).problems = sentences;
+    cluster.check(true, &[(Stopping, "n1 is stopping.")]);
+    cluster.node(1).health = None;
+    cluster.check(true, &[(Other, "n1 is stopping; other nodes")]);
+}
+
+#[test]
+fn a_certificate_is_a_warning_from_three_days_before_its_end() {
+    let warnings = |not_after| {
+        let mut cluster = Cluster::new();
+        cluster.node(1).tls = Some(TlsState { not_after, ..Default::default() });
+        let health = assess(&cluster.reports().at(UNIX_EPOCH + Duration::from_secs(100)));
+        health.findings.into_iter().map(|finding| finding.text).collect::<String>()
+    };
+    assert_eq!([warnings(0), warnings(259_300)], ["", ""]);
+    assert_eq!(warnings(259_299), "n1 has a certificate that expires in 2 d 23 h.");
+    assert_eq!(warnings(99), "n1 has a certificate that has expired.");
+}

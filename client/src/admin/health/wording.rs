@@ -1,0 +1,226 @@
+//! How each kind of fault is worded.
+
+use super::FindingKind::*;
+use super::Severity;
+use super::finding::Fault;
+
+/// All texts lack the final period.
+pub(super) struct Words {
+    pub severity: Severity,
+    /// The sentence of the finding.
+    pub text: String,
+    /// Begins with a small letter.
+    pub advice: &'static str,
+    /// The short form for its node, without the name, or for the cluster.
+    pub of_subject: Option<String>,
+    /// The short form for its group.
+    pub of_group: Option<String>,
+}
+
+fn warning(text: String, advice: &'static str) -> Words {
+    Words { severity: Severity::Warning, text, advice, of_subject: None, of_group: None }
+}
+
+fn error(text: String, advice: &'static str) -> Words {
+    Words { severity: Severity::Error, ..warning(text, advice) }
+}
+
+impl Words {
+    fn subject(self, short: impl Into<String>) -> Words {
+        Words { of_subject: Some(short.into()), ..self }
+    }
+
+    fn group(self, short: impl Into<String>) -> Words {
+        Words { of_group: Some(short.into()), ..self }
+    }
+}
+
+/// `groups` names the affected groups, like `g7` or `12 groups`; it is empty if there are none.
+pub(super) fn words(fault: &Fault, groups: &str) -> Words {
+    let (node, detail) = (format!("n{}", fault.nodes.first().unwrap_or(&0)), &fault.detail);
+    let cause = if detail.is_empty() { String::new() } else { format!(": {detail}") };
+    let of_node = |predicate: String, advice: &'static str| {
+        warning(format!("{node} {predicate}"), advice)
+            .subject(format!("{predicate}; {}", advice.replace('`', "")))
+    };
+    let full = |what: &str, advice| {
+        let words = of_node(format!("has {what} and refuses writes that grow{cause}"), advice);
+        let text = match groups {
+            "" => words.text,
+            _ => format!("{groups} cannot grow, because {node} has {what}{cause}"),
+        };
+        Words { severity: Severity::Error, text, ..words }.group(format!("cannot grow: {node} has {what}"))
+    };
+    match fault.kind {
+        NoQuorum => error(
+            format!("{groups} cannot serve, because too few replicas are running"),
+            "bring back the nodes that are away. A group serves again as soon as a majority of its replicas runs",
+        )
+        .group(format!("no quorum: {detail} voters answer")),
+        QuorumWentBack => error(
+            format!("{groups} cannot serve, because disks went back in time and too few other replicas are running"),
+            "bring back the nodes that are away. If no majority is left, `dtkv cluster accept-loss` continues with the \
+             newest data that remains",
+        )
+        .group(format!(
+            "no quorum: {detail} voters answer and have not gone back in time; bring back the others, or see dtkv \
+             cluster accept-loss --help"
+        )),
+        NoSoundReplica => error(
+            format!("{groups} cannot serve, because every running replica is damaged"),
+            "bring back any node that is away. If no sound replica is left, choose the state to keep with \
+             `dtkv group repair`",
+        )
+        .group("no sound replica answers; if none is left, choose a state with dtkv group repair"),
+        NoLeader if detail.is_empty() => error(
+            format!("{groups} cannot serve until a leader is elected"),
+            "an election takes a few seconds. If this lasts, check the network between the nodes",
+        )
+        .group("no leader"),
+        NoLeader => error(
+            format!("{groups} cannot elect a leader, because {detail}"),
+            "repair that, and the election follows by itself",
+        )
+        .group(format!("no leader{cause}")),
+        NoProgress => error(
+            format!("{groups} cannot commit, because {detail}"),
+            "check the disks of the voters and the network between them, also with large packets",
+        )
+        .group(format!("cannot commit{cause}")),
+        Disputed => error(
+            format!("The replicas of {groups} differ, and no majority agrees, so answers may be wrong"),
+            "nothing was replaced. Compare the replicas with `dtkv group members`, and choose the state to keep with \
+             `dtkv group repair`",
+        )
+        .group("replicas differ, and no majority agrees; choose a state with dtkv group repair"),
+        MembershipChanging => warning(
+            format!("The voters of {groups} are changing"),
+            "this takes a moment. If it lasts, bring back the old and the new voters",
+        )
+        .group("membership change in progress"),
+
+        NodeDown => warning(
+            match groups {
+                "" => format!("{node} does not respond{cause}"),
+                _ => format!("{node} does not respond, which leaves {groups} one replica short{cause}"),
+            },
+            "check its process or pod, and the network. If its disk is lost, replace the node",
+        )
+        .subject(format!("does not answer{cause}"))
+        .group(format!("{node} does not answer")),
+        CannotConnect => of_node(
+            link_predicate(fault) + &if detail.is_empty() { String::new() } else { format!(" ({detail})") },
+            "check the peer addresses, DNS, firewalls and certificates",
+        ),
+        CallsUnanswered => of_node(link_predicate(fault), "check the network between them, also with large packets"),
+        DiskStalled => of_node(
+            format!("has a stalled disk: one write or sync has taken {detail} so far"),
+            "check the disk and the kernel's log",
+        ),
+        DiskFull => full("a nearly full disk", "enlarge the disk, remove keys, or move groups to other nodes"),
+        MemoryFull => full("nearly full memory", "raise the limit, remove keys, or move groups to other nodes"),
+        Overloaded => of_node(
+            format!("refuses requests{cause}"),
+            "send less at a time, or spread the groups over more nodes",
+        ),
+        Stopping => of_node("is stopping".to_owned(), "other nodes take over its groups until it is started again"),
+        UnusableFile => of_node(detail.clone(), "correct the file, which the node then loads by itself"),
+        CertificateExpires => of_node(
+            format!("has a certificate that {detail}"),
+            "renew it with `dtkv cert node`, or on Kubernetes see `kubectl dtkv status`",
+        ),
+        StatesSetAside => of_node(
+            format!("keeps {detail} set aside by a repair, which may have keys that the other replicas have lost"),
+            "check and remove with `dtkv set-aside`",
+        ),
+        OutdatedRelease => {
+            of_node("runs a release before 0.9.0, which does not report its state".to_owned(), "finish the upgrade")
+        }
+        Other => warning(format!("{node} {detail}"), "read the node's log").subject(detail),
+
+        ReplicaMissing => error(
+            format!("{node} is a member of {groups}, but has no replica"),
+            "if its disk was lost, replace the node",
+        )
+        .group(format!("{node} is a member but has no replica")),
+        ReplicaStopped => error(
+            format!("{node} has no running replica of {groups}{cause}"),
+            "read the node's log and restart it. If that does not help, replace the node",
+        )
+        .group(format!("{node} stopped{cause}")),
+        ReplicaDamaged => error(
+            format!("{node} is damaged in {groups}{cause}"),
+            "a damaged replica serves nothing, and copies the state of a sound one by itself. If this lasts, free disk \
+             space or remove older states with `dtkv set-aside rm`",
+        )
+        .group(format!("{node} is damaged{cause}")),
+        ReplicaWentBack => {
+            let groups = if groups.is_empty() { &format!("{detail} of its groups") } else { groups };
+            of_node(
+                format!("has a disk that went back in time, and does not vote in {groups}"),
+                "it catches up by itself wherever the other voters are a majority",
+            )
+            .group(format!("{node} went back in time, and does not vote until it has caught up"))
+        }
+        ReplicaStarved => warning(
+            format!("{node} gets no entries of {groups}, because {detail} cannot reach it"),
+            "check the connections that the leader opens to this node",
+        )
+        .group(format!("{node} gets no entries: {detail} cannot reach it")),
+        ReplicaNotReady => warning(
+            format!("{node} is not ready in {groups}"),
+            "a node becomes ready by itself after a start. If this lasts, check its disk and network",
+        )
+        .group(format!("{node} is not ready and {detail}")),
+        ReplicaBehind => warning(
+            format!("{node} is behind in {groups}"),
+            "a node catches up by itself after a start or a move. If this lasts, check its disk and network",
+        )
+        .group(format!("{node} {detail}")),
+        ReplicaLeftOver => warning(
+            format!("{node} has a replica of {groups}, but is not a member"),
+            "this is normal for a moment during a move. If it lasts, repeat the move",
+        )
+        .group(format!("{node} has a replica but is not a member")),
+
+        MixedClusters => error(format!("The nodes belong to different clusters{cause}"), "check their addresses")
+            .subject(format!("the nodes belong to different clusters{cause}")),
+        NoCluster => warning("No node belongs to a cluster yet".to_owned(), "create one with `dtkv cluster init`")
+            .subject("no node belongs to a cluster yet; see dtkv cluster init --help"),
+        GroupsUnknown => warning(
+            "Groups may be missing, because some nodes did not answer".to_owned(),
+            "bring back those nodes",
+        )
+        .subject("groups may be missing, because some nodes did not answer"),
+        NoGroups => warning("The cluster has no groups yet".to_owned(), "create one with `dtkv group create`")
+            .subject("there are no groups yet; see dtkv group create --help"),
+    }
+}
+
+/// `n1 cannot open connections to n2 and n3`.
+pub(super) fn broken_links(fault: &Fault) -> String {
+    format!("{} {}", list(&fault.nodes[..1]), link_predicate(fault))
+}
+
+fn link_predicate(fault: &Fault) -> String {
+    let verb =
+        if fault.kind == CannotConnect { "cannot open connections to" } else { "gets no answers from" };
+    format!("{verb} {}", list(&fault.nodes[1..]))
+}
+
+pub(super) fn stalled_disks(nodes: &[u64]) -> Option<String> {
+    match nodes {
+        [] => None,
+        [node] => Some(format!("n{node} has a stalled disk")),
+        _ => Some(format!("{} have stalled disks", list(nodes))),
+    }
+}
+
+/// `n1, n2 and n3`.
+fn list(nodes: &[u64]) -> String {
+    let names: Vec<String> = nodes.iter().map(|id| format!("n{id}")).collect();
+    match &names[..] {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}

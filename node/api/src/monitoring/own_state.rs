@@ -1,0 +1,35 @@
+//! What this node measures about itself, for others to judge.
+
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use dtkv_client::admin::health;
+use dtkv_contract::v1;
+
+impl Service {
+    /// The identity of this node, without the parts that depend on who asks.
+    pub(crate) fn own_state(&self) -> v1::IdentityResponse {
+        let health = self.own_health();
+        v1::IdentityResponse {
+            memory_bytes: self.0.memory.bytes(),
+            problems: health::problems(&health),
+            tls: Some(self.0.access.entrance.tls.state()),
+            health: Some(health),
+            ..self.0.store.identity()
+        }
+    }
+
+    fn own_health(&self) -> v1::NodeHealth {
+        let (store, access) = (&self.0.store, &self.0.access);
+        // If the smallest request is refused, all requests are.
+        let room = self.check_disk(&[]).and_then(|()| self.0.budget.take(REQUEST_OVERHEAD_BYTES).map(drop));
+        v1::NodeHealth {
+            stopping: self.0.stopping.is_cancelled(),
+            disk_wait_ms: self.0.engine.disk_wait().as_millis() as u64,
+            disk_stalled: store.is_disk_stalled(),
+            replicas_gone_back: store.groups().iter().filter(|group| group.has_gone_back()).count() as u32,
+            overload: room.err().map(|failure| failure.message).unwrap_or_default(),
+            certificate_problem: access.entrance.tls.problem().unwrap_or_default(),
+            rules_problem: access.problem().unwrap_or_default(),
+            links: self.0.transport.links(),
+        }
+    }
+}

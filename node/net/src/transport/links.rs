@@ -1,0 +1,34 @@
+//! Reports whether the connections that this node opens work. That a peer is heard does not show it, because the peer
+//! has connections of its own.
+
+use super::{Peer, Transport};
+use dtkv_contract::v1;
+use dtkv_node_base::planted::{self, Mistake};
+use std::time::Duration;
+
+impl Transport {
+    /// The links to all peers that this node has had to do with, except tombstoned ones.
+    pub fn links(&self) -> Vec<v1::PeerLink> {
+        let peers = self.0.peers().into_iter().filter(|peer| !self.0.book.is_tombstone(peer.node));
+        peers.map(|peer| peer.report(self.0.options.ping_interval)).collect()
+    }
+}
+
+impl Peer {
+    fn report(&self, ping_interval: Duration) -> v1::PeerLink {
+        let lanes = || [&self.control, &self.append].into_iter().chain(self.forward.failed_link());
+        let silence = match planted::has(Mistake::LinkJudgedByContact) {
+            true => self.contact.last().unwrap_or_default(),
+            false => lanes().map(|link| link.silence()).max().unwrap_or_default(),
+        };
+        let millis = |time: Duration| time.as_millis() as u64;
+        v1::PeerLink {
+            node_id: self.node.0,
+            connected: lanes().all(|link| link.is_connected()),
+            // Between two pings, no answer is due.
+            unanswered_ms: millis(silence.saturating_sub(ping_interval)),
+            failure: lanes().find_map(|link| link.failure()).unwrap_or_default(),
+            last_contact_ms: self.contact.last().map_or(u64::MAX, millis),
+        }
+    }
+}
