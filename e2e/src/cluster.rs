@@ -22,7 +22,7 @@ pub use security::{Keys, RELOAD_MS};
 pub use shared::SHARED;
 
 use anyhow::{Context, Result, bail};
-use cut::{Cuts, Proxied};
+use cut::{Cuts, Port, Proxied};
 use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, NodeAdmin};
 use dtkv_client::v1::NodeAddress;
@@ -159,12 +159,15 @@ impl Cluster {
         let mut proxied = Vec::new();
         for id in 1..=options.nodes {
             let mut options = options.clone();
-            let proxy_port = host::free_ports(1)?[0];
+            let proxies = host::free_ports(2)?;
             if options.can_be_cut {
-                options = options.with("listen.advertised_peer", format!("\"127.0.0.1:{proxy_port}\""));
+                options = options.with("listen.advertised_peer", format!("\"127.0.0.1:{}\"", proxies[0]));
             }
             let node = start_node(id, directory.path(), &keys, options)?;
-            proxied.push(Proxied { node: id, proxy_port, peer_port: node.ports.peer });
+            let ports = [(Port::Peer, node.ports.peer), (Port::Client, node.ports.client)];
+            for ((port, node_port), proxy_port) in ports.into_iter().zip(proxies) {
+                proxied.push(Proxied { node: id, port, proxy_port, node_port });
+            }
             nodes.insert(id, node);
         }
         let cuts = if options.can_be_cut { Some(Cuts::start(&proxied).await?) } else { None };

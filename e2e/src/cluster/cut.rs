@@ -1,13 +1,12 @@
-//! Network partitions: a small TCP proxy in front of every node's peer port can block each direction between two nodes.
+//! Network faults: a small TCP proxy in front of every node's peer port and client port holds back what a [`Cut`] names.
 //!
-//! A blocked direction behaves like a network that drops every packet: connections stay open, nothing arrives, and
-//! neither side gets an error. This works with real processes and sockets, and needs no privileges.
+//! A cut behaves like a network that drops packets: connections stay open, nothing arrives, and neither side gets an
+//! error. This works with real processes and sockets, and needs no privileges.
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,18 +15,59 @@ use tokio::task::JoinSet;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// One direction between two nodes.
-#[derive(Debug)]
-struct Link {
-    is_blocked: watch::Sender<bool>,
-    passed: AtomicU64,
+/// In place of a node id: the clients that use [`Cuts::address_map`].
+pub const CLIENT: u64 = 0;
+
+/// A port of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// For other nodes.
+    Peer,
+    /// For clients.
+    Client,
+}
+
+/// The packets that are dropped: those that meet all its conditions. The default drops every packet.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Cut {
+    /// The sender.
+    pub from: Option<u64>,
+    /// The receiver.
+    pub to: Option<u64>,
+    /// The side that opened the connection.
+    pub dialled_by: Option<u64>,
+    /// The port to which it was opened.
+    pub port: Option<Port>,
+    /// The smallest size. As in TCP, a packet that is dropped holds up all later ones of its connection and direction.
+    pub bytes_min: usize,
+}
+
+/// What the proxy has read at once.
+#[derive(Clone, Copy, Debug)]
+struct Packet {
+    from: u64,
+    to: u64,
+    dialled_by: u64,
+    port: Port,
+    bytes: usize,
+}
+
+impl Cut {
+    fn drops(&self, packet: &Packet) -> bool {
+        self.from.is_none_or(|from| from == packet.from)
+            && self.to.is_none_or(|to| to == packet.to)
+            && self.dialled_by.is_none_or(|dialler| dialler == packet.dialled_by)
+            && self.port.is_none_or(|port| port == packet.port)
+            && self.bytes_min <= packet.bytes
+    }
 }
 
 /// What the proxies share.
 #[derive(Debug, Default)]
 struct Shared {
-    /// By sender and receiver.
-    links: BTreeMap<(u64, u64), Link>,
+    cuts: watch::Sender<Vec<Cut>>,
+    /// Bytes that were delivered from and to each node.
+    passed: Mutex<BTreeMap<u64, u64>>,
     /// Process ids of the nodes, to find out which node opened a connection.
     processes: Mutex<BTreeMap<u64, u32>>,
 }
@@ -36,37 +76,36 @@ struct Shared {
 #[derive(Debug)]
 pub struct Cuts {
     shared: Arc<Shared>,
+    ports: Vec<Proxied>,
     _proxies: JoinSet<()>,
 }
 
-/// A node and its proxy.
+/// A port of a node, and its proxy.
 #[derive(Clone, Copy, Debug)]
 pub struct Proxied {
     /// Id of the node.
     pub node: u64,
-    /// The port that the node advertises.
+    /// Which of its ports.
+    pub port: Port,
+    /// The port that the proxy listens on.
     pub proxy_port: u16,
     /// The port that the node listens on.
-    pub peer_port: u16,
+    pub node_port: u16,
 }
 
 impl Cuts {
-    /// Starts a proxy for each of these nodes.
+    /// Starts a proxy for each of these ports.
     ///
     /// # Errors
     /// When one cannot listen.
-    pub async fn start(nodes: &[Proxied]) -> Result<Cuts> {
-        let pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from.node, to.node)));
-        let link = || Link { is_blocked: watch::Sender::new(false), passed: AtomicU64::new(0) };
-        let links = pairs.filter(|(from, to)| from != to).map(|pair| (pair, link())).collect();
-        let shared = Arc::new(Shared { links, processes: Mutex::default() });
-        let mut proxies = JoinSet::new();
-        for &proxied in nodes {
+    pub async fn start(ports: &[Proxied]) -> Result<Cuts> {
+        let (shared, mut proxies) = (Arc::new(Shared::default()), JoinSet::new());
+        for &proxied in ports {
             let listener = TcpListener::bind(("127.0.0.1", proxied.proxy_port)).await;
             let listener = listener.with_context(|| format!("the proxy of n{}", proxied.node))?;
             proxies.spawn(accept(listener, proxied, shared.clone()));
         }
-        Ok(Cuts { shared, _proxies: proxies })
+        Ok(Cuts { shared, ports: ports.to_vec(), _proxies: proxies })
     }
 
     /// Must be called after every start of a node.
@@ -74,24 +113,32 @@ impl Cuts {
         self.shared.processes.lock().insert(node, process);
     }
 
-    /// Blocks or unblocks the traffic from one node to another.
-    ///
-    /// # Panics
-    /// When there is no such pair.
-    pub fn set_blocked(&self, from: u64, to: u64, is_blocked: bool) {
-        self.shared.links[&(from, to)].is_blocked.send_replace(is_blocked);
+    /// The address map of a client that cuts apply to. Other clients always reach every node.
+    pub fn address_map(&self) -> Vec<(String, String)> {
+        let address = |port| format!("127.0.0.1:{port}");
+        let ports = self.ports.iter().filter(|proxied| proxied.port == Port::Client);
+        ports.map(|proxied| (address(proxied.node_port), address(proxied.proxy_port))).collect()
     }
 
-    /// Blocks everything that the node sends.
+    /// Drops these packets too, until [`Cuts::reconnect`].
+    pub fn add(&self, cut: Cut) {
+        self.shared.cuts.send_modify(|cuts| cuts.push(cut));
+    }
+
+    /// Blocks both directions between two nodes, or between a node and [`CLIENT`].
+    pub fn sever(&self, one: u64, other: u64) {
+        self.add(Cut { from: Some(one), to: Some(other), ..Cut::default() });
+        self.add(Cut { from: Some(other), to: Some(one), ..Cut::default() });
+    }
+
+    /// Blocks everything that the node sends to other nodes.
     pub fn block_from(&self, node: u64) {
-        let links = self.shared.links.keys().filter(|(from, _)| *from == node);
-        links.for_each(|&(from, to)| self.set_blocked(from, to, true));
+        self.add(Cut { from: Some(node), port: Some(Port::Peer), ..Cut::default() });
     }
 
     /// Blocks everything that other nodes send to the node.
     pub fn block_to(&self, node: u64) {
-        let links = self.shared.links.keys().filter(|(_, to)| *to == node);
-        links.for_each(|&(from, to)| self.set_blocked(from, to, true));
+        self.add(Cut { to: Some(node), port: Some(Port::Peer), ..Cut::default() });
     }
 
     /// Blocks both directions.
@@ -100,15 +147,14 @@ impl Cuts {
         self.block_to(node);
     }
 
-    /// Unblocks all directions between all nodes.
+    /// Removes all cuts. What they have held back arrives now.
     pub fn reconnect(&self) {
-        self.shared.links.keys().for_each(|&(from, to)| self.set_blocked(from, to, false));
+        self.shared.cuts.send_replace(Vec::new());
     }
 
     /// Bytes that were delivered from and to a node so far.
     pub fn passed(&self, node: u64) -> u64 {
-        let links = self.shared.links.iter().filter(|((from, to), _)| *from == node || *to == node);
-        links.map(|(_, link)| link.passed.load(Ordering::Relaxed)).sum()
+        self.shared.passed.lock().get(&node).copied().unwrap_or(0)
     }
 }
 
@@ -121,49 +167,48 @@ async fn accept(listener: TcpListener, proxied: Proxied, shared: Arc<Shared>) {
 }
 
 async fn connect(near: TcpStream, proxied: Proxied, shared: Arc<Shared>) {
-    let Some(from) = near.peer_addr().ok().and_then(|peer| shared.owner(peer.port(), proxied.proxy_port))
-    else {
-        // The connection is closed already, or not from a node of this cluster. Nodes retry.
-        return;
+    let dialler = match proxied.port {
+        Port::Peer => near.peer_addr().ok().and_then(|peer| shared.owner(peer.port(), proxied.proxy_port)),
+        Port::Client => Some(CLIENT),
     };
-    let (Some(there), Some(back)) =
-        (shared.links.get(&(from, proxied.node)), shared.links.get(&(proxied.node, from)))
-    else {
-        return;
-    };
+    // Without one, the connection is closed already, or not from a node of this cluster. Nodes retry.
+    let Some(dialled_by) = dialler else { return };
+    let there = Packet { from: dialled_by, to: proxied.node, dialled_by, port: proxied.port, bytes: 0 };
+    let back = Packet { from: there.to, to: there.from, ..there };
     // A TCP handshake needs both directions.
-    there.unblocked().await;
-    back.unblocked().await;
-    let Ok(far) = TcpStream::connect(("127.0.0.1", proxied.peer_port)).await else { return };
+    shared.let_pass(there).await;
+    shared.let_pass(back).await;
+    let Ok(far) = TcpStream::connect(("127.0.0.1", proxied.node_port)).await else { return };
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
     tokio::select! {
-        () = forward(near_read, far_write, there) => {}
-        () = forward(far_read, near_write, back) => {}
+        () = forward(near_read, far_write, there, &shared) => {}
+        () = forward(far_read, near_write, back, &shared) => {}
     }
 }
 
-/// Forwards bytes until one side closes. The close itself is delayed while the link is blocked, like data.
-async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: &Link) {
+/// Forwards bytes until one side closes. The close is an `empty` packet, which a cut delays like data.
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, empty: Packet, shared: &Shared) {
     let mut buffer = vec![0; BUFFER_BYTES];
-    while let Ok(count @ 1..) = from.read(&mut buffer).await {
-        link.unblocked().await;
-        if to.write_all(&buffer[..count]).await.is_err() {
+    while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
+        shared.let_pass(Packet { bytes, ..empty }).await;
+        if to.write_all(&buffer[..bytes]).await.is_err() {
             return;
         }
-        link.passed.fetch_add(count as u64, Ordering::Relaxed);
+        for node in [empty.from, empty.to] {
+            *shared.passed.lock().entry(node).or_default() += bytes as u64;
+        }
     }
-    link.unblocked().await;
-}
-
-impl Link {
-    async fn unblocked(&self) {
-        // Fails only without a sender, which this link owns.
-        let _ = self.is_blocked.subscribe().wait_for(|is_blocked| !is_blocked).await;
-    }
+    shared.let_pass(empty).await;
 }
 
 impl Shared {
+    /// Waits until no cut drops the packet.
+    async fn let_pass(&self, packet: Packet) {
+        // Fails only without a sender, which `self` owns.
+        let _ = self.cuts.subscribe().wait_for(|cuts| !cuts.iter().any(|cut| cut.drops(&packet))).await;
+    }
+
     /// The node that opened the connection from `port` to `proxy_port`.
     fn owner(&self, port: u16, proxy_port: u16) -> Option<u64> {
         let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
@@ -189,6 +234,23 @@ fn inode_of(table: &str, from: u16, to: u16) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cut_drops_the_packets_that_meet_all_its_conditions() {
+        let answer = Packet { from: 2, to: 1, dialled_by: 1, port: Port::Peer, bytes: 1_400 };
+        let (from, to, dialled_by, port) = (Some(2), Some(1), Some(1), Some(Port::Peer));
+        let cut = Cut { from, to, dialled_by, port, bytes_min: 1_400 };
+        assert!(cut.drops(&answer) && Cut::default().drops(&answer));
+        for other in [
+            Packet { from: 3, ..answer },
+            Packet { to: 3, ..answer },
+            Packet { dialled_by: 2, ..answer },
+            Packet { port: Port::Client, ..answer },
+            Packet { bytes: 1_399, ..answer },
+        ] {
+            assert!(!cut.drops(&other), "{other:?}");
+        }
+    }
 
     #[test]
     fn a_socket_is_found_by_its_ports() {
