@@ -46,11 +46,12 @@ pub struct Admin {
     epoch: u64,
     timeout: Duration,
     change_timeout: Duration,
+    pin: Option<Duration>,
 }
 
 impl Admin {
     pub(crate) fn new(handle: Arc<Handle>) -> Admin {
-        Admin { handle, epoch: 0, timeout: TIMEOUT, change_timeout: TIMEOUT }
+        Admin { handle, epoch: 0, timeout: TIMEOUT, change_timeout: TIMEOUT, pin: None }
     }
 
     /// Sends this operator epoch with every change. Nodes refuse epochs below the highest one that they have seen. The
@@ -72,6 +73,14 @@ impl Admin {
     #[must_use]
     pub fn with_change_timeout(mut self, timeout: Duration) -> Admin {
         self.change_timeout = timeout;
+        self
+    }
+
+    /// Sets how long a transfer pins the new leader, so that neither the nodes nor the operator move it for balance or
+    /// priorities: an hour by default, and at most 365 days. Zero pins nothing, and ends an earlier pin.
+    #[must_use]
+    pub fn with_pin(mut self, pin: Duration) -> Admin {
+        self.pin = Some(pin);
         self
     }
 
@@ -149,8 +158,8 @@ impl Admin {
         Ok(answer.await?.config_index)
     }
 
-    /// Transfers the leadership of a group to a node; `None` selects the most up-to-date follower. Succeeds if the node
-    /// already leads.
+    /// Transfers the leadership of a group to a node; `None` selects a follower that is up to date. Succeeds if the node
+    /// already leads. The new leader is [pinned](Admin::with_pin).
     ///
     /// # Errors
     /// `Timeout` or `Precondition` if the node does not take over. The previous leader then usually remains.
@@ -250,6 +259,11 @@ impl Admin {
         let admin = self.shared().channels.admin(address)?;
         let (mut request, left) = (Request::new(request), deadline.saturating_duration_since(Instant::now()));
         request.set_timeout(left + REQUEST_DELAY);
+        // Only transfers read it.
+        if let Some(pin) = self.pin {
+            let ms = u64::try_from(pin.as_millis()).unwrap_or(u64::MAX);
+            request.metadata_mut().insert(dtkv_contract::leaders::PIN_METADATA, ms.into());
+        }
         match tokio::time::timeout_at(deadline, call(admin, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(call_error(address, &status)),

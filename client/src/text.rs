@@ -93,6 +93,11 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(number * seconds).map_err(|e| e.to_string())
 }
 
+/// The end of a sentence about a new leader: `; pinned for 1 h 00 m`, or nothing without a pin.
+pub fn pinned(ms: u64) -> String {
+    if ms == 0 { String::new() } else { format!("; pinned for {}", age(ms)) }
+}
+
 /// `1 replica`, `3 replicas`.
 pub fn count(n: usize, noun: &str) -> String {
     count_of(n as u64, noun, &format!("{noun}s"))

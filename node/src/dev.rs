@@ -223,6 +223,7 @@ fn show(progress: InitProgress) {
 
 /// After a restart, any replica may lead; this moves the leaders to the nodes that the layout prefers.
 async fn spread_leaders(admin: &Admin, layout: &placement::Layout) {
+    let admin = admin.clone().with_pin(std::time::Duration::ZERO);
     for group in &layout.groups {
         if let Err(error) = admin.transfer_leader(group.group_id, Some(group.preferred_leader)).await {
             tracing::warn!(group = group.group_id, %error, "cannot transfer the leader to its preferred node");

@@ -295,6 +295,7 @@ fn store_options(
             ..GroupOptions::default()
         },
         tick_interval: TICK_INTERVAL,
+        leader_priority: config.node.leader_priority,
         roll_call: RollCallOptions {
             interval: Duration::from_millis(config.peers.ping_interval_ms),
             silence_max: (Duration::from_millis(config.peers.ping_interval_ms)

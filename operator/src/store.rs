@@ -73,7 +73,8 @@ impl Stores {
         self.tls.lock().remove(cluster);
     }
 
-    /// Calls to a node at `host:port`. Their timeout is [`ASK_TIMEOUT`], or [`CHANGE_TIMEOUT`] with an epoch.
+    /// Calls to a node at `host:port`. Their timeout is [`ASK_TIMEOUT`], or [`CHANGE_TIMEOUT`] with an epoch. Only
+    /// people pin leaders, so these transfers do not.
     ///
     /// # Errors
     /// If the address is invalid, or the node has TLS and the operator no credentials.
@@ -86,7 +87,7 @@ impl Stores {
     ) -> Result<NodeAdmin, Error> {
         let (endpoint, admin) = self.admin(cluster, node, address)?;
         let admin = match epoch {
-            Some(epoch) => admin.with_epoch(epoch).with_timeout(CHANGE_TIMEOUT),
+            Some(epoch) => admin.with_epoch(epoch).with_timeout(CHANGE_TIMEOUT).with_pin(Duration::ZERO),
             None => admin.with_timeout(ASK_TIMEOUT),
         };
         Ok(admin.node(endpoint.as_str()))

@@ -160,12 +160,14 @@ impl Admin for Service {
     }
 
     async fn transfer_leader(&self, request: Request<TransferLeaderRequest>) -> Rpc<TransferLeaderResponse> {
+        let pin = request.metadata().get(dtkv_contract::leaders::PIN_METADATA);
+        let pinned_ms = pin.and_then(|ms| ms.to_str().ok()?.parse().ok()).unwrap_or(0);
         let TransferLeaderRequest { group_id, to, .. } = request.into_inner();
         self.0.leads(group_id).map_err(status)?;
         self.0.note(format!("transfer_leader {group_id} to {to}"));
         let leader_id = if to == 0 { self.0.id } else { to };
         self.0.world.lead(group_id, leader_id);
-        Ok(Response::new(TransferLeaderResponse { leader_id, term: self.0.world.term() }))
+        Ok(Response::new(TransferLeaderResponse { leader_id, term: self.0.world.term(), pinned_ms }))
     }
 
     async fn set_leader_eviction(

@@ -165,10 +165,12 @@ Examples:
     Move(MoveArgs),
     /// Transfer the leadership of a group to another voter
     #[command(after_help = "\
-Moves no data. With rebalance.balanceLeaders, the operator may transfer it back later.
+Moves no data. The new leader is pinned: the operator does not move it for balance or priorities.
+The pin ends early when leadership moves for another reason, such as a restart of the node.
 
 Examples:
-  kubectl dtkv transfer 7 orders-2")]
+  kubectl dtkv transfer 7 orders-2
+  kubectl dtkv transfer 7 orders-2 --pin 8h")]
     Transfer {
         /// Id of the group
         #[arg(value_name = "GROUP")]
@@ -176,6 +178,9 @@ Examples:
         /// Name or id of the new leader
         #[arg(value_name = "TO")]
         to: NodeName,
+        /// How long the new leader is pinned; 0s ends a pin
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
+        pin: Duration,
         #[command(flatten)]
         cluster: ClusterOption,
     },

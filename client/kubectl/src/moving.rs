@@ -147,7 +147,7 @@ impl Mover {
                 }
                 Next::TransferLeader { to } => {
                     progress(format!("transferring leadership from n{} to n{to}", status.node_id));
-                    self.admin.transfer_leader(group, Some(to)).await?;
+                    self.admin.clone().with_pin(Duration::ZERO).transfer_leader(group, Some(to)).await?;
                 }
                 Next::Change { config_index, voters, learners } => {
                     progress(format!("replacing n{} by n{} as a voter", self.plan.from, self.plan.to));

@@ -51,8 +51,8 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
         Command::Drain(args) => drain::drain(kubernetes, global, args).await,
         Command::Undrain { node } => drain::undrain(kubernetes, global, &node).await,
         Command::Move(args) => moving::run(kubernetes, global, args).await,
-        Command::Transfer { group, to, cluster } => {
-            transfer::run(kubernetes, global, group, &to, cluster.name.as_deref()).await
+        Command::Transfer { group, to, pin, cluster } => {
+            transfer::run(kubernetes, global, group, &to, pin, cluster.name.as_deref()).await
         }
         Command::Rebalance(command) => rebalance::run(kubernetes, global, command).await,
         Command::Restart(args) => restart::run(kubernetes, global, args).await,

@@ -5,8 +5,9 @@ use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
 use crate::store::Store;
-use dtkv_client::text::nodes;
+use dtkv_client::text::{nodes, pinned};
 use serde_json::json;
+use std::time::Duration;
 
 /// Transfers leadership, and returns when a quorum has confirmed the new leader.
 pub async fn run(
@@ -14,6 +15,7 @@ pub async fn run(
     global: &Global,
     group: u32,
     to: &NodeName,
+    pin: Duration,
     cluster: Option<&str>,
 ) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(cluster_of(cluster, &[to])).await?;
@@ -27,9 +29,9 @@ pub async fn run(
         )));
     }
     let from = before.node_id;
+    let admin = store.change(store.epoch(&objects).await).with_pin(pin);
+    let pinned_ms = admin.transfer_leader(group, Some(id)).await?.pinned_ms;
     if from != id {
-        let admin = store.change(store.epoch(&objects).await);
-        admin.transfer_leader(group, Some(id)).await?;
         let after = store.ask().group_status(group, true).await?;
         if after.node_id != id {
             return Err(CommandError::failed(format!(
@@ -44,9 +46,7 @@ pub async fn run(
     } else {
         format!("n{id} leads group {group} now; the previous leader was n{from}")
     };
-    output::print(
-        &Confirmation::new(text, json!({ "group": group, "from": from, "leader": id })),
-        global.output,
-    )?;
+    let json = json!({ "group": group, "from": from, "leader": id, "pinned_ms": pinned_ms });
+    output::print(&Confirmation::new(text + &pinned(pinned_ms), json), global.output)?;
     Ok(Exit::Done)
 }

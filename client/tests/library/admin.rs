@@ -128,8 +128,8 @@ async fn nodes_are_addressed_by_id_or_by_address() {
 async fn leadership_is_transferred_and_followed() {
     let (_world, nodes) = World::start(3, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
-    let answer = client.admin().transfer_leader(1, Some(2)).await.unwrap();
-    assert_eq!(answer.leader_id, 2);
+    let answer = client.admin().with_pin(Duration::from_secs(2)).transfer_leader(1, Some(2)).await.unwrap();
+    assert_eq!((answer.leader_id, answer.pinned_ms), (2, 2_000));
     client.group(1).put("a", "1").await.unwrap();
     assert_eq!(nodes[1].seen().len(), 1);
 }

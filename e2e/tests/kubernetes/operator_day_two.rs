@@ -366,7 +366,8 @@ async fn leaderships_and_replicas_go_by_hand(managed: &Managed) -> Result<()> {
     let heir = *members.iter().find(|id| **id != leader).context("another voter")?;
     let number = id.to_string();
     let done = json_of(managed, &["transfer", &number, &format!("store-{heir}")]).await?;
-    ensure!(done == json!({ "group": id, "from": leader, "leader": heir }), "{done}");
+    let pinned_ms = done["pinned_ms"].as_u64().context("a number")?;
+    ensure!(done == json!({ "group": id, "from": leader, "leader": heir, "pinned_ms": pinned_ms }), "{done}");
     ensure!(group(managed, id).await?["leader"] == heir);
 
     let done = json_of(managed, &["pause"]).await?;

@@ -105,6 +105,10 @@ settings! {
         disk_stall_ms: u64 = 10_000,
         /// How long a stopping node may take to hand over its leaderships, in ms.
         handover_timeout_ms: u64 = 5_000,
+        /// Where leaders belong, from 0 to 100: each group is led by a voter with the highest priority among those
+        /// that can lead it. A node with a lower priority still leads when no other can. Ignored in a cluster with an
+        /// operator, which has spec.leaders.
+        leader_priority: u32 = dtkv_contract::leaders::PRIORITY_DEFAULT,
         /// Worker threads for requests and Raft. 0: one per processor.
         worker_threads: u32 = 0,
     }

@@ -75,6 +75,8 @@ pub enum Mistake {
     DisputedStateSent,
     /// A state in doubt is replaced without being set aside.
     NothingSetAside,
+    /// Leadership is offered to a replica that is not up to date.
+    LaggardOffered,
     /// A membership change ignores the expected configuration index.
     ConfigIndexIgnored,
     /// A leader answers reads without asking a quorum whether it still leads.

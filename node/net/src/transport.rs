@@ -259,6 +259,11 @@ impl Transport {
         self.call_within(timeout, peer, pb::Lane::Control, peer_stream::ping(0)).await.map(drop)
     }
 
+    /// Whether this node is receiving a snapshot.
+    pub fn is_receiving_snapshots(&self) -> bool {
+        self.0.snapshots_incoming.available_permits() < self.0.options.snapshots_incoming_max
+    }
+
     /// Opens a session of append requests for this generation of a group.
     ///
     /// # Errors

@@ -130,6 +130,7 @@ struct Inner {
     receiving: Arc<tokio::sync::Mutex<()>>,
     integrity: Integrity,
     search: Search,
+    pin: leader::pin::Pin,
     heartbeat: Heartbeat,
     refresh: Refresh,
     parking: Parking,

@@ -57,6 +57,8 @@ pub struct StoreOptions {
     pub group: GroupOptions,
     /// How often the upkeep of the groups runs.
     pub tick_interval: Duration,
+    /// Groups prefer to be led by nodes with a higher one.
+    pub leader_priority: u32,
     /// How the nodes watch each other.
     pub roll_call: RollCallOptions,
     /// The memory of this node.

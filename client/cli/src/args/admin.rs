@@ -74,13 +74,24 @@ Examples:
         config_index: Option<u64>,
     },
     /// Transfer leadership to another voter
-    #[command(after_help = "Examples:\n  dtkv group transfer 1 --to 2\n  dtkv group transfer 1")]
+    #[command(after_help = "\
+The new leader must be up to date. It is then pinned: nothing moves it for balance or priorities.
+The pin ends early when leadership moves for another reason, such as a restart of the node.
+
+Examples:
+  dtkv group transfer 1 --to 2
+  dtkv group transfer 1 --to 2 --pin 8h
+  dtkv group transfer 1 --to 2 --pin 0s
+  dtkv group transfer 1")]
     Transfer {
         /// Id of the group
         id: u32,
-        /// Id of the new leader; default: the follower that is most up to date
+        /// Id of the new leader; default: a follower that is up to date
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
+        /// How long the new leader is pinned; 0s ends a pin; default: 1h
+        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+        pin: Option<Duration>,
     },
     /// Choose the replica whose state is right, and copy it to the others
     Repair(RepairArgs),

@@ -56,7 +56,7 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Com
         GroupCommand::Change { id, voters, learners, config_index } => {
             change(context, id, voters, learners, config_index).await
         }
-        GroupCommand::Transfer { id, to } => transfer(context, id, to).await,
+        GroupCommand::Transfer { id, to, pin } => transfer(context, id, to, pin).await,
         GroupCommand::Repair(args) => repair::repair(context, args).await,
         GroupCommand::Destroy { id, confirm } => destroy(context, id, &confirm).await,
     }
@@ -155,7 +155,7 @@ async fn change(
     let before = context.admin().with_timeout(step_timeout(context)).group_status(id, true).await?;
     if let Some(successor) = successor(&before, &voters) {
         // Avoids the election that follows when a leader removes itself.
-        let answer = admin.transfer_leader(id, Some(successor)).await?;
+        let answer = admin.clone().with_pin(Duration::ZERO).transfer_leader(id, Some(successor)).await?;
         eprintln!("n{} leaves the group; n{} is the new leader", before.node_id, answer.leader_id);
     }
     let expected = config_index.unwrap_or(before.config_index);
@@ -231,10 +231,18 @@ async fn remove_replica(admin: &Admin, id: u32, config_index: u64, node: u64) ->
     }
 }
 
-async fn transfer(context: &Context, id: u32, to: Option<u64>) -> Result<Exit, CommandError> {
-    let answer = patient(context).transfer_leader(id, to).await?;
-    let text = format!("n{} leads group {id} in term {}", answer.leader_id, answer.term);
-    let json = json!({ "group_id": id, "leader": answer.leader_id, "term": answer.term });
+async fn transfer(
+    context: &Context,
+    id: u32,
+    to: Option<u64>,
+    pin: Option<Duration>,
+) -> Result<Exit, CommandError> {
+    let admin = pin.into_iter().fold(patient(context), Admin::with_pin);
+    let answer = admin.transfer_leader(id, to).await?;
+    let pinned = dtkv_client::text::pinned(answer.pinned_ms);
+    let text = format!("n{} leads group {id} in term {}{pinned}", answer.leader_id, answer.term);
+    let json = json!({ "group_id": id, "leader": answer.leader_id, "term": answer.term,
+        "pinned_ms": answer.pinned_ms });
     context.print(&Confirmation::new(text, json))?;
     Ok(Exit::Done)
 }

@@ -25,6 +25,7 @@ async fn leadership_moves_under_load_without_a_lost_write_or_an_election_timeout
         let answer = cluster.client().admin().transfer_leader(1, Some(target)).await?;
         ensure!(answer.leader_id == target, "n{} leads instead of n{target}", answer.leader_id);
         ensure!(cluster.leader(1).await? == target, "n{target} was said to lead and does not");
+        ensure!(answer.pinned_ms == 3_600_000, "a transfer by hand pins for {} ms", answer.pinned_ms);
         done += 1;
         workload.progress(100).await?;
     }
@@ -47,6 +48,8 @@ async fn a_transfer_that_cannot_be_is_refused_and_the_leader_goes_on() -> Result
     let admin = cluster.client().admin().with_timeout(std::time::Duration::from_secs(3));
     let nobody = admin.transfer_leader(1, Some(77)).await;
     ensure!(nobody.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown), "{nobody:?}");
+    let for_ever = admin.clone().with_pin(Duration::MAX).transfer_leader(1, Some(follower)).await;
+    ensure!(for_ever.as_ref().is_err_and(|e| e.message().contains("365 days")), "{for_ever:?}");
     let own = admin.transfer_leader(1, Some(leader)).await?;
     ensure!(own.leader_id == leader, "a transfer to the leader itself is done at once");
     // The leader still considers both nodes connected.

@@ -7,6 +7,7 @@ use crate::calls::rights::Row;
 use crate::errors;
 use crate::monitoring::statuses;
 use crate::service::Service;
+use dtkv_contract::leaders::{PIN_DEFAULT, PIN_MAX, PIN_METADATA};
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
 use dtkv_credentials::names::cluster_label;
@@ -17,6 +18,8 @@ use dtkv_node_raft::store::Store;
 use futures::{FutureExt, TryFutureExt};
 use std::fmt::Debug;
 use std::future::Future;
+use std::time::Duration;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response};
 
 #[tonic::async_trait]
@@ -136,8 +139,9 @@ impl Admin for Service {
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> CallResult<v1::TransferLeaderResponse> {
+        let pin = pin_of(request.metadata());
         self.ask_leader("TransferLeader", request.get_ref().group_id, request, |store, request| async move {
-            store.transfer_leader(request).await
+            store.transfer_and_pin(request, pin?).await
         })
         .await
     }
@@ -326,6 +330,16 @@ impl Service {
             _ => Ok(()),
         }
     }
+}
+
+/// How long a transfer pins the new leader.
+fn pin_of(metadata: &MetadataMap) -> Result<Duration, Failure> {
+    let Some(value) = metadata.get(PIN_METADATA) else { return Ok(PIN_DEFAULT) };
+    let pin = value.to_str().ok().and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+    pin.filter(|pin| *pin <= PIN_MAX).ok_or_else(|| {
+        let most = PIN_MAX.as_millis();
+        Failure::invalid(format!("a pin ({PIN_METADATA}) must be a number of ms from 0 to {most}, which is 365 days"))
+    })
 }
 
 fn outcome<A>(result: &Result<A, Failure>) -> &'static str {

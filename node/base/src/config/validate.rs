@@ -36,6 +36,8 @@ impl Config {
         }
         within(problems, "node.handover_timeout_ms", self.node.handover_timeout_ms, 0, 600_000);
         within(problems, "node.disk_stall_ms", self.node.disk_stall_ms, 0, 600_000);
+        let priority_max = dtkv_contract::leaders::PRIORITY_MAX;
+        within(problems, "node.leader_priority", self.node.leader_priority, 0, priority_max);
         within(problems, "node.worker_threads", self.node.worker_threads, 0, 1_024);
         for entry in &self.cluster.nodes {
             if let Err(problem) = parse_node(entry) {

@@ -1,4 +1,5 @@
-//! Runs openraft: its types and runtime, its connections to the network and the state machine, and membership changes.
+//! Runs openraft: its types and runtime, its connections to the network and the state machine, membership changes and
+//! transfers of leadership.
 
 pub mod fatal;
 pub mod inbound;
@@ -7,4 +8,5 @@ pub mod network;
 pub mod raft_handle;
 pub mod runtime;
 pub mod state_machine;
+mod transfer;
 pub mod types;

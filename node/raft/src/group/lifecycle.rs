@@ -175,6 +175,7 @@ impl Group {
             rollback_guard,
             catch_up,
             receiving: Arc::default(),
+            pin: Default::default(),
             integrity,
             search: Search::default(),
             heartbeat: Heartbeat::default(),
@@ -243,6 +244,10 @@ impl Group {
         }
         if let Some(Body::EntryQuery(index)) = message.body {
             return self.answer_entry(index, message.call, reply);
+        }
+        if let Some(Body::Pin(pin)) = message.body {
+            let answer = Body::Accepted(self.accept_pin(pin));
+            return reply.send(pb::Message { call: message.call, ..self.message_of(answer) });
         }
         if let Some(request @ (Body::TallyQuery(_) | Body::CompareRequest(_) | Body::CopyRequest(_))) =
             &message.body

@@ -88,6 +88,7 @@ impl Group {
             integrity: integrity.into(),
             integrity_detail,
             compared_index,
+            pinned_ms: millis(self.pinned_for()),
         }
     }
 

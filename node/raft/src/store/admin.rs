@@ -375,8 +375,8 @@ impl Store {
         voters: &BTreeSet<NodeId>,
     ) -> Result<v1::MembershipResponse, Failure> {
         let status = group.status_now();
-        let stays = |id: &&u64| voters.contains(&NodeId(**id)) && self.0.transport.is_connected(NodeId(**id));
-        let Some(successor) = status.voters.iter().find(stays).map(|id| NodeId(*id)) else {
+        let stays = |node: &NodeId| voters.contains(node) && status.voters.contains(&node.0);
+        let Some(successor) = group.successors().into_iter().find(stays) else {
             return Err(Failure::precondition(format!(
                 "none of the responding voters would remain in {}; change the membership in two steps",
                 group.id()
@@ -423,7 +423,28 @@ impl Store {
             self.check_answers(node, timeout.min(PROBE_TIMEOUT)).await?;
         }
         let (leader, term) = group.transfer_leader(to, timeout).await?;
-        Ok(v1::TransferLeaderResponse { leader_id: leader.0, term })
+        Ok(v1::TransferLeaderResponse { leader_id: leader.0, term, pinned_ms: 0 })
+    }
+
+    /// Transfers leadership, and pins the new leader for this long.
+    ///
+    /// # Errors
+    /// As [`Store::transfer_leader`].
+    pub async fn transfer_and_pin(
+        &self,
+        request: v1::TransferLeaderRequest,
+        pin: Duration,
+    ) -> Result<v1::TransferLeaderResponse, Failure> {
+        let mut response = self.transfer_leader(request).await?;
+        let leader = NodeId(response.leader_id);
+        // A new term has no pin to end.
+        if (!pin.is_zero() || leader == self.node_id())
+            && let Ok(group) = self.group(GroupId(request.group_id))
+            && group.pin(leader, response.term, pin).await
+        {
+            response.pinned_ms = pin.as_millis() as u64;
+        }
+        Ok(response)
     }
 
     /// A leader serves nothing while it hands over, so its successor must be responding.

@@ -1,22 +1,32 @@
-//! Evens out leaders: a node that leads more groups than another one hands some of them over, a few at a time.
+//! Moves leaders to where they belong, a few at a time: to the voters with the highest priority, and among equals to
+//! those that lead fewer groups.
 //!
 //! Where an operator manages the cluster, it does this itself, and the nodes leave it alone.
 
 use crate::group::Group;
+use crate::group::leader::candidacy::Candidacy;
 use crate::store::{Inner, Store};
+use dtkv_contract::leaders::PRIORITY_DEFAULT;
 use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often a node compares itself with the others.
 const EVERY: Duration = Duration::from_secs(1);
-/// A node compares itself only when all nodes have answered this many roll calls. A group keeps its leader for as
-/// long.
+/// A node gets leaders only when it has been willing for this many roll calls. A group keeps its leader for as long.
 const CALM_ROLL_CALLS: u32 = 30;
 /// Timeout of one transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that was offered a group and did not take it gets none for this long, because such an offer stops writes.
+const PAUSE_AFTER_OFFER: Duration = Duration::from_secs(60);
+/// Groups that go to nodes with a higher priority in one round, besides a fiftieth of all that this node leads.
+const PREFERRED_AT_ONCE: u32 = 4;
 
 /// How many groups a node that leads `own` hands to one that leads `other` now. A small difference stays as it is, so
 /// that no group moves back and forth, and a large one is evened out within a minute or so.
@@ -25,9 +35,20 @@ fn surplus(own: u32, other: u32) -> u32 {
     if difference <= 1 + own / 20 { 0 } else { (difference / 2).min(1 + own / 50) }
 }
 
+/// The nodes that get a group of this node, the best first: a higher priority, or the same and fewer groups.
+fn better(takers: &[(NodeId, Candidacy)], priority: u32, leads: u32, evens_out: bool) -> Vec<NodeId> {
+    let is_better = |other: &Candidacy| {
+        other.priority > priority || (evens_out && other.priority == priority && surplus(leads, other.leads) > 0)
+    };
+    let mut better: Vec<_> = takers.iter().filter(|(_, other)| is_better(other)).collect();
+    better.sort_by_key(|(node, other)| (Reverse(other.priority), other.leads, *node));
+    better.into_iter().map(|(node, _)| *node).collect()
+}
+
 /// Hands over leaders until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>) {
     let mut calm_since = clock::now();
+    let mut paused = BTreeMap::new();
     loop {
         tokio::time::sleep(EVERY).await;
         let Some(inner) = store.upgrade() else { return };
@@ -35,8 +56,11 @@ pub(super) async fn run(store: Weak<Inner>) {
         let calm = store.0.options.roll_call.interval * CALM_ROLL_CALLS;
         if store.0.peers.is_any_lost() || !store.takes_leaders() {
             calm_since = clock::now();
-        } else if calm_since.elapsed() >= calm && store.0.identity.read().operator_epoch == 0 {
-            store.hand_surplus_over(calm).await;
+        }
+        paused.retain(|_, until| *until > clock::now());
+        if store.0.identity.read().operator_epoch == 0 {
+            // Numbers are evened out only while all nodes are there; priorities also count while one is lost.
+            store.balance(calm, calm_since.elapsed() >= calm, &mut paused).await;
         }
     }
 }
@@ -48,35 +72,86 @@ impl Store {
         !self.0.is_stopping.load(Ordering::Relaxed)
             && !self.is_evicting_leaders()
             && !self.0.identity.read().draining
+            && !self.0.transport.is_receiving_snapshots()
             && !has_gone_back
     }
 
-    async fn hand_surplus_over(&self, rest: Duration) {
-        let mut takers = self.0.peers.takers();
-        takers.sort_unstable();
-        let own = self.roles().led_count();
-        let Some((count, to)) = takers.into_iter().find(|(leads, _)| surplus(own, *leads) > 0) else {
+    /// What this node reports in roll calls, to earlier releases and to others. Earlier releases know no priorities, and
+    /// would keep returning the groups of a node with a low one.
+    pub(super) fn candidacy(&self) -> (bool, pb::Candidacy) {
+        let (takes_leaders, priority) = (self.takes_leaders(), self.0.options.leader_priority);
+        let lost = self.0.peers.watched().into_iter().filter(|node| self.0.peers.is_lost(*node));
+        let candidacy = pb::Candidacy { takes_leaders, priority, lost: lost.map(|node| node.0).collect() };
+        (takes_leaders && priority >= PRIORITY_DEFAULT, candidacy)
+    }
+
+    /// One round. `paused` has the nodes that get no group now, and until when.
+    async fn balance(&self, calm: Duration, evens_out: bool, paused: &mut BTreeMap<NodeId, Instant>) {
+        let mut takers = self.0.peers.takers(calm);
+        // A node that has lost one that this node still hears would be the worse leader.
+        takers.retain(|(node, other)| {
+            !paused.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))
+        });
+        let (priority, mut leads) = (self.0.options.leader_priority, self.roles().led_count());
+        let most = takers.iter().map(|(_, other)| match other.priority.cmp(&priority) {
+            std::cmp::Ordering::Greater => PREFERRED_AT_ONCE + leads / 50,
+            std::cmp::Ordering::Equal if evens_out => surplus(leads, other.leads),
+            _ => 0,
+        });
+        let mut left = most.max().unwrap_or(0).min(leads);
+        if left == 0 {
             return;
-        };
-        let led: Vec<Group> = self.groups().into_iter().filter(Group::is_leader).collect();
-        let movable = led.iter().filter(|group| group.led_for() >= rest && group.successors().contains(&to));
-        for group in movable.take(surplus(own, count) as usize) {
-            if let Err(failure) = self.hand_to(group, to).await {
-                tracing::info!(group = %group.id(), %to, %failure, "cannot even out leaders now");
+        }
+        let may_move = |group: &Group| group.is_leader() && group.led_for() >= calm && group.pinned_for().is_zero();
+        for group in self.groups().into_iter().filter(may_move) {
+            let successors = group.successors();
+            let fits = |node: &NodeId| successors.contains(node) && !group.is_far_behind(*node);
+            let Some(to) = better(&takers, priority, leads, evens_out).into_iter().find(fits) else { continue };
+            match self.hand_to(&group, to).await {
+                Ok(()) => {
+                    leads = leads.saturating_sub(1);
+                    takers.iter_mut().filter(|(node, _)| *node == to).for_each(|(_, other)| other.leads += 1);
+                }
+                Err(failure) if failure.outcome_unknown => {
+                    tracing::info!(group = %group.id(), %to, %failure, "cannot even out leaders now");
+                    paused.insert(to, clock::now() + PAUSE_AFTER_OFFER);
+                    return;
+                }
+                // Nothing was offered. The node has its next chance once it has had time to catch up.
+                Err(_) => {
+                    paused.insert(to, clock::now() + calm);
+                    return;
+                }
+            }
+            left -= 1;
+            if left == 0 {
                 return;
             }
         }
     }
 
-    async fn hand_to(&self, group: &Group, to: NodeId) -> Result<(), dtkv_node_base::failure::Failure> {
+    async fn hand_to(&self, group: &Group, to: NodeId) -> Result<(), Failure> {
         self.0.transport.probe(to, TRANSFER_TIMEOUT).await?;
-        group.transfer_leader(Some(to), TRANSFER_TIMEOUT).await.map(drop)
+        group.transfer_unless_pinned(to, TRANSFER_TIMEOUT).await
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn priority_comes_before_numbers() {
+        let taker = |node, priority, leads| {
+            let candidacy = Some(pb::Candidacy { takes_leaders: true, priority, lost: Vec::new() });
+            let roll = pb::RollCall { leads, candidacy, ..Default::default() };
+            (NodeId(node), Candidacy::after(None, &roll, clock::now(), EVERY))
+        };
+        let takers = [taker(1, 0, 0), taker(2, 1, 0), taker(3, 1, 9), taker(4, 2, 90), taker(5, 2, 80), taker(6, 3, 99)];
+        assert_eq!(better(&takers, 1, 10, true), [6, 5, 4, 2].map(NodeId));
+        assert_eq!(better(&takers, 1, 10, false), [6, 5, 4].map(NodeId));
+        assert!(better(&takers, 3, 100, true).is_empty());
+    }
 
     #[test]
     fn leaders_are_evened_out_and_then_stay() {

@@ -102,12 +102,13 @@ impl Store {
     }
 
     fn call_roll(&self, patience: Duration) {
-        let takes_leaders = self.takes_leaders();
+        let (takes_leaders, candidacy) = self.candidacy();
         let rolls: Vec<(NodeId, pb::RollCall)> = {
             let roles = self.roles();
             let roll_of = |node| pb::RollCall {
                 leads: roles.led_count(),
                 takes_leaders,
+                candidacy: Some(candidacy.clone()),
                 ..roles.followed.get(&node).cloned().unwrap_or_default()
             };
             self.0.peers.watched().into_iter().map(|node| (node, roll_of(node))).collect()
@@ -141,7 +142,7 @@ impl Store {
 
     /// Answers the question of another node.
     pub(super) fn answer_roll_call(&self, from: NodeId, roll: &pb::RollCall, call: u64, reply: &ReplySender) {
-        self.0.peers.note_leads(from, roll.takes_leaders.then_some(roll.leads));
+        self.0.peers.note_candidacy(from, roll, self.0.options.roll_call.silence_max);
         let not_led = {
             let roles = self.roles();
             let leads = |id: u32, term: u64| {

@@ -33,6 +33,8 @@ pub struct NodeOptions {
     pub disk_stall: Option<Duration>,
     /// How soon a checkpoint is durable.
     pub settle_interval: Duration,
+    /// Groups prefer to be led by nodes with a higher one.
+    pub leader_priority: u32,
 }
 
 /// An address for a node. It has a loopback IP of its own, so that no other test takes its port while it is down.
@@ -91,6 +93,7 @@ impl TestNode {
                 interval: Duration::from_millis(options.group.heartbeat_interval_ms),
                 silence_max: options.silence_max,
             },
+            leader_priority: options.leader_priority,
             durability: "fsync",
             memory: Arc::default(),
             address: address.clone(),

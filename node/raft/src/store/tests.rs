@@ -6,6 +6,7 @@ mod format;
 mod harness;
 mod leadership;
 mod once;
+mod placement;
 
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::delivery::DeliveryKind;

@@ -1,8 +1,7 @@
-//! Membership changes and transfers of leadership.
+//! Membership changes.
 
 use crate::group::Group;
 use crate::group::consensus::types::{LogId, TypeConfig};
-use crate::group::leader::election::precedence;
 use crate::group::requests::propose::failure_of;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -17,13 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// A learner may become a voter if it is at most this many entries behind.
-const PROMOTION_LAG_ENTRIES_MAX: u64 = 1000;
-
-/// A voter that lacks no more than these entries gets them while it takes over leadership.
-const SUCCESSOR_LAG_ENTRIES: u64 = 10;
-
-/// Minimum time that a voter gets to take over leadership before another voter is asked.
-const SLICE_MIN: Duration = Duration::from_millis(100);
+pub(super) const PROMOTION_LAG_ENTRIES_MAX: u64 = 1000;
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
 type ChangeResult =
@@ -151,128 +144,6 @@ impl Group {
         Ok(at.index())
     }
 
-    /// Transfers leadership to `to`, or offers it to one voter after another until one takes over. Returns
-    /// the new leader and its term.
-    ///
-    /// # Errors
-    /// NOT_LEADER, PRECONDITION (`to` is not a voter or is damaged, or no voter is connected), or a timeout, after which an
-    /// election decides who leads.
-    pub async fn transfer_leader(
-        &self,
-        to: Option<NodeId>,
-        timeout: Duration,
-    ) -> Result<(NodeId, u64), Failure> {
-        let deadline = clock::now() + timeout;
-        self.touch();
-        self.check_quorum()?;
-        let current = self.effective_config()?;
-        self.write_clock().await;
-        match to {
-            Some(node) if node == self.node_id() => Ok((node, self.term())),
-            Some(node) if current.voters.contains(&node) => {
-                if self.is_damaged_on(node).await {
-                    return Err(Failure::precondition(format!(
-                        "the replica of {} on {node} is damaged, or has gone back in time",
-                        self.id()
-                    )));
-                }
-                match self.offer_leadership(node, deadline).await? {
-                    (leader, _) if leader != node => Err(Failure::not_leader(self.id(), Some(leader))),
-                    taken => Ok(taken),
-                }
-            }
-            Some(node) => Err(Failure::precondition(format!("{node} is not a voter of {}", self.id()))),
-            None => self.offer_leadership_around(deadline).await,
-        }
-    }
-
-    /// Offers leadership to each voter for a slice of the time. Voters that do not answer, or lack part of
-    /// the log, get another turn after the others. A leader that hands over takes no writes and sends no
-    /// heartbeats, so it must not wait long for a node that has just been started.
-    async fn offer_leadership_around(&self, deadline: Instant) -> Result<(NodeId, u64), Failure> {
-        let none = format!("{} has no other voter that is connected and not damaged", self.id());
-        let mut last = Failure::precondition(none);
-        let (mut tried, mut damaged) = (BTreeSet::new(), BTreeSet::new());
-        loop {
-            let mut candidates = self.successors();
-            candidates.retain(|node| !damaged.contains(node));
-            let fresh = candidates.iter().find(|node| !tried.contains(*node)).copied();
-            let Some(target) = fresh.or_else(|| candidates.first().copied()) else { return Err(last) };
-            if fresh.is_none() {
-                tried.clear();
-            }
-            tried.insert(target);
-            if self.is_damaged_on(target).await {
-                damaged.insert(target);
-                continue;
-            }
-            let left = deadline.saturating_duration_since(clock::now());
-            let slice = (left / candidates.len() as u32)
-                .min(Duration::from_millis(self.0.options.election_timeout_min_ms))
-                .max(left.min(SLICE_MIN));
-            match self.offer_leadership(target, clock::now() + slice).await {
-                Err(failure) if failure.reason == Reason::Timeout && clock::now() < deadline => {
-                    last = failure
-                }
-                outcome => return outcome,
-            }
-        }
-    }
-
-    async fn offer_leadership(&self, target: NodeId, deadline: Instant) -> Result<(NodeId, u64), Failure> {
-        self.raft().trigger().transfer_leader(target).await.map_err(|_| Failure::stopping(self.id()))?;
-        // From now on, this replica does not lead any more, whatever becomes of the offer.
-        self.0.peers.note_role();
-        self.wait_for_successor(target, deadline).await
-    }
-
-    /// Any other leader ends the wait: a voter that was asked earlier may just have been slow.
-    async fn wait_for_successor(&self, target: NodeId, deadline: Instant) -> Result<(NodeId, u64), Failure> {
-        // What openraft reports from now on, also if it has just been woken.
-        let mut metrics = self.raft().server_metrics();
-        loop {
-            let (leader, term) = {
-                let metrics = metrics.borrow_watched();
-                (metrics.current_leader, metrics.vote.leader_id.term)
-            };
-            if let Some(leader) = leader.filter(|leader| *leader != self.node_id()) {
-                return Ok((leader, term));
-            }
-            if !matches!(tokio::time::timeout_at(deadline.into(), metrics.changed()).await, Ok(Ok(()))) {
-                let message = format!(
-                    "{target} did not become leader of {} in time; check the group's status",
-                    self.id()
-                );
-                return Err(Failure::new(Reason::Timeout, message).unknown());
-            }
-        }
-    }
-
-    /// The other connected voters. Those that lack much of the log come last. The others are in an order of its
-    /// own for each group, so that the groups of a node choose different successors.
-    pub fn successors(&self) -> Vec<NodeId> {
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let voters: BTreeSet<NodeId> = metrics.membership_config.voter_ids().collect();
-        let last_index = metrics.last_log_index.unwrap_or(0);
-        let progress = metrics.replication.iter().flatten();
-        let mut others: Vec<_> = progress
-            .filter(|(node, _)| **node != self.node_id() && voters.contains(node))
-            .filter(|(node, _)| self.0.transport.is_connected(**node))
-            .map(|(node, matched)| {
-                let behind = last_index.saturating_sub(matched.map_or(0, |id| id.index()));
-                (behind.saturating_sub(SUCCESSOR_LAG_ENTRIES), precedence(self.id(), *node), *node)
-            })
-            .collect();
-        others.sort_unstable();
-        others.into_iter().map(|(.., node)| node).collect()
-    }
-
-    /// Whether another voter has enough of the log to take over.
-    pub(in crate::group) fn has_successor(&self) -> bool {
-        self.successors().into_iter().any(|node| self.entries_behind(node) <= PROMOTION_LAG_ENTRIES_MAX)
-    }
-
     async fn change(
         &self,
         change: Change,
@@ -365,7 +236,7 @@ impl Group {
         Ok(())
     }
 
-    fn entries_behind(&self, node: NodeId) -> u64 {
+    pub(super) fn entries_behind(&self, node: NodeId) -> u64 {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&node).copied().flatten());
@@ -389,7 +260,7 @@ impl Group {
         Ok(())
     }
 
-    fn effective_config(&self) -> Result<Config, Failure> {
+    pub(super) fn effective_config(&self) -> Result<Config, Failure> {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         if !metrics.state.is_leader() {
@@ -409,9 +280,9 @@ impl Group {
     }
 }
 
-struct Config {
+pub(super) struct Config {
     log_id: LogId,
-    voters: BTreeSet<NodeId>,
+    pub(super) voters: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
     members: BTreeSet<NodeId>,
     is_uniform: bool,

@@ -97,6 +97,7 @@ impl Group {
             majority: majority.map(|(_, tally)| tally.into()),
             is_missed: tally.is_none() && passed >= index,
             is_damaged: self.is_damaged(),
+            is_applying: self.is_applying(),
         }
     }
 
@@ -110,9 +111,9 @@ impl Group {
         }
     }
 
-    /// Whether the replica on that node says that it is damaged, or has gone back in time.
-    pub(in crate::group) async fn is_damaged_on(&self, node: NodeId) -> bool {
-        self.ask_tally(node, 0, PROBE_TIMEOUT).await.is_some_and(|report| report.is_damaged)
+    /// What the replica on that node reports about itself; nothing if it does not answer.
+    pub(in crate::group) async fn probe_replica(&self, node: NodeId) -> TallyReport {
+        self.ask_tally(node, 0, PROBE_TIMEOUT).await.unwrap_or_default()
     }
 
     /// Asks the voters for their tallies at the index of a comparison, and judges this replica by them.

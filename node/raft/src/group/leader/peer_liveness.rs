@@ -1,8 +1,10 @@
 //! What this node knows about the other nodes of its groups: when each was last heard, and whether it counts as lost.
 //! All groups share it, so the cost of watching a node does not grow with the number of groups.
 
+use crate::group::leader::candidacy::Candidacy;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::RollCall;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -18,8 +20,7 @@ pub struct Peer {
     is_lost: AtomicBool,
     /// An earlier release, whose replicas start elections unless they get heartbeats.
     needs_heartbeats: AtomicBool,
-    /// Number of groups that it leads; None if it would lead no more.
-    leads: Mutex<Option<u32>>,
+    candidacy: Mutex<Option<Candidacy>>,
 }
 
 impl Peer {
@@ -29,7 +30,7 @@ impl Peer {
             heard_ms: AtomicU64::new(0),
             is_lost: AtomicBool::new(false),
             needs_heartbeats: AtomicBool::new(false),
-            leads: Mutex::new(None),
+            candidacy: Mutex::new(None),
         }
     }
 
@@ -111,16 +112,24 @@ impl PeerLiveness {
         self.watch(node).needs_heartbeats.store(needs, Ordering::Relaxed);
     }
 
-    /// Records how many groups the node leads; None if it accepts no more.
-    pub fn note_leads(&self, node: NodeId, leads: Option<u32>) {
-        *self.watch(node).leads.lock() = leads;
+    /// Records what a roll call says about the node's candidacy, which counts for `valid`.
+    pub fn note_candidacy(&self, node: NodeId, roll: &RollCall, valid: Duration) {
+        let peer = self.watch(node);
+        let mut known = peer.candidacy.lock();
+        *known = Some(Candidacy::after(known.as_ref(), roll, clock::now(), valid));
     }
 
-    /// The nodes that would lead more groups, with the number that they lead.
-    pub fn takers(&self) -> Vec<(u32, NodeId)> {
+    /// The nodes that have been taking leaders for at least `calm`.
+    pub fn takers(&self, calm: Duration) -> Vec<(NodeId, Candidacy)> {
         let all = self.all.read();
-        let takers = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
-        takers.filter_map(|(node, peer)| Some(((*peer.leads.lock())?, *node))).collect()
+        let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
+        let known = present.filter_map(|(node, peer)| Some((*node, peer.candidacy.lock().clone()?)));
+        known.filter(|(_, candidacy)| candidacy.is_steady(clock::now(), calm)).collect()
+    }
+
+    /// See [`Candidacy::rank`].
+    pub fn rank(&self, node: NodeId) -> (bool, u32) {
+        Candidacy::rank(self.watch(node).candidacy.lock().as_ref())
     }
 
     /// Restarts the silence timers of all nodes, because this process itself was paused.

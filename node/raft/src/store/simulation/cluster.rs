@@ -242,7 +242,7 @@ impl Cluster {
         let directory = self.directory(id);
         let Setup { group, disk_stall, settle_interval, .. } = self.setup.clone();
         let silence_max = Duration::from_millis(group.election_timeout_min_ms);
-        let options = NodeOptions { group, silence_max, disk_stall, settle_interval };
+        let options = NodeOptions { group, silence_max, disk_stall, settle_interval, leader_priority: 1 };
         let alive = Arc::new(AtomicBool::new(true));
         let connect = |store: &Store| {
             if let Some((group, error)) = store.failed_groups().first() {

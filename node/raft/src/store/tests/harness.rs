@@ -28,6 +28,7 @@ use tempfile::TempDir;
 #[derive(Clone)]
 pub struct Options {
     group: GroupOptions,
+    priorities: BTreeMap<u64, u32>,
 }
 
 impl Default for Options {
@@ -46,11 +47,18 @@ impl Options {
     fn of(group: GroupOptions) -> Options {
         let small_checkpoint_interval = group.checkpoint_interval;
         let group = GroupOptions { small_checkpoint_interval, ..group };
-        Options { group }
+        Options { group, priorities: BTreeMap::new() }
     }
 
-    fn node(&self) -> NodeOptions {
+    /// Gives nodes 1, 2 and so on these leader priorities, and lets them balance their leaders soon.
+    pub fn with_priorities(self, priorities: &[u32]) -> Options {
+        let group = GroupOptions { heartbeat_interval_ms: 20, ..self.group };
+        Options { group, priorities: (1..).zip(priorities.iter().copied()).collect() }
+    }
+
+    fn node(&self, id: u64) -> NodeOptions {
         NodeOptions {
+            leader_priority: self.priorities.get(&id).copied().unwrap_or(1),
             group: self.group.clone(),
             // A killed node refuses connections, so it is lost at once. Silence only means that the machine is busy.
             silence_max: PATIENCE,
@@ -148,7 +156,7 @@ impl Cluster {
 
     /// Starts a node on its directory, without waiting for its connections.
     pub async fn start_node(&mut self, id: u64) {
-        let options = self.options.node();
+        let options = self.options.node(id);
         let node = TestNode::start(&self.addresses[&id], self.dirs[&id].path(), &options, |_| Ok(())).await;
         self.nodes.insert(id, node.unwrap());
     }
@@ -191,7 +199,7 @@ impl Cluster {
 
     /// Starts only the transport of a killed node: it is connected, but no replica answers.
     pub async fn revive_deaf(&mut self, id: u64) {
-        let options = self.options.node();
+        let options = self.options.node(id);
         self.deaf.push(Server::without_store(&self.addresses[&id], self.dirs[&id].path(), &options).await);
     }
 

@@ -7,6 +7,7 @@ use crate::store::simulation::network::Flow;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family};
+use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{Mistake, Spot};
 use dtkv_node_engine::WriteOp;
 use std::time::Duration;
@@ -153,5 +154,27 @@ fn a_stored_state_that_is_not_checked_at_the_start_is_found() {
         cluster.crash(3).await;
         play.restart(3).await;
         cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// n3 is asked to lead while it receives a snapshot.
+#[test]
+fn an_offer_to_a_replica_that_receives_a_snapshot_is_found() {
+    finds(Mistake::LaggardOffered, async |play: Play| {
+        let cluster = &play.cluster;
+        leave_behind(cluster).await;
+        receive_first_chunk(cluster).await;
+        let group = cluster.group(cluster.leader().await).expect("it runs");
+        let receiver = cluster.store(3).expect("it runs");
+        eventually("n3 takes no leaders", || async { !receiver.takes_leaders() }).await;
+        play.plant();
+        let offered = group.transfer_leader(Some(NodeId(3)), Duration::from_millis(400)).await;
+        if offered.is_err_and(|failure| failure.outcome_unknown) {
+            play.violation("the leader has ended its term for a replica that cannot lead");
+        }
+        cluster.network.repair();
+        cluster.wait_equal(&[1, 2, 3]).await;
+        eventually("n3 takes leaders", || async { receiver.takes_leaders() }).await;
+        cluster.lead(3).await;
     });
 }
