@@ -19,6 +19,9 @@ annotations: {}
 #   nodes: 5
 #   groups: {count: 64, replicas: 3}     # count can grow, never shrink
 #   storage: {size: 100Gi}               # can grow, never shrink
+#   leaders:                             # priorities from 0 to 100; the default is 1
+#     zonePriorities: {zone-a: 2}        # leaders in this zone
+#     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead
 #   tls: {mode: Required}                # clients must use TLS
 #   access: {mode: Enforce}              # and may do only what DtKvAccess objects allow
 spec:

@@ -50,6 +50,11 @@ spec:
     maxConcurrentMovesPerNode: 1
     balanceLeaders: true
     tolerancePercent: 10
+  leaders:
+    zonePriorities:
+      zone-a: 2
+    nodePriorities:
+      "3": 0
   upgrade:
     strategy: RollingUpdate
     minReadySeconds: 10

@@ -1,12 +1,14 @@
 //! `DtKvCluster`: the store cluster that a user wants.
 
 mod external;
+mod leaders;
 mod parts;
 mod schema;
 mod security;
 mod status;
 
 pub use external::{External, ExternalStatus, ExternalType, TrafficPolicy};
+pub use leaders::Leaders;
 pub use parts::{
     Enforcement, Groups, Metadata, OnEvictionTimeout, Placement, PodTemplate, PullPolicy, Rebalance,
     RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage, Upgrade, UpgradeStrategy,
@@ -172,6 +174,11 @@ pub struct DtKvClusterSpec {
     #[serde(default)]
     pub rebalance: Rebalance,
 
+    /// Where leaders belong. Nodes have a priority from 0 to 100, by default 1, and each group is led by a healthy voter
+    /// with the highest one. Any other voter still leads when it must. A change restarts nothing and moves no replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leaders: Option<Leaders>,
+
     /// How the operator rolls out a new version, image or setting.
     #[serde(default)]
     pub upgrade: Upgrade,
@@ -229,6 +236,7 @@ impl DtKvClusterSpec {
             resources: ResourceRequirements::default(),
             placement: Placement::default(),
             rebalance: Rebalance::default(),
+            leaders: None,
             upgrade: Upgrade::default(),
             recovery: Recovery::default(),
             settings: BTreeMap::new(),

@@ -40,6 +40,8 @@ pub const LEADERS_EVICTED: &str = "LeadersEvicted";
 pub const DRAINED: &str = "Drained";
 /// Pod and volume match the node's object.
 pub const SYNCED: &str = "Synced";
+/// The node's process was killed for memory in its current pod. Missing until the first kill.
+pub const OOM_KILLED: &str = "OOMKilled";
 
 /// Whether a condition holds. If the operator cannot find out, it is [`Status::Unknown`], never `False`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

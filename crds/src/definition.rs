@@ -64,6 +64,7 @@ pub fn chart_values() -> serde_json::Result<Value> {
         "groups/properties/replicas",
         "storage",
         "storage/properties/size",
+        "leaders",
         "external",
         "tls",
         "access",

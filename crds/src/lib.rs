@@ -22,9 +22,9 @@ pub use access::{
 };
 pub use cluster::{Access, AccessMode, IssuerRef, Tls, TlsMode, TlsStage};
 pub use cluster::{
-    DtKvCluster, DtKvClusterSpec, Enforcement, Groups, Metadata, OnEvictionTimeout, Placement, PodTemplate,
-    PullPolicy, Rebalance, RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage, Upgrade,
-    UpgradeStrategy,
+    DtKvCluster, DtKvClusterSpec, Enforcement, Groups, Leaders, Metadata, OnEvictionTimeout, Placement,
+    PodTemplate, PullPolicy, Rebalance, RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage,
+    Upgrade, UpgradeStrategy,
 };
 pub use cluster::{DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation};
 pub use cluster::{External, ExternalStatus, ExternalType, TrafficPolicy};

@@ -229,7 +229,7 @@ pub struct DtKvNodeStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["id".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<HostedGroup>,
-    /// Conditions: Ready, Served, LeadersEvicted, Drained, Synced.
+    /// Conditions: Ready, Served, LeadersEvicted, Drained, Synced and, after a kill for memory, OOMKilled.
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

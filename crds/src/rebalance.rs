@@ -106,8 +106,9 @@ pub struct DtKvRebalanceSpec {
     #[x_kube(validation = rules::immutable("spec.approval"))]
     #[serde(default)]
     pub approval: Approval,
-    /// Hash of the approved proposal, from status.proposal.hash. If the proposal has changed since, its hash differs
-    /// and it is not carried out.
+    /// Hash of the approved proposal, from status.proposal.hash. The hash covers how many replicas each node loses and
+    /// gets, or how many leaderships if no replica moves. If these numbers change before the plan starts, it is not
+    /// carried out. The operator may choose other groups than those shown.
     #[schemars(length(min = 1, max = 64))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub approved_proposal: Option<String>,

@@ -10,6 +10,7 @@ use crate::metrics::Metrics;
 use crate::process::http::Readiness;
 use crate::store::Stores;
 use dtkv_credentials::access_file::Issuer;
+use dtkv_operator_decide::footprint::Footprint;
 use dtkv_operator_decide::memory::Memory;
 use dtkv_operator_decide::observed::{Loaded, NodeId, Seconds};
 use kube::Client;
@@ -68,6 +69,8 @@ pub struct Remembered {
     pub template: Option<(String, Result<(), String>)>,
     /// What the nodes that answered in the last reconcile had loaded.
     pub loaded: BTreeMap<NodeId, Loaded>,
+    /// The memory of the nodes; `None` until they have been asked.
+    pub footprints: Option<BTreeMap<NodeId, Footprint>>,
     /// The CAs of the certificates in Secrets.
     pub authorities: BTreeSet<String>,
     /// The issuer of ServiceAccount tokens, with the time when it was read.

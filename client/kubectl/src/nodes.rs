@@ -73,9 +73,10 @@ pub fn nodes_table(nodes: &[NodeRow]) -> String {
 /// The row of a node in a table.
 pub fn columns(node: &NodeRow) -> [String; 13] {
     let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
-    let pod = match node.restarts {
-        0 => or_dash(&node.pod),
-        restarts => format!("{} ({restarts} restarts)", or_dash(&node.pod)),
+    let pod = match (node.restarts, &node.restart_reason) {
+        (0, _) => or_dash(&node.pod),
+        (restarts, None) => format!("{} ({restarts} restarts)", or_dash(&node.pod)),
+        (restarts, Some(reason)) => format!("{} ({restarts} restarts, last: {reason})", or_dash(&node.pod)),
     };
     [
         node.name.clone(),

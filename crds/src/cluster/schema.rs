@@ -43,3 +43,12 @@ pub(super) fn settings(_: &mut SchemaGenerator) -> Schema {
         "additionalProperties": { "type": "string", "maxLength": 1024 },
     })
 }
+
+/// Leader priorities by name.
+pub(super) fn priorities(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "object",
+        "maxProperties": 256,
+        "additionalProperties": { "type": "integer", "minimum": 0, "maximum": 100 },
+    })
+}

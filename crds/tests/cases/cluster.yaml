@@ -26,6 +26,10 @@ cases:
 - {name: a pull policy that is none, new: {spec: {imagePullPolicy: Sometimes}}, refused: imagePullPolicy}
 - {name: a pull secret twice, new: {spec: {imagePullSecrets: [{name: a}, {name: a}]}}, refused: Duplicate value}
 
+- {name: leader priorities, old: {}, new: {spec: {leaders: {zonePriorities: {a: 100}, nodePriorities: {"3": 0}}}}}
+- {name: a leader priority above 100, new: {spec: {leaders: {zonePriorities: {a: 101}}}}, refused: zonePriorities}
+- {name: a leader priority below 0, new: {spec: {leaders: {nodePriorities: {"3": -1}}}}, refused: nodePriorities}
+
 - {name: one node for groups of one, new: {spec: {nodes: 1, groups: {replicas: 1}}}}
 - {name: no node, new: {spec: {nodes: 0}}, refused: nodes}
 - {name: too many nodes, new: {spec: {nodes: 257}}, refused: nodes}

@@ -104,14 +104,19 @@ impl<'a> Facts<'a> {
         let keeps = !facts.offline && !facts.lost;
         let takes = store.is_some_and(|store| !store.draining && !store.disk_low && !store.memory_low);
         let evicting = node.object.as_ref().is_some_and(|object| object.evict_leaders);
+        let mut leaders = self.groups.values().filter_map(|group| group.leader);
+        let gets_snapshot =
+            leaders.any(|leader| leader.peers.get(&id).is_some_and(|peer| peer.gets_snapshot));
+        let zone = self.zone_of(id).unwrap_or_default();
         Site {
-            zone: self.zone_of(id).unwrap_or_default(),
+            priority: self.cluster.policy.priorities.of(id, &zone),
+            zone,
             is_place_unknown: self.is_place_unknown(id),
             capacity,
             used: free.map_or(0, |free| capacity.saturating_sub(free)),
             keeps,
             open: keeps && takes && facts.serving && !facts.cordoned,
-            leads: keeps && facts.serving && !facts.cordoned && !evicting,
+            leads: keeps && facts.serving && !facts.cordoned && !evicting && !gets_snapshot,
         }
     }
 

@@ -10,6 +10,7 @@ pub mod decision;
 pub mod draft;
 pub mod epoch;
 pub mod facts;
+pub mod footprint;
 pub mod invariant;
 pub mod memory;
 pub mod observed;

@@ -6,6 +6,7 @@ mod loaded;
 
 pub use loaded::{Clients, Loaded};
 
+use crate::footprint::Footprint;
 use crate::memory::Memory;
 use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
@@ -193,6 +194,8 @@ pub struct Pod {
     pub pinned_to: Option<String>,
     /// When it began to wait for a machine. `None` for a pod that has one.
     pub unplaced_since: Option<Seconds>,
+    /// When its process last ended, if it was killed for memory.
+    pub oom_killed_at: Option<Seconds>,
 }
 
 /// The state of a pod's process, as its machine reports it.
@@ -291,8 +294,8 @@ pub struct Store {
     pub disk_free: u64,
     /// Its disk is nearly full, so it refuses writes that need more space.
     pub disk_low: bool,
-    /// Memory that it has left; `None` without a limit.
-    pub memory_free: Option<u64>,
+    /// Its memory.
+    pub footprint: Footprint,
     /// Its memory is nearly full, so it refuses writes that need more.
     pub memory_low: bool,
     /// States of replicas that it has replaced, and keeps until the user removes them.
@@ -375,6 +378,8 @@ pub struct Leader {
     pub commit: u64,
     /// Progress of every other member.
     pub peers: BTreeMap<NodeId, Peer>,
+    /// A person has chosen it, so it does not move for balance or priorities.
+    pub is_pinned: bool,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
 }
@@ -386,6 +391,8 @@ pub struct Peer {
     pub matched: u64,
     /// Milliseconds since the last contact with its node; `u64::MAX` if there was none.
     pub contact_ms: u64,
+    /// The leader is sending it a snapshot.
+    pub gets_snapshot: bool,
 }
 
 /// A node's replica of a group.

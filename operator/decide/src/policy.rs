@@ -1,6 +1,7 @@
 //! The part of a `DtKvCluster`'s specification on which decisions depend, as plain data.
 
-use crate::observed::Seconds;
+use crate::observed::{NodeId, Seconds};
+use std::collections::BTreeMap;
 
 /// The specified state and the ways to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Policy {
     pub zones: ZoneRule,
     /// When replicas and leaderships move for balance, and how many at a time.
     pub rebalance: RebalancePolicy,
+    /// Where leaders belong.
+    pub priorities: Priorities,
     /// How nodes restart with a new revision.
     pub upgrade: UpgradePolicy,
     /// When lost nodes are replaced.
@@ -95,6 +98,25 @@ impl Default for RebalancePolicy {
             catch_up: 1_800,
             back_off: 3_600,
         }
+    }
+}
+
+/// Groups prefer to be led by nodes with a higher priority.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Priorities {
+    /// Of the nodes in a zone.
+    pub zones: BTreeMap<String, u32>,
+    /// Of single nodes, whatever their zone.
+    pub nodes: BTreeMap<NodeId, u32>,
+}
+
+impl Priorities {
+    /// The priority of a node that is not named.
+    const DEFAULT: u32 = 1;
+
+    /// The priority of a node in this zone.
+    pub fn of(&self, node: NodeId, zone: &str) -> u32 {
+        self.nodes.get(&node).or(self.zones.get(zone)).copied().unwrap_or(Priorities::DEFAULT)
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod api_server;
 pub mod nodes;
+pub mod oom_kill;
 pub mod pod;
 
 use super::apply::volume_requests::capacity;

@@ -23,6 +23,7 @@ use dtkv_crds::DtKvCluster;
 use dtkv_operator_decide::decide::decide;
 use dtkv_operator_decide::decision::Decision;
 use dtkv_operator_decide::epoch::{self, Standing};
+use dtkv_operator_decide::footprint::footprints;
 use dtkv_operator_decide::observed::Cluster;
 use dtkv_operator_decide::policy::Policy;
 use dtkv_operator_decide::step::Step;
@@ -294,6 +295,8 @@ impl Reconcile<'_> {
             remembered.memory = decision.memory.clone();
             remembered.is_busy = is_busy;
             remembered.unseen = 0;
+            remembered.footprints =
+                Some(footprints(observed, &remembered.footprints.take().unwrap_or_default()));
             remembered.loaded = answers.map(|(id, store)| (id, (*store.loaded).clone())).collect();
             remembered.refusals = refusals.clone();
         });

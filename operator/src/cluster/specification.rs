@@ -1,6 +1,7 @@
 //! Chooses the specification that applies: the user's, or the last valid one while the user's is invalid. So the
 //! operator can still repair the cluster if the user makes a mistake.
 
+mod memory_limit;
 pub mod template;
 pub mod validate;
 
@@ -35,9 +36,11 @@ pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> R
     let checked = match policy(&live, node_image) {
         Ok(policy) => {
             let issuer = security::check::issuer(api, &live).await;
+            let memory = memory_limit::spec_error(api, &live, context).await?;
             template::check(api, context, &live)
                 .await
                 .and(issuer)
+                .and(memory.map_or(Ok(()), Err))
                 .map(|()| policy)
                 .map_err(|spec_error| vec![spec_error])
         }

@@ -165,7 +165,7 @@ pub fn cluster_status(
         nodes.filter_map(|node| node.store.answer().and_then(free)).min()
     };
     let disk_free = least(&|store| Some(store.disk_free).filter(|free| *free > 0));
-    let memory_free = least(&|store| store.memory_free);
+    let memory_free = least(&|store| store.footprint.free());
     DtKvClusterStatus {
         observed_generation: generation,
         version: common_version(observed).or(live.version),

@@ -21,6 +21,8 @@ pub struct NodeRow {
     pub pod: Option<String>,
     pub ready: bool,
     pub restarts: i32,
+    /// Why its process last ended, like OOMKilled.
+    pub restart_reason: Option<String>,
     /// up, draining, evicting, empty, down ..., from the store; None if it did not answer.
     pub store: Option<String>,
     pub voters: usize,
@@ -66,6 +68,7 @@ fn row(objects: &Objects, answers: &Answers, node: &DtKvNode, now: Timestamp) ->
         pod: pod.map(pod::state),
         ready: pod.is_some_and(pod::is_ready),
         restarts: pod.map_or(0, pod::restarts),
+        restart_reason: pod.and_then(pod::restart_reason),
         store: store.map(|store| store.state.to_owned()),
         voters: or(hosts(|group| &group.voters), status.hosted_voters),
         learners: or(hosts(|group| &group.learners), status.hosted_learners),
@@ -109,6 +112,7 @@ fn stranger(objects: &Objects, node: &NodeView) -> NodeRow {
         pod: None,
         ready: false,
         restarts: 0,
+        restart_reason: None,
         store: Some(node.state.to_owned()),
         voters: 0,
         learners: 0,

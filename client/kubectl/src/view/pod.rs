@@ -48,7 +48,10 @@ fn waits(container: &ContainerStatus) -> Option<String> {
         return None;
     }
     let ended = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-    let how = ended.map(|ended| format!("ended with exit code {}", ended.exit_code));
+    let how = ended.map(|ended| match ended.reason.as_deref() {
+        Some("OOMKilled") => "was killed for memory; raise spec.resources.limits.memory".to_owned(),
+        _ => format!("ended with exit code {}", ended.exit_code),
+    });
     waiting.message.clone().into_iter().chain(how).reduce(|all, one| format!("{all}; {one}"))
 }
 
@@ -61,6 +64,11 @@ pub fn is_ready(pod: &Pod) -> bool {
 /// How often the container of the node was restarted.
 pub fn restarts(pod: &Pod) -> i32 {
     container(pod).map_or(0, |container| container.restart_count)
+}
+
+/// Why the container of the node was last restarted: `OOMKilled`, `Error` ...
+pub fn restart_reason(pod: &Pod) -> Option<String> {
+    container(pod)?.last_state.as_ref()?.terminated.as_ref()?.reason.clone()
 }
 
 /// The container of the node itself; others may run beside it.

@@ -183,6 +183,25 @@ fn the_reason_of_a_waiting_pod_is_quoted_from_kubernetes() {
 }
 
 #[test]
+fn a_kill_for_memory_is_shown_while_the_pod_waits_and_when_it_runs_again() {
+    let after_kill = |state: Value| {
+        let pod = json!({ "status": { "containerStatuses": [{
+            "name": "node", "restartCount": 2, "ready": false, "image": "", "imageID": "", "state": state,
+            "lastState": { "terminated": { "exitCode": 137, "reason": "OOMKilled" } },
+        }] } });
+        view(&objects(&json!({}), &json!({}), Some(&pod)), &answers(&[1, 2]))
+    };
+    let waits = after_kill(json!({ "waiting": { "reason": "CrashLoopBackOff" } }));
+    assert!(
+        waits.warnings.iter().any(|warning| warning.contains("killed for memory")),
+        "{:?}",
+        waits.warnings
+    );
+    let row = crate::nodes::columns(&after_kill(json!({ "running": {} })).nodes[2]);
+    assert!(row.iter().any(|column| column.ends_with("(2 restarts, last: OOMKilled)")), "{row:?}");
+}
+
+#[test]
 fn other_containers_are_not_mistaken_for_the_node() {
     let container = |name: &str, restarts: u32, state: Value| json!({ "name": name, "restartCount": restarts, "ready": false, "image": "", "imageID": "", "state": state });
     let pulling = json!({ "waiting": { "reason": "ImagePullBackOff", "message": "no such image" } });

@@ -338,7 +338,9 @@ fn pin_of(metadata: &MetadataMap) -> Result<Duration, Failure> {
     let pin = value.to_str().ok().and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
     pin.filter(|pin| *pin <= PIN_MAX).ok_or_else(|| {
         let most = PIN_MAX.as_millis();
-        Failure::invalid(format!("a pin ({PIN_METADATA}) must be a number of ms from 0 to {most}, which is 365 days"))
+        Failure::invalid(format!(
+            "a pin ({PIN_METADATA}) must be a number of ms from 0 to {most}, which is 365 days"
+        ))
     })
 }
 

@@ -38,7 +38,8 @@ fn surplus(own: u32, other: u32) -> u32 {
 /// The nodes that get a group of this node, the best first: a higher priority, or the same and fewer groups.
 fn better(takers: &[(NodeId, Candidacy)], priority: u32, leads: u32, evens_out: bool) -> Vec<NodeId> {
     let is_better = |other: &Candidacy| {
-        other.priority > priority || (evens_out && other.priority == priority && surplus(leads, other.leads) > 0)
+        other.priority > priority
+            || (evens_out && other.priority == priority && surplus(leads, other.leads) > 0)
     };
     let mut better: Vec<_> = takers.iter().filter(|(_, other)| is_better(other)).collect();
     better.sort_by_key(|(node, other)| (Reverse(other.priority), other.leads, *node));
@@ -102,11 +103,14 @@ impl Store {
         if left == 0 {
             return;
         }
-        let may_move = |group: &Group| group.is_leader() && group.led_for() >= calm && group.pinned_for().is_zero();
+        let may_move =
+            |group: &Group| group.is_leader() && group.led_for() >= calm && group.pinned_for().is_zero();
         for group in self.groups().into_iter().filter(may_move) {
             let successors = group.successors();
             let fits = |node: &NodeId| successors.contains(node) && !group.is_far_behind(*node);
-            let Some(to) = better(&takers, priority, leads, evens_out).into_iter().find(fits) else { continue };
+            let Some(to) = better(&takers, priority, leads, evens_out).into_iter().find(fits) else {
+                continue;
+            };
             match self.hand_to(&group, to).await {
                 Ok(()) => {
                     leads = leads.saturating_sub(1);
@@ -147,7 +151,14 @@ mod tests {
             let roll = pb::RollCall { leads, candidacy, ..Default::default() };
             (NodeId(node), Candidacy::after(None, &roll, clock::now(), EVERY))
         };
-        let takers = [taker(1, 0, 0), taker(2, 1, 0), taker(3, 1, 9), taker(4, 2, 90), taker(5, 2, 80), taker(6, 3, 99)];
+        let takers = [
+            taker(1, 0, 0),
+            taker(2, 1, 0),
+            taker(3, 1, 9),
+            taker(4, 2, 90),
+            taker(5, 2, 80),
+            taker(6, 3, 99),
+        ];
         assert_eq!(better(&takers, 1, 10, true), [6, 5, 4, 2].map(NodeId));
         assert_eq!(better(&takers, 1, 10, false), [6, 5, 4].map(NodeId));
         assert!(better(&takers, 3, 100, true).is_empty());

@@ -102,7 +102,9 @@ fn is_healthy(cluster: &Cluster, group: &Group, leader: &Leader, node: NodeId) -
 /// Whether a member is in contact with the leader and has nearly all of its log.
 pub fn keeps_up(leader: &Leader, node: NodeId) -> bool {
     leader.peers.get(&node).is_some_and(|peer| {
-        peer.contact_ms <= CONTACT_MS && peer.matched + CAUGHT_UP_ENTRIES >= leader.commit
+        peer.contact_ms <= CONTACT_MS
+            && !peer.gets_snapshot
+            && peer.matched + CAUGHT_UP_ENTRIES >= leader.commit
     })
 }
 

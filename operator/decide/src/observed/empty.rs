@@ -17,6 +17,7 @@ impl Cluster {
                 delete_scaled_volumes: false,
                 zones: ZoneRule::Preferred,
                 rebalance: RebalancePolicy::default(),
+                priorities: Default::default(),
                 upgrade: UpgradePolicy::default(),
                 recovery: RecoveryPolicy::default(),
                 paused: false,

@@ -26,6 +26,8 @@ pub struct Site {
     pub open: bool,
     /// It can lead groups now.
     pub leads: bool,
+    /// Groups prefer to be led by nodes with a higher one.
+    pub priority: u32,
 }
 
 /// A group to be placed.

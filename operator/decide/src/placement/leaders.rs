@@ -1,4 +1,5 @@
-//! Plans that spread leaders evenly over the nodes that can lead. Where no single transfer helps, a chain of them does.
+//! Plans that spread leaders evenly over the nodes that can lead and have the same priority. Where no single transfer
+//! helps, a chain of them does.
 
 use super::board::Picture;
 use crate::observed::{GroupId, NodeId};
@@ -18,12 +19,14 @@ pub struct Transfer {
 /// Transfers after which no node is further from the mean than the tolerance (at least one group), as far as the voters
 /// allow. The last chain may exceed `limit`.
 pub fn plan_leaders(picture: &Picture, limit: usize) -> Vec<Transfer> {
-    let mut leads = Leads::new(picture);
+    let priorities: BTreeSet<u32> = picture.sites.values().map(|site| site.priority).collect();
     let mut transfers = Vec::new();
-    while transfers.len() < limit {
-        match leads.improve() {
-            Some(chain) => transfers.extend(chain),
-            None => break,
+    for priority in priorities.into_iter().rev() {
+        let mut leads = Leads::new(picture, priority);
+        while transfers.len() < limit
+            && let Some(chain) = leads.improve()
+        {
+            transfers.extend(chain);
         }
     }
     transfers
@@ -39,8 +42,12 @@ struct Leads<'a> {
 }
 
 impl<'a> Leads<'a> {
-    fn new(picture: &'a Picture) -> Leads<'a> {
-        let can_lead = picture.sites.iter().filter(|(_, site)| site.leads).map(|(id, _)| *id);
+    fn new(picture: &'a Picture, priority: u32) -> Leads<'a> {
+        let can_lead = picture
+            .sites
+            .iter()
+            .filter(|(_, site)| site.leads && site.priority == priority)
+            .map(|(id, _)| *id);
         let mut counts: BTreeMap<NodeId, usize> = can_lead.map(|id| (id, 0)).collect();
         let mut led: BTreeMap<NodeId, BTreeSet<GroupId>> = BTreeMap::new();
         for (&id, group) in &picture.groups {

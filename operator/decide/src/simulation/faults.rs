@@ -45,6 +45,7 @@ pub enum Event {
     Zones(bool),
     ReplaceWhenDown(bool),
     Mode(u8),
+    Priority(u8, u8),
     Pause(bool),
     Grow,
     Drain(u8, bool),
@@ -90,6 +91,7 @@ pub fn event() -> impl Strategy<Value = Event> {
         1 => (byte(), any::<bool>()).prop_map(|(node, on)| Event::Drain(node, on)),
         1 => byte().prop_map(Event::RemoveFirst),
         1 => byte().prop_map(Event::Rebalance),
+        2 => (byte(), byte()).prop_map(|(node, priority)| Event::Priority(node, priority)),
     ]
 }
 
@@ -292,6 +294,10 @@ impl World {
             Event::Mode(mode) => {
                 let modes = [RebalanceMode::Automatic, RebalanceMode::OnScale, RebalanceMode::Manual];
                 self.policy.rebalance.mode = modes[usize::from(mode) % 3];
+            }
+            Event::Priority(node, priority) => {
+                let node = self.some_node(node);
+                self.policy.priorities.nodes.extend(node.map(|node| (node, u32::from(priority) % 3)));
             }
             Event::Pause(paused) => self.policy.paused = paused,
             Event::Grow => self.policy.volume_bytes += 1 << 30,

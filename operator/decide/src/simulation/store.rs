@@ -8,6 +8,9 @@ use std::collections::BTreeSet;
 /// Entries that a follower receives in one tick.
 const CATCH_UP: u64 = 40_000;
 
+/// A follower that lacks more entries needs a snapshot.
+const LOG_KEPT: u64 = 100_000;
+
 pub type StepResult = Result<(), String>;
 
 fn refuse<T>(why: impl Into<String>) -> Result<T, String> {
@@ -24,6 +27,17 @@ impl World {
             self.elect(id);
             self.replicate(id);
         }
+        self.pins.retain(|id, node| self.groups[id].leader == Some(*node));
+    }
+
+    /// The group commits so much without this node that it needs a snapshot.
+    pub fn fall_behind(&mut self, node: NodeId, id: GroupId) {
+        let before = self.groups[&id].commit;
+        self.groups.entry(id).or_default().commit += 2 * LOG_KEPT;
+        self.cut.insert(node, self.now);
+        self.spread(id, before);
+        self.cut.remove(&node);
+        self.elect(id);
     }
 
     fn elect(&mut self, id: GroupId) {
@@ -82,8 +96,10 @@ impl World {
             if !self.lives(node) {
                 continue;
             }
+            let is_full = self.is_full(node);
             let replica = self.disk_mut(node).and_then(|disk| disk.replicas.get_mut(&id));
-            if let Some(replica) = replica {
+            if let Some(replica) = replica.filter(|replica| !is_full || replica.matched + LOG_KEPT >= commit)
+            {
                 replica.matched = commit.min(replica.matched + CATCH_UP);
                 replica.config = config.clone();
             }

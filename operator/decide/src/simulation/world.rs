@@ -68,6 +68,10 @@ pub struct World {
     /// Nodes whose pods do not get ready.
     pub sick: BTreeMap<NodeId, Seconds>,
     pub cordoned: BTreeSet<NodeId>,
+    /// Uids of the pods whose memory is full. They refuse snapshots.
+    pub full: BTreeSet<String>,
+    /// The leaders that users have pinned.
+    pub pins: BTreeMap<GroupId, NodeId>,
     /// No store node can be reached by the operator until then.
     pub blackout: Seconds,
     pub places: super::places::Places,
@@ -100,6 +104,8 @@ impl World {
             apart: BTreeMap::new(),
             sick: BTreeMap::new(),
             cordoned: BTreeSet::new(),
+            full: BTreeSet::new(),
+            pins: BTreeMap::new(),
             blackout: 0,
             places: super::places::Places::new(seed),
             serial: 0,
@@ -130,6 +136,10 @@ impl World {
     pub fn answers(&self, node: NodeId) -> bool {
         let hidden = self.unreachable.contains_key(&node) || self.apart.contains_key(&node);
         self.runs(node) && !hidden && self.now >= self.blackout
+    }
+
+    pub fn is_full(&self, node: NodeId) -> bool {
+        self.pods.get(&node).is_some_and(|pod| self.full.contains(&pod.uid))
     }
 
     pub fn disk(&self, node: NodeId) -> Option<&Disk> {
@@ -253,8 +263,8 @@ impl World {
                 leaders: self.groups.values().filter(|group| group.leader == Some(id)).count() as u32,
                 disk_free: self.volumes[&id].capacity.saturating_sub(self.used(disk)),
                 disk_low: false,
-                memory_free: None,
-                memory_low: false,
+                footprint: Default::default(),
+                memory_low: self.is_full(id),
                 states_set_aside: disk.states_set_aside,
                 knows: disk.knows.clone(),
                 tombstones: disk.tombstones.clone(),
@@ -290,10 +300,25 @@ impl World {
         let peer = |other: &NodeId| {
             let replica = self.disk(*other).and_then(|disk| disk.replicas.get(&id));
             let contact_ms = if self.lives(*other) { 100 } else { u64::MAX };
-            (*other, Peer { matched: replica.map_or(0, |replica| replica.matched), contact_ms })
+            (
+                *other,
+                Peer {
+                    matched: replica.map_or(0, |replica| replica.matched),
+                    contact_ms,
+                    gets_snapshot: false,
+                },
+            )
         };
         let peers = named.iter().filter(|other| **other != node).map(peer).collect();
-        Some(Leader { node, config: truth.config.clone(), commit: truth.commit, peers, bytes: truth.bytes })
+        let is_pinned = self.pins.get(&id) == Some(&node);
+        Some(Leader {
+            node,
+            config: truth.config.clone(),
+            commit: truth.commit,
+            peers,
+            is_pinned,
+            bytes: truth.bytes,
+        })
     }
 }
 
@@ -307,6 +332,7 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         delete_scaled_volumes: false,
         zones: ZoneRule::Preferred,
         rebalance: RebalancePolicy { calm: 10, catch_up: 120, back_off: 60, ..RebalancePolicy::default() },
+        priorities: Default::default(),
         upgrade: UpgradePolicy { min_ready: 5, eviction_timeout: 60, ..UpgradePolicy::default() },
         recovery: RecoveryPolicy { volume_lost_after: 20, node_down: 300, ..RecoveryPolicy::default() },
         paused: false,

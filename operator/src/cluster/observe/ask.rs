@@ -4,6 +4,7 @@
 use crate::store::Stores;
 use dtkv_client::admin::NodeAdmin;
 use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrity, ListNodesResponse, Role};
+use dtkv_operator_decide::footprint::Footprint;
 use dtkv_operator_decide::observed::{
     CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, NodeId, Peer, Reach, Replica, Store,
 };
@@ -118,8 +119,11 @@ fn store(answer: &NodeAnswer) -> Store {
         leaders: identity.leaders,
         disk_free: identity.disk_free_bytes,
         disk_low: identity.disk_low,
-        memory_free: (identity.memory_limit_bytes > 0)
-            .then(|| identity.memory_limit_bytes.saturating_sub(identity.memory_bytes)),
+        footprint: Footprint {
+            used: identity.memory_bytes,
+            data: answer.groups.iter().map(|group| group.tree_bytes).sum(),
+            limit: Some(identity.memory_limit_bytes).filter(|limit| *limit > 0),
+        },
         memory_low: identity.memory_low,
         states_set_aside: identity.states_set_aside,
         knows: ids(others),
@@ -173,12 +177,20 @@ fn replica(status: &GroupStatus) -> Replica {
 
 fn leader(status: &GroupStatus) -> Leader {
     let peer = |peer: &dtkv_client::v1::PeerProgress| {
-        (peer.node_id, Peer { matched: peer.match_index, contact_ms: peer.last_contact_ms })
+        (
+            peer.node_id,
+            Peer {
+                matched: peer.match_index,
+                contact_ms: peer.last_contact_ms,
+                gets_snapshot: peer.snapshot_in_flight,
+            },
+        )
     };
     Leader {
         node: status.node_id,
         config: config(status),
         commit: status.commit_index,
+        is_pinned: status.pinned_ms > 0,
         peers: status.peers.iter().map(peer).collect(),
         bytes: status.tree_bytes.saturating_add(status.log_bytes),
     }

@@ -41,7 +41,17 @@ pub fn view(pod: &KubePod, machines: &Machines, topology_key: &str) -> Pod {
         zone,
         pinned_to: pinned_to(pod, topology_key),
         unplaced_since: unplaced_since(pod, created),
+        oom_killed_at: oom_killed_at(pod),
     }
+}
+
+/// When the node's process last ended, if it was killed for memory.
+fn oom_killed_at(pod: &KubePod) -> Option<Seconds> {
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let node = containers.find(|container| container.name == names::CONTAINER_NODE)?;
+    let ended =
+        [&node.state, &node.last_state].into_iter().flatten().find_map(|state| state.terminated.as_ref())?;
+    ended.finished_at.as_ref().filter(|_| ended.reason.as_deref() == Some("OOMKilled")).map(seconds)
 }
 
 fn condition<'a>(pod: &'a KubePod, kind: &str) -> Option<&'a PodCondition> {

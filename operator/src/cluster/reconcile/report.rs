@@ -4,6 +4,7 @@ use super::{Assessment, Reconcile};
 use crate::cluster::execute::StepResults;
 use crate::cluster::problems::api_server::Refusals;
 use crate::cluster::problems::nodes::NodeProblems;
+use crate::cluster::problems::oom_kill;
 use crate::cluster::security::report::Report;
 use crate::cluster::{problems, status};
 use crate::failure::Failure;
@@ -49,6 +50,11 @@ impl Reconcile<'_> {
         }
         for problem in &all {
             events.publish(&about, true, problem.reason, &problem.message).await;
+        }
+        for (id, object) in &objects.nodes {
+            if let Some(kill) = observed.nodes.get(id).and_then(|node| oom_kill::unrecorded(object, node)) {
+                events.publish(&about, true, condition::OOM_KILLED, &kill).await;
+            }
         }
         let is_news = |failure: &Failure| !failure.is_harmless() && !failure.is_refusal();
         for (step, failure) in outcome.failures.iter().filter(|(_, failure)| is_news(failure)) {

@@ -1,6 +1,7 @@
 mod access;
 mod external;
 mod fitting;
+mod memory;
 mod metadata;
 mod reasons;
 mod security;

@@ -4,7 +4,7 @@ use dtkv_crds::{
     DtKvCluster, DtKvClusterSpec, OnEvictionTimeout, ReplaceLostNodes, Retention, UpgradeStrategy,
 };
 use dtkv_operator_decide::policy::{
-    Policy, RebalanceMode, RebalancePolicy, RecoveryPolicy, ReplaceRule, UpgradePolicy,
+    Policy, Priorities, RebalanceMode, RebalancePolicy, RecoveryPolicy, ReplaceRule, UpgradePolicy,
 };
 use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::PodSpec;
@@ -27,6 +27,7 @@ pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<Stri
     check_counts(spec, &mut spec_errors);
     check_settings(&spec.settings, &mut spec_errors);
     check_resources(spec, &mut spec_errors);
+    check_leaders(spec, &mut spec_errors);
     let metadata = &spec.pod_template.metadata;
     check_keys("podTemplate.metadata.labels", &metadata.labels, true, &mut spec_errors);
     check_keys("podTemplate.metadata.annotations", &metadata.annotations, false, &mut spec_errors);
@@ -48,6 +49,7 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
         delete_scaled_volumes: spec.storage.when_scaled == Retention::Delete,
         zones: crate::cluster::convert::zone_rule(spec.placement.enforcement),
         rebalance: rebalance(spec),
+        priorities: priorities(spec),
         upgrade: upgrade(spec),
         recovery: recovery(spec),
         paused: spec.paused,
@@ -96,6 +98,20 @@ fn rebalance(spec: &DtKvClusterSpec) -> RebalancePolicy {
         leaders: wanted.balance_leaders,
         tolerance_percent: wanted.tolerance_percent,
         ..RebalancePolicy::default()
+    }
+}
+
+fn priorities(spec: &DtKvClusterSpec) -> Priorities {
+    let wanted = spec.leaders.clone().unwrap_or_default();
+    let nodes =
+        wanted.node_priorities.iter().filter_map(|(id, priority)| Some((id.parse().ok()?, *priority)));
+    Priorities { nodes: nodes.collect(), zones: wanted.zone_priorities }
+}
+
+fn check_leaders(spec: &DtKvClusterSpec, spec_errors: &mut Vec<String>) {
+    let ids = spec.leaders.iter().flat_map(|leaders| leaders.node_priorities.keys());
+    for id in ids.filter(|id| !id.parse::<u64>().is_ok_and(|id| id > 0)) {
+        spec_errors.push(format!("leaders.nodePriorities: {id:?} must be the id of a node, like \"3\""));
     }
 }
 
@@ -233,6 +249,18 @@ mod tests {
         assert_eq!(policy.upgrade, UpgradePolicy::default());
         assert_eq!(policy.recovery, RecoveryPolicy::default());
         assert!(!policy.delete_scaled_volumes && !policy.paused);
+    }
+
+    #[test]
+    fn leader_priorities_name_zones_and_the_ids_of_nodes() {
+        let with_node = |id: &str| {
+            let leaders = serde_json::json!({"zonePriorities": {"a": 2}, "nodePriorities": {id: 0}});
+            let leaders = serde_json::from_value(leaders).expect("priorities");
+            policy(&DtKvClusterSpec { leaders, ..DtKvClusterSpec::new("0.1.0") }, "r")
+        };
+        let priorities = with_node("3").expect("valid").priorities;
+        assert_eq!([(1, "a"), (2, "b"), (3, "a")].map(|(node, zone)| priorities.of(node, zone)), [2, 1, 0]);
+        assert!(with_node("orders-3").expect_err("a name")[0].contains("must be the id of a node"));
     }
 
     #[test]

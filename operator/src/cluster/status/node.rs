@@ -1,7 +1,7 @@
 //! Computes the status of a node.
 
 use super::super::convert;
-use crate::cluster::problems::Problem;
+use crate::cluster::problems::{Problem, oom_kill};
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvNode, DtKvNodeStatus, GROUPS_LISTED_MAX, HostedGroup, Role, names};
 use dtkv_operator_decide::decision::{Decision, NodeState, NodeStatus};
@@ -102,5 +102,6 @@ fn conditions(
     let is_synced = revision == Some(observed.policy.revision.as_str()) && node.volume.is_some();
     let reason = if is_synced { "UpToDate" } else { "Outdated" };
     set(condition::SYNCED, is_synced.into(), reason, "");
+    oom_kill::record(&mut all, object, node, now);
     all
 }

@@ -122,7 +122,9 @@ fn a_size_can_be_taken_back_to_that_of_the_smallest_volume_in_use() {
 #[test]
 fn a_cluster_shows_what_its_fullest_nodes_have_left() {
     let with = |disk_free: u64, memory_free: Option<u64>| {
-        let store = Store { disk_free: disk_free << 30, memory_free, ..Store::default() };
+        let footprint =
+            dtkv_operator_decide::footprint::Footprint { limit: memory_free, ..Default::default() };
+        let store = Store { disk_free: disk_free << 30, footprint, ..Store::default() };
         Node { store: Reach::Answered(store), ..node("1") }
     };
     let mut observed = Cluster::empty();

@@ -104,7 +104,11 @@ impl Group {
     }
 
     /// Waits until one of the candidates can take over at once, and prefers the first ones. Changes nothing.
-    async fn choose_successor(&self, mut candidates: Vec<NodeId>, deadline: Instant) -> Result<NodeId, Failure> {
+    async fn choose_successor(
+        &self,
+        mut candidates: Vec<NodeId>,
+        deadline: Instant,
+    ) -> Result<NodeId, Failure> {
         let give_up = clock::now() + (deadline.saturating_duration_since(clock::now()) / 2).min(CATCH_UP_MAX);
         let mut why = "no other voter is connected".to_owned();
         while let Some(first) = candidates.first().copied() {
@@ -137,7 +141,11 @@ impl Group {
     }
 
     /// The first candidate that gets the present log in half the time that a successor waits for the rest of it.
-    async fn first_up_to_date(&self, candidates: &[NodeId], give_up: Instant) -> Result<Option<NodeId>, Failure> {
+    async fn first_up_to_date(
+        &self,
+        candidates: &[NodeId],
+        give_up: Instant,
+    ) -> Result<Option<NodeId>, Failure> {
         if planted::has(Mistake::LaggardOffered) {
             return Ok(candidates.first().copied());
         }
@@ -155,7 +163,8 @@ impl Group {
                 matched.map(|id| id.index()) >= end && !self.0.transport.is_sending_snapshot(*node, self.id())
             };
             let (found, now) = (candidates.iter().copied().find(has_log), clock::now());
-            let is_good = found.is_some() && (found.as_ref() == candidates.first() || now >= began + PREFERRED_DELAY);
+            let is_good =
+                found.is_some() && (found.as_ref() == candidates.first() || now >= began + PREFERRED_DELAY);
             if is_good || now >= until {
                 return Ok(found);
             }
@@ -219,7 +228,8 @@ impl Group {
 
     /// On a leader: whether a member receives a snapshot or lacks much of the log. Does not wake a parked group.
     pub fn is_far_behind(&self, node: NodeId) -> bool {
-        self.entries_behind(node) > PROMOTION_LAG_ENTRIES_MAX || self.0.transport.is_sending_snapshot(node, self.id())
+        self.entries_behind(node) > PROMOTION_LAG_ENTRIES_MAX
+            || self.0.transport.is_sending_snapshot(node, self.id())
     }
 
     /// Whether another voter has enough of the log to take over.

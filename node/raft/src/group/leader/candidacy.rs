@@ -22,7 +22,12 @@ pub struct Candidacy {
 
 impl Candidacy {
     /// The candidacy after a roll call, which counts for `valid`.
-    pub fn after(before: Option<&Candidacy>, roll: &pb::RollCall, now: Instant, valid: Duration) -> Candidacy {
+    pub fn after(
+        before: Option<&Candidacy>,
+        roll: &pb::RollCall,
+        now: Instant,
+        valid: Duration,
+    ) -> Candidacy {
         let of_earlier_release =
             pb::Candidacy { takes_leaders: roll.takes_leaders, priority: PRIORITY_DEFAULT, lost: Vec::new() };
         let report = roll.candidacy.as_ref().unwrap_or(&of_earlier_release);

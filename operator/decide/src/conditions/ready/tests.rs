@@ -40,9 +40,15 @@ fn node(id: NodeId) -> Node {
 /// Three nodes with one group, and everything as specified.
 fn cluster() -> Cluster {
     let config = Config { index: 1, committed: true, voters: [1, 2, 3].into(), ..Config::default() };
-    let peer = Peer { matched: 9, contact_ms: 1 };
-    let leader =
-        Leader { node: 1, config: config.clone(), commit: 9, peers: [(2, peer), (3, peer)].into(), bytes: 1 };
+    let peer = Peer { matched: 9, contact_ms: 1, gets_snapshot: false };
+    let leader = Leader {
+        node: 1,
+        config: config.clone(),
+        commit: 9,
+        peers: [(2, peer), (3, peer)].into(),
+        bytes: 1,
+        is_pinned: false,
+    };
     let replica = Replica { config, leader: Some(1), ready: true, ..Replica::default() };
     let replicas = (1..=3).map(|id| (id, replica.clone())).collect();
     let mut cluster = Cluster::empty();

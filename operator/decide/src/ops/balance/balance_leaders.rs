@@ -1,11 +1,14 @@
-//! Hands leaderships over until they are spread evenly.
+//! Hands leaderships over until they are with the voters of the highest priority, and spread evenly among those.
 
 use crate::decision::OperationKind::Leaders;
 use crate::draft::Draft;
-use crate::observed::Seconds;
+use crate::observed::{GroupId, NodeId, Seconds};
 use crate::ops::Outcome;
+use crate::ops::shared::pods::pod;
 use crate::placement::{Transfer, plan_leaders};
 use crate::step::Step;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// Maximum number of transfers that begin in one reconcile.
 pub const AT_ONCE: usize = 4;
@@ -15,20 +18,67 @@ const REST: Seconds = 60;
 pub fn run(draft: &mut Draft) -> Outcome {
     let now = draft.cluster().now;
     draft.memory.transfers.retain(|_, at| now < *at + REST);
-    if !draft.cluster().policy.rebalance.leaders || !draft.is_calm() {
-        return Outcome::Idle;
+    warn_of_unknown_zones(draft);
+    let mut transfers = by_priority(draft);
+    if transfers.is_empty() && draft.cluster().policy.rebalance.leaders && draft.is_calm() {
+        transfers = plan(draft, AT_ONCE);
     }
-    let plan = plan(draft, AT_ONCE);
-    carry_out(draft, &plan)
+    carry_out(draft, &transfers)
 }
 
-/// Plans transfers, except for groups that have a new leader or whose members change.
+/// A misspelled zone would otherwise have no effect and go unnoticed.
+fn warn_of_unknown_zones(draft: &mut Draft) {
+    let sites = draft.facts.picture.sites.values();
+    for zone in draft.cluster().policy.priorities.zones.keys() {
+        if !sites.clone().any(|site| site.zone == *zone || site.is_place_unknown) {
+            draft.warn(
+                "UnknownZone",
+                format!("spec.leaders.zonePriorities names {zone:?}, but no node is in this zone"),
+            );
+        }
+    }
+}
+
+/// Whether a group keeps its leader, because that is new or pinned.
+fn stays(draft: &Draft, group: GroupId) -> bool {
+    draft.memory.transfers.contains_key(&group)
+        || draft.facts.groups[&group].leader.is_some_and(|leader| leader.is_pinned)
+}
+
+/// Transfers to voters with a higher priority. They do not wait until the whole cluster is healthy, only until the new
+/// leader has been ready for as long.
+fn by_priority(draft: &Draft) -> Vec<Transfer> {
+    let (facts, policy) = (draft.facts, &draft.cluster().policy);
+    let sites = &facts.picture.sites;
+    let is_steady = |node: NodeId| {
+        let ready_since = pod(draft, node).and_then(|pod| pod.ready_since);
+        ready_since.is_some_and(|since| draft.cluster().now >= since + policy.grace(policy.rebalance.calm))
+    };
+    let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
+    for leader in facts.groups.values().filter_map(|group| group.leader) {
+        *counts.entry(leader.node).or_default() += 1;
+    }
+    let mut transfers = Vec::new();
+    for (&id, group) in facts.groups.iter().filter(|(id, _)| !stays(draft, **id)) {
+        let Some(from) = group.leader.map(|leader| leader.node) else { continue };
+        let Some(own) = sites.get(&from) else { continue };
+        let is_better = |to: &NodeId| {
+            sites.get(to).is_some_and(|site| site.leads && site.priority > own.priority) && is_steady(*to)
+        };
+        let better = group.healthy.iter().copied().filter(is_better);
+        if let Some(to) = better.min_by_key(|to| (Reverse(sites[to].priority), counts.get(to).copied())) {
+            *counts.entry(to).or_default() += 1;
+            transfers.push(Transfer { group: id, from, to });
+        }
+    }
+    transfers
+}
+
+/// Plans transfers for balance, except for groups that keep their leader or whose members change.
 pub fn plan(draft: &Draft, limit: usize) -> Vec<Transfer> {
     let mut picture = draft.facts.settled(&draft.memory);
-    for group in draft.memory.transfers.keys() {
-        if let Some(group) = picture.groups.get_mut(group) {
-            group.movable = false;
-        }
+    for (id, group) in &mut picture.groups {
+        group.movable &= !stays(draft, *id);
     }
     plan_leaders(&picture, limit)
 }
@@ -44,5 +94,79 @@ pub fn carry_out(draft: &mut Draft, plan: &[Transfer]) -> Outcome {
     match plan.len() {
         0 => Outcome::Idle,
         transfers => Outcome::working(Leaders, format!("transfer the leadership of {transfers} groups")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::ZoneRule;
+    use crate::simulation::{Disks, World, events, policy, settle, settled, with_zones};
+
+    fn led(world: &World) -> [usize; 3] {
+        [1, 2, 3].map(|node| world.groups.values().filter(|group| group.leader == Some(node)).count())
+    }
+
+    #[test]
+    fn leaders_go_to_the_highest_priority_and_to_any_other_when_they_must() {
+        let (mut world, mut operator) = settled(policy(3, 8, 3));
+        world.policy.priorities.nodes = [(3, 0)].into();
+        settle(&mut world, &mut operator);
+        assert_eq!(led(&world), [4, 4, 0]);
+
+        world.policy.rebalance.leaders = false;
+        world.policy.priorities.nodes = [(1, 2), (3, 0)].into();
+        events(&mut world, &mut operator, 40);
+        assert_eq!(led(&world), [8, 0, 0], "priorities do not depend on balancing");
+
+        world.sick.insert(1, u64::MAX);
+        events(&mut world, &mut operator, 40);
+        assert_eq!(led(&world), [0, 8, 0], "priorities count while a node is down");
+    }
+
+    #[test]
+    fn a_zone_has_a_priority_unless_its_node_has_its_own() {
+        let (mut world, mut operator) = with_zones(3, ZoneRule::Required, Disks::default());
+        settle(&mut world, &mut operator);
+        world.policy.priorities.zones = [(world.objects[&2].zone.clone().unwrap(), 2)].into();
+        assert_eq!(events(&mut world, &mut operator, 40), Vec::<&str>::new());
+        assert_eq!(led(&world), [0, 4, 0]);
+        world.policy.priorities.nodes = [(2, 0)].into();
+        world.policy.priorities.zones.insert("misspelled".into(), 2);
+        assert!(events(&mut world, &mut operator, 60).contains(&"UnknownZone"));
+        assert_eq!(led(&world), [2, 0, 2]);
+    }
+
+    #[test]
+    fn a_pinned_leader_stays_until_its_pin_ends_or_its_node_restarts() {
+        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        for (id, group) in &mut world.groups {
+            group.leader = Some(3);
+            world.pins.insert(*id, 3);
+        }
+        settle(&mut world, &mut operator);
+        assert_eq!(led(&world), [0, 0, 6], "not for balance");
+        world.policy.priorities.nodes = [(3, 0)].into();
+        world.pins.remove(&1);
+        settle(&mut world, &mut operator);
+        assert_eq!(led(&world)[2], 5, "not for priorities");
+        world.policy.revision = "r2".into();
+        settle(&mut world, &mut operator);
+        assert_eq!(led(&world)[2], 0);
+    }
+
+    #[test]
+    fn a_node_that_receives_a_snapshot_gets_no_leaders() {
+        let (mut world, operator) = settled(policy(3, 6, 3));
+        world.policy.priorities.nodes = [(3, 2)].into();
+        let mut seen = world.observe(operator.epoch, &Default::default());
+        let transfers = |seen: &_| {
+            let steps = crate::decide::decide(seen).steps;
+            steps.iter().filter(|step| matches!(step, Step::TransferLeader { to: 3, .. })).count()
+        };
+        assert_eq!(transfers(&seen), 4);
+        let mut peers = seen.groups.values_mut().filter_map(|group| group.leader.as_mut()?.peers.get_mut(&3));
+        peers.next().unwrap().gets_snapshot = true;
+        assert_eq!(transfers(&seen), 0);
     }
 }

@@ -12,6 +12,7 @@ use crate::observed::{GroupId, Leader, NodeId, Seconds};
 use crate::ops::Outcome;
 use crate::ops::shared::members::{change, replace};
 use crate::ops::shared::moves::must_go;
+use crate::ops::shared::pods::is_outdated;
 use crate::planted::{Mistake, has};
 use crate::step::Step;
 use std::collections::BTreeSet;
@@ -154,17 +155,23 @@ fn has_caught_up(leader: &Leader, note: &MoveNote) -> bool {
 /// Whether the reason of the move still holds.
 fn is_wanted(draft: &Draft, leader: &Leader, note: &MoveNote) -> bool {
     let fit = draft.facts.nodes.get(&note.add).is_some_and(|node| !node.lost && !node.offline);
+    // A full node may never catch up, and the move would hold up the restart that gives it more memory.
+    let is_stuck = draft.cluster().nodes.get(&note.add).is_some_and(|node| {
+        node.store.answer().is_some_and(|store| store.memory_low)
+            && node.pod.as_ref().is_some_and(|pod| is_outdated(draft, pod))
+    });
     let size = leader.config.voters.len();
     let replicas = draft.cluster().policy.replicas as usize;
     let stays = note.remove.is_some_and(|remove| leader.config.voters.contains(&remove));
-    fit && match note.reason {
-        MoveReason::Drain | MoveReason::Repair => {
-            note.remove.is_some_and(|remove| stays && must_go(draft, remove))
+    fit && !is_stuck
+        && match note.reason {
+            MoveReason::Drain | MoveReason::Repair => {
+                note.remove.is_some_and(|remove| stays && must_go(draft, remove))
+            }
+            MoveReason::Zones | MoveReason::Balance => stays && size <= replicas,
+            MoveReason::Resize => size < replicas,
+            MoveReason::Found => false,
         }
-        MoveReason::Zones | MoveReason::Balance => stays && size <= replicas,
-        MoveReason::Resize => size < replicas,
-        MoveReason::Found => false,
-    }
 }
 
 /// Removes the learner again.

@@ -5,12 +5,15 @@ use crate::decision::OperationKind::RollOut;
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, list};
 use crate::facts::majority;
-use crate::observed::{GroupId, NodeId, Pod, Process};
+use crate::observed::{GroupId, NodeId, Pod, Process, Seconds};
 use crate::ops::Outcome;
 use crate::ops::shared::members::successor;
 use crate::ops::shared::pods::{is_outdated, pod, restart};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
+
+/// After a kill for memory, a node may be killed again while it catches up. No other node restarts for this long.
+const AFTER_OOM_KILL: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> Outcome {
     if let Some(node) = current(draft) {
@@ -24,6 +27,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     }
     let Some(node) = next(draft, &outdated) else { return Outcome::Idle };
     if let Some(why) = unfit(draft, node) {
+        report_deadlock(draft, &outdated);
         return Outcome::waiting(RollOut, format!("prepare node {node} for its restart"), why);
     }
     let text = format!("move the leaderships off node {node}");
@@ -43,11 +47,57 @@ fn current(draft: &Draft) -> Option<NodeId> {
     draft.facts.nodes.keys().copied().find(begun)
 }
 
-/// First the nodes that do not serve, then zone by zone, and in a zone the one that leads the fewest groups.
+/// First the nodes that do not serve, and then those that are short of memory: no other may restart beside them, and the
+/// new revision may be their cure. Then zone by zone, and in a zone the one that leads the fewest groups.
 fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
-    let rank =
-        |id: &NodeId| (draft.facts.nodes[id].serving, draft.facts.zone_of(*id), led(draft, *id).len(), *id);
+    let rank = |&id: &NodeId| {
+        let is_well = (
+            draft.facts.nodes[&id].serving,
+            !is_starved(draft, id),
+            !was_killed(draft, id),
+            !is_full(draft, id),
+        );
+        (is_well, draft.facts.zone_of(id), led(draft, id).len(), id)
+    };
     outdated.iter().copied().min_by_key(rank)
+}
+
+fn is_full(draft: &Draft, node: NodeId) -> bool {
+    draft.cluster().nodes[&node].store.answer().is_some_and(|store| store.memory_low)
+}
+
+/// Whether a node is full and behind, so that it may never catch up with the memory that it has.
+fn is_starved(draft: &Draft, node: NodeId) -> bool {
+    is_full(draft, node) && !(draft.facts.nodes[&node].serving && behind(draft, node).is_empty())
+}
+
+fn was_killed(draft: &Draft, node: NodeId) -> bool {
+    let killed_at = pod(draft, node).and_then(|pod| pod.oom_killed_at);
+    killed_at.is_some_and(|at| draft.cluster().now < at + draft.cluster().policy.grace(AFTER_OOM_KILL))
+}
+
+/// The groups in which a node may be an unhealthy voter.
+fn behind(draft: &Draft, node: NodeId) -> Vec<GroupId> {
+    let is_behind = |id: &GroupId| {
+        let group = &draft.facts.groups[id];
+        group
+            .leader
+            .is_none_or(|leader| leader.config.voters.contains(&node) && !group.healthy.contains(&node))
+    };
+    draft.facts.groups.keys().copied().filter(is_behind).collect()
+}
+
+/// Starved nodes can wait for each other for ever. Only the user may decide to interrupt groups.
+fn report_deadlock(draft: &mut Draft, outdated: &[NodeId]) {
+    let starved: Vec<NodeId> = outdated.iter().copied().filter(|id| is_starved(draft, *id)).collect();
+    if starved.len() > 1 {
+        let text = format!(
+            "nodes {} are full and behind, so restarting one would cost groups their quorum: remove keys until they \
+             catch up, or accept the interruption and delete the pod of one",
+            list(starved)
+        );
+        draft.raise(ProblemKind::RolloutStalled, text);
+    }
 }
 
 fn led(draft: &Draft, node: NodeId) -> Vec<GroupId> {
@@ -79,6 +129,14 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
     if let Some(fresh) = facts.nodes.keys().copied().filter(|id| *id != node).find(fresh) {
         return Some(format!("node {fresh} to be ready for {min_ready} s"));
     }
+    // Nodes that are killed again and again must not wait for each other.
+    if !was_killed(draft, node)
+        && !is_starved(draft, node)
+        && facts.nodes[&node].serving
+        && let Some(killed) = facts.nodes.keys().find(|id| was_killed(draft, **id))
+    {
+        return Some(format!("node {killed} to run steadily after it was killed for memory"));
+    }
     let hurt = |id: &GroupId| {
         let group = &facts.groups[id];
         let Some(leader) = group.leader else { return true };
@@ -103,11 +161,16 @@ fn resume(draft: &mut Draft, node: NodeId) -> Outcome {
 
 /// Moves the leaderships away, and then deletes the pod.
 fn take_down(draft: &mut Draft, node: NodeId) -> Outcome {
-    if !draft.cluster().policy.upgrade.automatic || draft.facts.nodes[&node].departing {
+    let is_short = |id: NodeId| is_starved(draft, id) || was_killed(draft, id);
+    // Waiting for a node that needs the new revision to recover would never end.
+    let gives_way = unfit(draft, node).is_some()
+        && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
+    if !draft.cluster().policy.upgrade.automatic || draft.facts.nodes[&node].departing || gives_way {
         let step = Step::SetEvictLeaders { node, evict: false };
         return draft.begin(RollOut, format!("cancel the restart of node {node}"), step);
     }
     if let Some(why) = unfit(draft, node) {
+        report_deadlock(draft, &outdated(draft));
         return Outcome::waiting(RollOut, format!("restart node {node}"), why);
     }
     let alone =
@@ -139,23 +202,21 @@ fn is_over_time(draft: &Draft, node: NodeId) -> bool {
     draft.cluster().now >= since + draft.cluster().policy.upgrade.eviction_timeout
 }
 
-/// Hands leaderships over to nodes that have restarted already, so that each moves only once. The store would choose any
-/// node.
+/// Hands leaderships over by priority, and then to nodes that have restarted already, so that each moves only once. The
+/// store would choose any node.
 fn hand_over(draft: &mut Draft, node: NodeId, led: &[GroupId]) {
     for &id in led.iter().take(crate::ops::balance::balance_leaders::AT_ONCE) {
         let group = &draft.facts.groups[&id];
         let Some(leader) = group.leader else { continue };
-        let updated = |to: &NodeId| {
-            let new = pod(draft, *to).is_some_and(|pod| !is_outdated(draft, pod));
-            new && *to != node
+        let Some(best) = successor(draft, group, leader, node) else { continue };
+        let rank = |id: &NodeId| draft.facts.picture.sites.get(id).map(|site| (site.leads, site.priority));
+        let is_updated_equal = |to: &NodeId| {
+            rank(to).is_some_and(|own| own.0 && Some(own) == rank(&best))
                 && group.healthy.contains(to)
-                && draft.facts.picture.sites.get(to).is_some_and(|site| site.leads)
+                && pod(draft, *to).is_some_and(|pod| !is_outdated(draft, pod))
         };
-        if let Some(to) = leader.config.voters.iter().copied().find(updated) {
-            draft.take(Step::TransferLeader { group: id, leader: node, to });
-        } else if let Some(to) = successor(draft, group, leader, node) {
-            draft.take(Step::TransferLeader { group: id, leader: node, to });
-        }
+        let to = leader.config.voters.iter().copied().find(is_updated_equal).unwrap_or(best);
+        draft.take(Step::TransferLeader { group: id, leader: node, to });
     }
 }
 
@@ -163,13 +224,7 @@ fn hand_over(draft: &mut Draft, node: NodeId, led: &[GroupId]) {
 fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> Outcome {
     let now = draft.cluster().now;
     let upgrade = &draft.cluster().policy.upgrade;
-    let behind = |id: &GroupId| {
-        let group = &draft.facts.groups[id];
-        group
-            .leader
-            .is_none_or(|leader| leader.config.voters.contains(&node) && !group.healthy.contains(&node))
-    };
-    let behind: Vec<GroupId> = draft.facts.groups.keys().copied().filter(behind).collect();
+    let behind = behind(draft, node);
     let ready = pod.ready_since.is_some_and(|since| now >= since + upgrade.min_ready);
     if ready && draft.facts.nodes[&node].serving && behind.is_empty() && !has(Mistake::EvictionNeverEnds) {
         let step = Step::SetEvictLeaders { node, evict: false };
@@ -188,7 +243,78 @@ fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::{policy, settle, settled};
+    use crate::simulation::{Operator, World, events, policy, settle, settled};
+
+    /// Three full nodes, whose memory limit has just been raised.
+    fn full() -> (World, Operator) {
+        let (mut world, operator) = settled(policy(3, 6, 3));
+        world.full = world.pods.values().map(|pod| pod.uid.clone()).collect();
+        world.policy.revision = "more memory".into();
+        (world, operator)
+    }
+
+    fn updated(world: &World) -> Vec<u64> {
+        world
+            .pods
+            .iter()
+            .filter(|(_, pod)| pod.revision == world.policy.revision)
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    #[test]
+    fn a_full_node_that_cannot_catch_up_restarts_first_even_if_another_has_begun() {
+        for rounds in [0, 1] {
+            let (mut world, mut operator) = full();
+            events(&mut world, &mut operator, rounds);
+            world.fall_behind(3, 1);
+            settle(&mut world, &mut operator);
+            assert_eq!(updated(&world), [1, 2, 3]);
+        }
+    }
+
+    #[test]
+    fn full_nodes_that_need_each_other_are_reported_and_not_restarted() {
+        let (mut world, mut operator) = full();
+        world.fall_behind(2, 1);
+        world.fall_behind(3, 2);
+        assert!(events(&mut world, &mut operator, 30).contains(&"RolloutStalled"));
+        assert!(updated(&world).is_empty());
+    }
+
+    #[test]
+    fn a_node_that_was_just_killed_restarts_first_or_is_waited_for() {
+        for is_updated in [false, true] {
+            let (mut world, mut operator) = full();
+            let pod = world.pods.get_mut(&3).unwrap();
+            pod.oom_killed_at = Some(world.now);
+            if is_updated {
+                pod.revision.clone_from(&world.policy.revision);
+            }
+            events(&mut world, &mut operator, if is_updated { 15 } else { 7 });
+            assert_eq!(updated(&world), [3]);
+            settle(&mut world, &mut operator);
+            assert_eq!(updated(&world), [1, 2, 3]);
+        }
+    }
+
+    #[test]
+    fn a_move_to_a_full_node_does_not_hold_up_its_restart() {
+        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        (world.policy.nodes, world.policy.rebalance.catch_up) = (4, 100_000);
+        let learning = |world: &World| {
+            world.groups.iter().find(|(_, group)| group.config.learners.contains(&4)).map(|(id, _)| *id)
+        };
+        while learning(&world).is_none() {
+            world.tick(3);
+            operator.reconcile(&mut world, usize::MAX);
+        }
+        world.fall_behind(4, learning(&world).unwrap());
+        world.full = world.pods.values().map(|pod| pod.uid.clone()).collect();
+        world.policy.revision = "more memory".into();
+        settle(&mut world, &mut operator);
+        assert_eq!(updated(&world), [1, 2, 3, 4]);
+    }
 
     #[test]
     fn a_drained_node_gets_the_new_revision_as_well() {

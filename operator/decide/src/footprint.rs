@@ -1,0 +1,90 @@
+//! How much memory nodes need. A node loads all its data at its start, so it cannot start under a limit that is lower.
+
+use crate::observed::{Cluster, NodeId};
+use crate::quantity;
+use std::collections::BTreeMap;
+
+/// A process without data needs this much. Advice is a multiple of it, so that it does not change with every write.
+const PROCESS_BYTES: u64 = 64 << 20;
+
+/// The memory of a node, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// What its process uses.
+    pub used: u64,
+    /// The part of that which holds keys and values.
+    pub data: u64,
+    /// What it may use; `None` without a limit.
+    pub limit: Option<u64>,
+}
+
+impl Footprint {
+    /// What it has left; `None` without a limit.
+    pub fn free(&self) -> Option<u64> {
+        self.limit.map(|limit| limit.saturating_sub(self.used))
+    }
+
+    /// The lowest limit under which it still accepts writes. Buffers and caches shrink with the limit, so the data
+    /// counts, with a quarter for the allocator. A node keeps an eighth of its limit in reserve.
+    fn needed(&self) -> u64 {
+        let loaded = self.used.min(self.data + self.data / 4 + PROCESS_BYTES);
+        loaded + loaded / 7
+    }
+}
+
+/// The footprints of a cluster's nodes. A node that does not answer keeps the one from `before`.
+pub fn footprints(cluster: &Cluster, before: &BTreeMap<NodeId, Footprint>) -> BTreeMap<NodeId, Footprint> {
+    let nodes = cluster.nodes.iter().filter(|(_, node)| node.object.is_some());
+    let known = nodes.filter_map(|(id, node)| {
+        Some((*id, node.store.answer().map(|store| store.footprint).or(before.get(id).copied())?))
+    });
+    known.collect()
+}
+
+/// Why nodes must not be restarted with this memory limit, and what to do. It is never too low for a node that already
+/// runs within it.
+pub fn too_low(limit: u64, footprints: &BTreeMap<NodeId, Footprint>) -> Option<String> {
+    let lowered = footprints.values().filter(|footprint| footprint.limit.is_none_or(|now| limit < now));
+    let needed = lowered.map(Footprint::needed).max().filter(|needed| *needed > limit)?;
+    let (limit, needed) =
+        (quantity::of_bytes(limit), quantity::of_bytes(needed.next_multiple_of(PROCESS_BYTES)));
+    Some(format!(
+        "the memory limit of {limit} is too low for the data of the nodes: set resources.limits.memory to at least \
+         {needed}, or first remove keys or add nodes under the old limit"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observed::{Node, NodeObject};
+
+    const MIB: u64 = 1 << 20;
+
+    fn node(used: u64, data: u64, limit: u64) -> BTreeMap<NodeId, Footprint> {
+        [(1, Footprint { used: used * MIB, data: data * MIB, limit: Some(limit * MIB) })].into()
+    }
+
+    #[test]
+    fn a_limit_below_the_data_is_too_low_and_the_advice_is_enough() {
+        let nodes = node(715, 600, 1_024);
+        let why = too_low(512 * MIB, &nodes).expect("it is too low");
+        assert!(why.contains("of 512Mi") && why.contains("at least 832Mi"), "{why}");
+        assert_eq!(too_low(832 * MIB, &nodes), None);
+    }
+
+    #[test]
+    fn buffers_do_not_count_and_a_full_node_may_keep_or_raise_its_limit() {
+        assert_eq!(too_low(512 * MIB, &node(900, 100, 8_192)), None);
+        assert_eq!(too_low(512 * MIB, &node(500, 450, 512)), None);
+        assert_eq!(too_low(520 * MIB, &node(500, 450, 512)), None);
+    }
+
+    #[test]
+    fn a_silent_node_keeps_its_footprint_until_it_is_removed() {
+        let (mut cluster, before) = (Cluster::empty(), node(715, 600, 1_024));
+        assert!(footprints(&cluster, &before).is_empty());
+        cluster.nodes.insert(1, Node { object: Some(NodeObject::default()), ..Node::default() });
+        assert_eq!(footprints(&cluster, &before), before);
+    }
+}

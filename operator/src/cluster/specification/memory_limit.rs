@@ -1,0 +1,66 @@
+//! Holds back a memory limit that the data of the nodes does not fit into. Such a specification counts as invalid, so
+//! that a pod that is deleted meanwhile comes back with the old limit.
+
+use super::last_valid;
+use crate::api::Namespaced;
+use crate::context::Context;
+use crate::failure::Failure;
+use dtkv_crds::{DtKvCluster, DtKvClusterSpec, names};
+use dtkv_operator_decide::{footprint, quantity};
+use kube::ResourceExt;
+use serde_json::Value;
+
+/// Why the specification must not lower the limit, if it does so.
+///
+/// # Errors
+/// If the last valid specification cannot be read.
+pub async fn spec_error(
+    api: &Namespaced,
+    live: &DtKvCluster,
+    context: &Context,
+) -> Result<Option<String>, Failure> {
+    let Some(limit) = limit_of(&live.spec) else { return Ok(None) };
+    let why = match context.remembered(&live.uid().unwrap_or_default()).footprints {
+        Some(footprints) => footprint::too_low(limit, &footprints),
+        None => Some(
+            "the lower memory limit waits until the operator has asked the nodes for their size".to_owned(),
+        ),
+    };
+    let Some(why) = why else { return Ok(None) };
+    let last = last_valid(api, live).await?;
+    Ok(last.is_some_and(|last| limit_of(&last.spec).is_none_or(|last| limit < last)).then_some(why))
+}
+
+/// The limit of a node's process, in bytes. The pod template can replace it, and can limit the whole pod.
+fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
+    let limit_in = |resources: &Value| match &resources["limits"]["memory"] {
+        Value::String(text) => quantity::bytes(text),
+        other => other.as_u64(),
+    };
+    let template = Value::from(spec.pod_template.spec.clone());
+    let mut containers = template["containers"].as_array().into_iter().flatten();
+    let node = containers.find(|container| container["name"] == names::CONTAINER_NODE);
+    let specified = || quantity::bytes(&spec.resources.limits.as_ref()?.get("memory")?.0);
+    let own = node.and_then(|node| limit_in(&node["resources"])).or_else(specified);
+    own.into_iter().chain(limit_in(&template["resources"])).filter(|limit| *limit > 0).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_limit_may_come_from_the_pod_template() {
+        let limits = |amount: &str| json!({"limits": {"memory": amount}});
+        let limit = |resources: Value, template: Value| {
+            let spec = json!({"version": "0.1.0", "resources": resources, "podTemplate": {"spec": template}});
+            limit_of(&serde_json::from_value(spec).expect("a specification")).map(|bytes| bytes >> 30)
+        };
+        let container = |name: &str| json!({"containers": [{"name": name, "resources": limits("4Gi")}]});
+        assert_eq!(limit(json!({}), json!(null)), None);
+        assert_eq!(limit(limits("2Gi"), container("agent")), Some(2));
+        assert_eq!(limit(limits("2Gi"), container("node")), Some(4));
+        assert_eq!(limit(json!({}), json!({"resources": limits("1Gi")})), Some(1));
+    }
+}
