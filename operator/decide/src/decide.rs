@@ -7,7 +7,7 @@ use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::facts::Facts;
 use crate::observed::Cluster;
-use crate::ops::{Outcome, balance::*, cluster::*, groups::*, nodes::*, scaling::*, zones::*};
+use crate::ops::{OperationState, balance::*, cluster::*, groups::*, nodes::*, scaling::*, zones::*};
 use Runs::{Always, AtRest, Beside, First, InTurn};
 use phase::Phase::{self, Bootstrap, Leaderless, Normal, Recovery};
 
@@ -53,7 +53,7 @@ const OPERATIONS: &[Operation] = &[
     (forget_failed_nodes::run,           ALL,                              Always),
 ];
 
-type Operation = (fn(&mut Draft) -> Outcome, &'static [Phase], Runs);
+type Operation = (fn(&mut Draft) -> OperationState, &'static [Phase], Runs);
 
 const ALL: &[Phase] = &[Recovery, Bootstrap, Leaderless, Normal];
 
@@ -92,9 +92,9 @@ fn operate(draft: &mut Draft, phase: Phase) {
         if !may_run {
             continue;
         }
-        let outcome = run(draft);
-        let ends = *runs == First && outcome != Outcome::Idle;
-        draft.record(outcome, *runs != Always);
+        let state = run(draft);
+        let ends = *runs == First && state != OperationState::Idle;
+        draft.record(state, *runs != Always);
         if ends {
             return;
         }

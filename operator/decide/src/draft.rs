@@ -5,7 +5,7 @@ use crate::facts::Facts;
 use crate::invariant::{self, Violation};
 use crate::memory::Memory;
 use crate::observed::{Cluster, NodeId};
-use crate::ops::{Activity, Outcome};
+use crate::ops::{Activity, OperationState};
 use crate::placement::Board;
 use crate::rebalance::RebalanceStatus;
 use crate::step::Step;
@@ -73,26 +73,26 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds the only step of an operation, and returns the outcome.
-    pub fn begin(&mut self, kind: OperationKind, text: impl Into<String>, step: Step) -> Outcome {
+    /// Adds the only step of an operation, and returns the state.
+    pub fn begin(&mut self, kind: OperationKind, text: impl Into<String>, step: Step) -> OperationState {
         if self.take(step) {
-            Outcome::working(kind, text)
+            OperationState::working(kind, text)
         } else {
-            Outcome::blocked(kind, text, "a state in which this is safe")
+            OperationState::blocked(kind, text, "a state in which this is safe")
         }
     }
 
-    /// Notes the outcome of an operation. If `holds`, less urgent ones wait while it works.
-    pub fn record(&mut self, outcome: Outcome, holds: bool) {
-        match outcome {
-            Outcome::Idle => {}
+    /// Notes the state of an operation. If `holds`, less urgent ones wait while it works.
+    pub fn record(&mut self, state: OperationState, holds: bool) {
+        match state {
+            OperationState::Idle => {}
             // Of several operations that need the user for the same reason, the last one is named.
-            Outcome::NeedsUser(problem, text) => {
+            OperationState::NeedsUser(problem, text) => {
                 self.warn(problem.reason(), text.clone());
                 self.problems.insert(problem, text);
             }
-            Outcome::Blocked(activity) => drop(self.activity.get_or_insert(activity)),
-            Outcome::Working(activity) => {
+            OperationState::Blocked(activity) => drop(self.activity.get_or_insert(activity)),
+            OperationState::Working(activity) => {
                 self.activity.get_or_insert(activity);
                 self.is_busy |= holds;
             }

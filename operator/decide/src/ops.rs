@@ -1,9 +1,9 @@
 //! The operations: one file each, named by its verb, in a folder for its subject. `run` looks at the facts, adds steps
-//! to the draft and returns an [`Outcome`]; the list in [`crate::decide`] says when it runs. What several operations
+//! to the draft and returns an [`OperationState`]; the list in [`crate::decide`] says when it runs. What several operations
 //! need is in `shared`.
 
-mod outcome;
 pub(crate) mod shared;
+mod state;
 
 pub(crate) mod balance;
 pub(crate) mod cluster;
@@ -12,4 +12,4 @@ pub(crate) mod nodes;
 pub(crate) mod scaling;
 pub(crate) mod zones;
 
-pub use outcome::{Activity, Outcome};
+pub use state::{Activity, OperationState};

@@ -17,16 +17,16 @@ use nodes::NodeProblems;
 
 /// A problem, as conditions and events report it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Problem {
+pub struct ClusterProblem {
     /// Reason as one word, the same as in Kubernetes if possible.
     pub reason: &'static str,
     /// Explanation for users, in one line.
     pub message: String,
 }
 
-impl Problem {
-    fn new(reason: &'static str, message: impl Into<String>) -> Problem {
-        Problem { reason, message: message.into() }
+impl ClusterProblem {
+    fn new(reason: &'static str, message: impl Into<String>) -> ClusterProblem {
+        ClusterProblem { reason, message: message.into() }
     }
 }
 
@@ -36,13 +36,13 @@ pub fn all(
     refusals: &Refusals,
     of_nodes: &NodeProblems,
     volume_bytes: u64,
-) -> Vec<Problem> {
-    let refused = refusals.lasting().map(|message| Problem { reason: "Refused", message });
+) -> Vec<ClusterProblem> {
+    let refused = refusals.lasting().map(|message| ClusterProblem { reason: "Refused", message });
     let small = objects.volumes.iter().filter_map(|(node, claim)| {
         // The error does not matter once the volume has the specified size.
         let why = resize_error(claim).filter(|_| capacity(claim).is_none_or(|has| has < volume_bytes))?;
         let message = format!("the volume of node {node} does not grow: {why}");
-        Some(Problem { reason: "VolumeResizeFailed", message })
+        Some(ClusterProblem { reason: "VolumeResizeFailed", message })
     });
     refused.chain(small).chain(of_nodes.lasting()).collect()
 }
@@ -56,7 +56,7 @@ pub(super) fn resize_error(claim: &PersistentVolumeClaim) -> Option<String> {
 }
 
 /// Adds the problems to the condition `Degraded`.
-pub fn degrade(decision: &mut Decision, problems: &[Problem]) {
+pub fn degrade(decision: &mut Decision, problems: &[ClusterProblem]) {
     let Some(first) = problems.first() else { return };
     let messages: Vec<&str> = problems.iter().map(|problem| problem.message.as_str()).collect();
     let said = messages.join("; ");
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn problems_are_added_to_existing_ones() {
-        let quota = Problem { reason: "Refused", message: "exceeded quota".to_owned() };
+        let quota = ClusterProblem { reason: "Refused", message: "exceeded quota".to_owned() };
         for (status, reason, message) in [
             (Truth::True, "NodeDown", "node 1 away; exceeded quota"),
             (Truth::False, "Refused", "exceeded quota"),

@@ -46,7 +46,7 @@ struct Call {
     body: Value,
 }
 
-type Reply = Result<Value, (StatusCode, String)>;
+type ApiResponse = Result<Value, (StatusCode, String)>;
 
 fn refusal(code: StatusCode, reason: &str) -> (StatusCode, String) {
     (code, reason.to_owned())
@@ -151,7 +151,7 @@ fn failure(code: StatusCode, reason: &str) -> Value {
 }
 
 impl State {
-    fn answer(&mut self, call: Call) -> Reply {
+    fn answer(&mut self, call: Call) -> ApiResponse {
         let path = call.address.split('?').next().unwrap_or_default();
         self.call.push(format!("{} {path}", call.method));
         let is_refused =
@@ -185,7 +185,7 @@ impl State {
         }
     }
 
-    fn find(&self, plural: &str, name: &str) -> Reply {
+    fn find(&self, plural: &str, name: &str) -> ApiResponse {
         let found = self.objects.get(&(plural.to_owned(), name.to_owned()));
         found.cloned().ok_or_else(|| refusal(StatusCode::NOT_FOUND, "NotFound"))
     }
@@ -199,7 +199,7 @@ impl State {
         json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": items})
     }
 
-    fn create(&mut self, plural: String, object: Value) -> Reply {
+    fn create(&mut self, plural: String, object: Value) -> ApiResponse {
         let name = object["metadata"]["name"].as_str().unwrap_or("event").to_owned();
         if self.find(&plural, &name).is_ok() {
             return Err(refusal(StatusCode::CONFLICT, "AlreadyExists"));
@@ -219,7 +219,7 @@ impl State {
         object
     }
 
-    fn patch(&mut self, name: String, call: &Call) -> Reply {
+    fn patch(&mut self, name: String, call: &Call) -> ApiResponse {
         let (key, body) = ((call.plural.clone(), name), &call.body);
         let mut object = match self.find(&key.0, &key.1) {
             Err(_) if call.is_apply && !call.is_status => return Ok(self.store(key, body.clone())),

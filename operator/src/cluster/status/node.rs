@@ -1,7 +1,7 @@
 //! Computes the status of a node.
 
 use super::super::convert;
-use crate::cluster::problems::{Problem, oom_kill};
+use crate::cluster::problems::{ClusterProblem, oom_kill};
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvNode, DtKvNodeStatus, GROUPS_LISTED_MAX, HostedGroup, Role, names};
 use dtkv_operator_decide::decision::{Decision, NodeState, NodeStatus};
@@ -14,7 +14,7 @@ pub fn node_status(
     id: NodeId,
     observed: &Cluster,
     decision: &Decision,
-    problem: Option<&Problem>,
+    problem: Option<&ClusterProblem>,
     now: Timestamp,
 ) -> DtKvNodeStatus {
     let live = object.status.clone().unwrap_or_default();
@@ -59,7 +59,7 @@ fn conditions(
     object: &DtKvNode,
     node: &Node,
     decided: Option<&NodeStatus>,
-    problem: Option<&Problem>,
+    problem: Option<&ClusterProblem>,
     observed: &Cluster,
     now: Timestamp,
 ) -> Vec<Condition> {

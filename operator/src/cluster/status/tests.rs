@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::problems::Problem;
+use crate::cluster::problems::ClusterProblem;
 use crate::cluster::tests::at;
 use dtkv_crds::{DtKvClusterSpec, DtKvNodeSpec, GROUPS_LISTED_MAX, MESSAGE_MAX};
 use dtkv_operator_decide::decision::{
@@ -136,7 +136,7 @@ fn a_cluster_shows_what_its_fullest_nodes_have_left() {
 #[test]
 fn a_node_says_why_its_pod_does_not_run() {
     let object = DtKvNode::new("orders-1", DtKvNodeSpec::new("orders", 1, None));
-    let problem = Problem { reason: "Unschedulable", message: "too little memory".to_owned() };
+    let problem = ClusterProblem { reason: "Unschedulable", message: "too little memory".to_owned() };
     let status = node_status(&object, 1, &Cluster::empty(), &Decision::default(), Some(&problem), at(1));
     let ready = condition::get(&status.conditions, condition::READY).expect("set");
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Unschedulable"));

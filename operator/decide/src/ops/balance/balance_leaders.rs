@@ -3,7 +3,7 @@
 use crate::decision::OperationKind::Leaders;
 use crate::draft::Draft;
 use crate::observed::{GroupId, NodeId, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::pods::pod;
 use crate::placement::{Transfer, plan_leaders};
 use crate::step::Step;
@@ -15,7 +15,7 @@ pub const AT_ONCE: usize = 4;
 /// How long a group keeps its new leader.
 const REST: Seconds = 60;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let now = draft.cluster().now;
     draft.memory.transfers.retain(|_, at| now < *at + REST);
     warn_of_unknown_zones(draft);
@@ -84,7 +84,7 @@ pub fn plan(draft: &Draft, limit: usize) -> Vec<Transfer> {
 }
 
 /// Begins the first transfers of a plan.
-pub fn carry_out(draft: &mut Draft, plan: &[Transfer]) -> Outcome {
+pub fn carry_out(draft: &mut Draft, plan: &[Transfer]) -> OperationState {
     for one in plan.iter().take(AT_ONCE) {
         let step = Step::TransferLeader { group: one.group, leader: one.from, to: one.to };
         if draft.take(step) {
@@ -92,8 +92,10 @@ pub fn carry_out(draft: &mut Draft, plan: &[Transfer]) -> Outcome {
         }
     }
     match plan.len() {
-        0 => Outcome::Idle,
-        transfers => Outcome::working(Leaders, format!("transfer the leadership of {transfers} groups")),
+        0 => OperationState::Idle,
+        transfers => {
+            OperationState::working(Leaders, format!("transfer the leadership of {transfers} groups"))
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::decision::OperationKind::Balance;
 use crate::draft::Draft;
 use crate::memory::MoveReason;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::moves::{self, Budget};
 use crate::placement::{Between, Plan, plan_replicas};
 use crate::policy::RebalanceMode;
@@ -11,22 +11,22 @@ use crate::policy::RebalanceMode;
 /// Maximum number of moves that are planned ahead, to report their number.
 const LOOK_AHEAD: usize = 256;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     if !draft.is_calm() {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     let mut picture = draft.facts.settled(&draft.memory);
     picture.by_bytes = draft.cluster().policy.rebalance.mode == RebalanceMode::Automatic;
     let plan = plan_replicas(&picture, &Between::default(), LOOK_AHEAD);
     draft.unbalanced = Some(plan.moves.len() as u32);
     match draft.cluster().policy.rebalance.mode {
-        RebalanceMode::Manual => Outcome::Idle,
+        RebalanceMode::Manual => OperationState::Idle,
         _ => carry_out(draft, &plan, draft.cluster().policy.rebalance.moves),
     }
 }
 
 /// Begins the first moves of a plan, at most this many at a time.
-pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> Outcome {
+pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> OperationState {
     let mut budget = Budget::of(draft, moves);
     let mut possible = false;
     for one in &plan.moves {
@@ -40,7 +40,7 @@ pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> Outcome {
         moves::begin(draft, &mut budget, one.group, one.to, Some(one.from), MoveReason::Balance);
     }
     match possible {
-        true => Outcome::working(Balance, format!("balance replicas with {} moves", plan.moves.len())),
-        false => Outcome::Idle,
+        true => OperationState::working(Balance, format!("balance replicas with {} moves", plan.moves.len())),
+        false => OperationState::Idle,
     }
 }

@@ -8,7 +8,7 @@ use crate::decision::OperationKind::Balance;
 use crate::draft::{Draft, list};
 use crate::facts::Health;
 use crate::observed::NodeId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::zones::repair_zones;
 use crate::placement::{Between, Board, Move, Plan, Transfer, plan_replicas, plan_zones};
 use crate::policy::RebalanceMode;
@@ -60,27 +60,27 @@ impl Aim {
     }
 }
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let mut order: Vec<(&String, &Rebalance)> = cluster.rebalances.iter().collect();
     order.sort_by_key(|(name, object)| (object.status.phase != Phase::Running, object.created, *name));
-    let mut outcome = Outcome::Idle;
+    let mut state = OperationState::Idle;
     for (name, object) in order {
-        let may_move = !draft.is_busy() && outcome == Outcome::Idle;
+        let may_move = !draft.is_busy() && state == OperationState::Idle;
         let (status, begun) = match object.status.phase.is_final() {
-            true => (object.status.clone(), Outcome::Idle),
+            true => (object.status.clone(), OperationState::Idle),
             false => advance(draft, object, may_move),
         };
-        outcome = outcome.or(begun);
+        state = state.or(begun);
         draft.rebalances.insert(name.clone(), status);
     }
-    outcome
+    state
 }
 
 /// The new status of an object. Only if `may_move`, something is moved for it.
-fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceStatus, Outcome) {
+fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceStatus, OperationState) {
     let status = object.status.clone();
-    let rests = |phase, message| (RebalanceStatus { phase, message, ..status.clone() }, Outcome::Idle);
+    let rests = |phase, message| (RebalanceStatus { phase, message, ..status.clone() }, OperationState::Idle);
     if object.stop {
         return rests(Phase::Stopped, "stopped".into());
     }
@@ -102,12 +102,12 @@ fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceS
         Phase::Running => resume(draft, object, &aim, may_move),
         _ => propose(object, &aim, may_move),
     };
-    let outcome = match status.phase {
+    let state = match status.phase {
         Phase::Running if may_move => begin(draft, object, &aim),
-        Phase::Running => Outcome::blocked(Balance, CARRY_OUT, "more urgent operations"),
-        _ => Outcome::Idle,
+        Phase::Running => OperationState::blocked(Balance, CARRY_OUT, "more urgent operations"),
+        _ => OperationState::Idle,
     };
-    (status, outcome)
+    (status, state)
 }
 
 fn waits_for_health(draft: &Draft) -> String {
@@ -232,7 +232,7 @@ fn resume(draft: &Draft, object: &Rebalance, aim: &Aim, may_move: bool) -> Rebal
     RebalanceStatus { done, message, ..status }
 }
 
-fn begin(draft: &mut Draft, object: &Rebalance, aim: &Aim) -> Outcome {
+fn begin(draft: &mut Draft, object: &Rebalance, aim: &Aim) -> OperationState {
     let moves = object.moves.unwrap_or(draft.cluster().policy.rebalance.moves);
     let begun = if object.mode == Scope::ZoneRepair {
         repair_zones::repair(draft, moves)
@@ -241,7 +241,7 @@ fn begin(draft: &mut Draft, object: &Rebalance, aim: &Aim) -> Outcome {
     } else {
         balance_replicas::carry_out(draft, &aim.plan, moves)
     };
-    begun.or(Outcome::working(Balance, CARRY_OUT))
+    begun.or(OperationState::working(Balance, CARRY_OUT))
 }
 
 #[cfg(test)]

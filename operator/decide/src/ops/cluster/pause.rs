@@ -2,10 +2,10 @@
 
 use crate::decision::OperationKind::Frozen;
 use crate::draft::Draft;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::planted::{Mistake, has};
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let mut epochs = cluster.nodes.values().filter_map(|node| node.store.answer()).map(|store| store.epoch);
     let newer = epochs.find(|epoch| *epoch > cluster.epoch);
@@ -14,10 +14,10 @@ pub fn run(draft: &mut Draft) -> Outcome {
             "this process to end: a node has seen epoch {epoch}, and this operator has {}",
             cluster.epoch
         );
-        return Outcome::blocked(Frozen, "another operator is in charge", waiting_for);
+        return OperationState::blocked(Frozen, "another operator is in charge", waiting_for);
     }
     if cluster.policy.paused {
-        return Outcome::blocked(Frozen, "paused", "spec.paused to be false");
+        return OperationState::blocked(Frozen, "paused", "spec.paused to be false");
     }
-    Outcome::Idle
+    OperationState::Idle
 }

@@ -4,11 +4,11 @@ use crate::decision::OperationKind::{Bootstrap, Frozen};
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, list};
 use crate::observed::{Cluster, NodeId};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::step::Step;
 use std::collections::BTreeSet;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let found = found_ids(cluster);
     let known: BTreeSet<&str> =
@@ -19,7 +19,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
             ProblemKind::ConflictingIdentities,
             format!("volumes or nodes belong to different clusters: {ids}"),
         );
-        return Outcome::blocked(
+        return OperationState::blocked(
             Frozen,
             "conflicting identities",
             format!("a person to remove what does not belong here: {ids}"),
@@ -36,13 +36,13 @@ pub fn run(draft: &mut Draft) -> Outcome {
     if is_all_lost(draft) {
         let text = "every node has lost its volume; the operator creates no empty ones in their place";
         draft.raise(ProblemKind::AllVolumesLost, text.to_owned());
-        return Outcome::blocked(
+        return OperationState::blocked(
             Frozen,
             "all volumes are lost",
             "a person to restore the volumes, or to create a new cluster",
         );
     }
-    Outcome::Idle
+    OperationState::Idle
 }
 
 /// Cluster ids on volumes in use, and of running nodes.

@@ -9,7 +9,7 @@ use crate::draft::Draft;
 use crate::facts::{GroupFacts, keeps_up, majority};
 use crate::memory::{MoveNote, MoveReason};
 use crate::observed::{GroupId, Leader, NodeId, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::members::{change, replace};
 use crate::ops::shared::moves::must_go;
 use crate::ops::shared::pods::is_outdated;
@@ -24,7 +24,7 @@ const ALMOST_NOTHING: u64 = 16;
 /// One that lacks more has caught up once it has kept up in this many observations.
 const SAMPLES: u32 = 3;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let facts = draft.facts;
     let now = draft.cluster().now;
     draft.memory.back_off.retain(|_, until| *until > now);
@@ -35,15 +35,15 @@ pub fn run(draft: &mut Draft) -> Outcome {
     }
     if let Some((group, note)) = draft.memory.moves.iter().next() {
         let text = format!("move a replica of group {group} to node {}", note.add);
-        return Outcome::waiting(kind_of(note.reason), text, "the new replica to catch up");
+        return OperationState::waiting(kind_of(note.reason), text, "the new replica to catch up");
     }
     let mut groups = facts.groups.iter();
     match groups.find(|(_, group)| group.leader.is_some() && !group.is_at_rest()) {
         Some((id, _)) => {
             let text = format!("change the members of group {id}");
-            Outcome::waiting(OperationKind::Move, text, "the change to be committed")
+            OperationState::waiting(OperationKind::Move, text, "the change to be committed")
         }
-        None => Outcome::Idle,
+        None => OperationState::Idle,
     }
 }
 

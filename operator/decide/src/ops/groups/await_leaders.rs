@@ -4,9 +4,9 @@ use crate::decision::OperationKind::Frozen;
 use crate::draft::{Draft, list};
 use crate::facts::Health;
 use crate::observed::GroupId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let without: Vec<(GroupId, Health)> = draft.facts.without_leader().collect();
     let quorumless = without.iter().filter(|(_, health)| *health != Health::Leaderless);
     let quorumless: Vec<GroupId> = quorumless.map(|(id, _)| *id).collect();
@@ -18,5 +18,5 @@ pub fn run(draft: &mut Draft) -> Outcome {
         draft.warn("QuorumLost", note);
     }
     let waiting_for = format!("a leader of groups {}", list(without.iter().map(|(id, _)| *id)));
-    Outcome::blocked(Frozen, "leave everything as it is", waiting_for)
+    OperationState::blocked(Frozen, "leave everything as it is", waiting_for)
 }

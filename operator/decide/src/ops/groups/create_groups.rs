@@ -3,7 +3,7 @@
 use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::observed::NodeId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::groups;
 use crate::placement::initial_layout;
 use crate::step::Step;
@@ -13,14 +13,14 @@ use std::collections::BTreeSet;
 /// Maximum number of groups that are created in one reconcile.
 const AT_ONCE: usize = 64;
 
-pub fn run(draft: &mut Draft) -> Outcome {
-    let Some(record) = &draft.cluster().identity.layout else { return Outcome::Idle };
+pub fn run(draft: &mut Draft) -> OperationState {
+    let Some(record) = &draft.cluster().identity.layout else { return OperationState::Idle };
     let kind = groups::kind(draft.cluster());
     let layout = match initial_layout(record) {
         Ok(layout) => layout,
         Err(error) => {
             draft.raise(ProblemKind::CannotPlaceGroups, error.to_string());
-            return Outcome::waiting(kind, "place the groups", error.to_string());
+            return OperationState::waiting(kind, "place the groups", error.to_string());
         }
     };
     let missing: Vec<&GroupPlacement> = layout.iter().filter(|group| !is_created(draft, group)).collect();
@@ -31,7 +31,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
         create(draft, group);
     }
     let waiting_for = format!("a leader and all replicas of {} of {} groups", missing.len(), layout.len());
-    Outcome::waiting(kind, "create groups", waiting_for)
+    OperationState::waiting(kind, "create groups", waiting_for)
 }
 
 /// Whether it has a leader and every member has its replica, except members that will never have one.

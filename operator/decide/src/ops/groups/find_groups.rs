@@ -3,19 +3,19 @@
 use crate::decision::OperationKind::Bootstrap;
 use crate::draft::{Draft, nodes};
 use crate::observed::GroupId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::groups::{is_layout_interrupted, last_reported, silent_nodes};
 use crate::step::Step;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let silent = silent_nodes(draft.facts);
     let last = last_reported(draft.cluster());
     if !silent.is_empty() && !is_last(draft, last, silent.len()) {
         let waiting_for = format!("an answer from {}", nodes(silent));
-        return Outcome::waiting(Bootstrap, "find out which groups exist", waiting_for);
+        return OperationState::waiting(Bootstrap, "find out which groups exist", waiting_for);
     }
     if last == 0 || is_layout_interrupted(draft.facts) {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups: last })
 }

@@ -3,7 +3,7 @@
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::observed::{LayoutNode, LayoutRecord, NodeId, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::groups::{self, is_layout_interrupted, last_reported, silent_nodes};
 use crate::ops::shared::zones;
 use crate::placement::{initial_layout, layout_record};
@@ -14,21 +14,21 @@ use dtkv_client::placement::GroupPlacement;
 /// A new cluster waits this long for nodes that it could do without.
 const LATE_NODES: Seconds = 120;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     if cluster.identity.layout.is_some() || cluster.policy.groups <= cluster.identity.groups {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     let kind = groups::kind(cluster);
     let ready = ready(draft);
     if let Some(waiting_for) = missing(draft, &ready) {
-        return Outcome::blocked(kind, "wait for nodes", waiting_for);
+        return OperationState::blocked(kind, "wait for nodes", waiting_for);
     }
     match lay_out(draft, &ready) {
         Ok(record) => draft.begin(kind, "record the layout", Step::RecordLayout(record)),
         Err(why) => {
             draft.raise(ProblemKind::CannotPlaceGroups, why.clone());
-            Outcome::blocked(kind, "place the groups", why)
+            OperationState::blocked(kind, "place the groups", why)
         }
     }
 }

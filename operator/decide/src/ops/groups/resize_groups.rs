@@ -5,11 +5,11 @@ use crate::draft::Draft;
 use crate::facts::Health;
 use crate::memory::MoveReason;
 use crate::observed::GroupId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::members::replace;
 use crate::ops::shared::moves::{self, Budget, must_go};
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let wanted = draft.cluster().policy.replicas as usize;
     let facts = draft.facts;
     let differs = |id: &GroupId| {
@@ -18,14 +18,14 @@ pub fn run(draft: &mut Draft) -> Outcome {
             && !draft.memory.moves.contains_key(id)
     };
     let next = facts.groups.keys().copied().find(|id| differs(id) && facts.groups[id].is_at_rest());
-    let Some(id) = next else { return Outcome::Idle };
+    let Some(id) = next else { return OperationState::Idle };
     let size = facts.groups[&id].leader.map_or(0, |leader| leader.config.voters.len());
     let text = format!("change group {id} from {size} to {wanted} voters");
     let waiting_for = "its voters to be healthy, and a node that can take a replica";
     let has_begun = if size < wanted { grow(draft, id) } else { shrink(draft, id) };
     match has_begun {
-        true => Outcome::waiting(Resize, text, waiting_for),
-        false => Outcome::blocked(Resize, text, waiting_for),
+        true => OperationState::waiting(Resize, text, waiting_for),
+        false => OperationState::blocked(Resize, text, waiting_for),
     }
 }
 

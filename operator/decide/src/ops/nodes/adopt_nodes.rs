@@ -3,10 +3,10 @@
 use crate::decision::OperationKind::Repair;
 use crate::draft::{Draft, nodes};
 use crate::observed::{Node, NodeId};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::step::Step;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let mut adopted: Vec<NodeId> = Vec::new();
     for (&node, found) in cluster.nodes.iter().filter(|(_, node)| node.object.is_none()) {
@@ -17,9 +17,9 @@ pub fn run(draft: &mut Draft) -> Outcome {
         }
     }
     match adopted.is_empty() {
-        true => Outcome::Idle,
+        true => OperationState::Idle,
         // The other operations count nodes by their objects.
-        false => Outcome::working(Repair, format!("adopt {}", nodes(adopted))),
+        false => OperationState::working(Repair, format!("adopt {}", nodes(adopted))),
     }
 }
 

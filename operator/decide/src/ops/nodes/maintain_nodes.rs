@@ -5,7 +5,7 @@ use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::facts::NodeFacts;
 use crate::observed::{Node, NodeId, NodeObject, Seconds, Store, Volume};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::volumes;
 use crate::quantity;
 use crate::step::{PodDeletion, Step};
@@ -16,7 +16,7 @@ const EVICTION_TTL_MS: u64 = 300_000;
 /// How often the call is repeated.
 const EVICTION_RENEWAL: Seconds = 60;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     for (&id, facts) in &draft.facts.nodes {
         let node = &cluster.nodes[&id];
@@ -26,7 +26,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
         }
     }
     draft.memory.evictions.retain(|id, _| cluster.nodes.contains_key(id));
-    Outcome::Idle
+    OperationState::Idle
 }
 
 fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, facts: NodeFacts) {

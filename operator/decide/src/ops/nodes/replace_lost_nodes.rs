@@ -6,19 +6,19 @@ use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::facts::NodeFacts;
 use crate::observed::NodeId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::nodes::is_gone;
 use crate::step::Step;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     note_absences(draft);
     let candidates = candidates(draft);
     // A replacement that waits for another node must not prevent that node from being replaced too.
     let free = candidates.iter().find(|id| obstacle(draft, **id).is_none());
-    let Some(&next) = free.or(candidates.first()) else { return Outcome::Idle };
+    let Some(&next) = free.or(candidates.first()) else { return OperationState::Idle };
     if let Some(why) = obstacle(draft, next) {
         let text = format!("node {next} is lost and is not replaced: {why}");
-        return Outcome::NeedsUser(ProblemKind::ReplacementHeld, text);
+        return OperationState::NeedsUser(ProblemKind::ReplacementHeld, text);
     }
     draft.warn("NodeLost", format!("node {next} is lost for good; its groups get replicas on other nodes"));
     draft.begin(Replace, format!("give up node {next}"), Step::SetOffline { node: next, offline: true })

@@ -5,15 +5,15 @@
 
 use crate::draft::Draft;
 use crate::observed::{NodeId, Process, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::pods::{is_outdated, restart};
 
 /// How long a pod of an older revision may take to start its process.
 const BROKEN_AFTER: Seconds = 30;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     if !draft.cluster().policy.upgrade.automatic {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     let (now, grace) = (draft.cluster().now, draft.cluster().policy.grace(BROKEN_AFTER));
     let broken = |id: &NodeId| {
@@ -22,7 +22,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
         let old = pod.is_some_and(|pod| is_outdated(draft, pod) && now >= pod.created + grace);
         old && node.store.answer().is_none()
     };
-    let Some(node) = draft.facts.nodes.keys().copied().find(broken) else { return Outcome::Idle };
+    let Some(node) = draft.facts.nodes.keys().copied().find(broken) else { return OperationState::Idle };
     restart(draft, node, format!("replace the pod of node {node}, which does not start"))
 }
 

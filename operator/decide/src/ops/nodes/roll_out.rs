@@ -6,7 +6,7 @@ use crate::decision::ProblemKind;
 use crate::draft::{Draft, list};
 use crate::facts::majority;
 use crate::observed::{GroupId, NodeId, Pod, Process, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::members::successor;
 use crate::ops::shared::pods::{is_outdated, pod, restart};
 use crate::planted::{Mistake, has};
@@ -15,7 +15,7 @@ use crate::step::Step;
 /// After a kill for memory, a node may be killed again while it catches up. No other node restarts for this long.
 const AFTER_OOM_KILL: Seconds = 60;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     if let Some(node) = current(draft) {
         return resume(draft, node);
     }
@@ -23,12 +23,12 @@ pub fn run(draft: &mut Draft) -> Outcome {
     let upgrade = &draft.cluster().policy.upgrade;
     let updated = draft.facts.staying().count() - outdated.len();
     if !upgrade.automatic || upgrade.max_nodes.is_some_and(|most| updated >= most as usize) {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
-    let Some(node) = next(draft, &outdated) else { return Outcome::Idle };
+    let Some(node) = next(draft, &outdated) else { return OperationState::Idle };
     if let Some(why) = unfit(draft, node) {
         report_deadlock(draft, &outdated);
-        return Outcome::waiting(RollOut, format!("prepare node {node} for its restart"), why);
+        return OperationState::waiting(RollOut, format!("prepare node {node} for its restart"), why);
     }
     let text = format!("move the leaderships off node {node}");
     draft.begin(RollOut, text, Step::SetEvictLeaders { node, evict: true })
@@ -151,16 +151,16 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
     (!hurt.is_empty()).then(|| format!("enough healthy replicas of groups {} on other nodes", list(hurt)))
 }
 
-fn resume(draft: &mut Draft, node: NodeId) -> Outcome {
+fn resume(draft: &mut Draft, node: NodeId) -> OperationState {
     match pod(draft, node) {
         Some(pod) if !pod.terminating && is_outdated(draft, pod) => take_down(draft, node),
         Some(pod) => bring_back(draft, node, pod),
-        None => Outcome::waiting(RollOut, format!("restart node {node}"), "its pod"),
+        None => OperationState::waiting(RollOut, format!("restart node {node}"), "its pod"),
     }
 }
 
 /// Moves the leaderships away, and then deletes the pod.
-fn take_down(draft: &mut Draft, node: NodeId) -> Outcome {
+fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
     let is_short = |id: NodeId| is_starved(draft, id) || was_killed(draft, id);
     // Waiting for a node that needs the new revision to recover would never end.
     let gives_way = unfit(draft, node).is_some()
@@ -171,7 +171,7 @@ fn take_down(draft: &mut Draft, node: NodeId) -> Outcome {
     }
     if let Some(why) = unfit(draft, node) {
         report_deadlock(draft, &outdated(draft));
-        return Outcome::waiting(RollOut, format!("restart node {node}"), why);
+        return OperationState::waiting(RollOut, format!("restart node {node}"), why);
     }
     let alone =
         |id: &GroupId| draft.facts.groups[id].leader.is_some_and(|leader| leader.config.voters.len() == 1);
@@ -185,7 +185,11 @@ fn take_down(draft: &mut Draft, node: NodeId) -> Outcome {
             draft.raise(ProblemKind::RolloutStalled, waiting_for.clone());
         }
         hand_over(draft, node, &led);
-        return Outcome::waiting(RollOut, format!("move the leaderships off node {node}"), waiting_for);
+        return OperationState::waiting(
+            RollOut,
+            format!("move the leaderships off node {node}"),
+            waiting_for,
+        );
     }
     if !single.is_empty() {
         let groups = list(single);
@@ -221,7 +225,7 @@ fn hand_over(draft: &mut Draft, node: NodeId, led: &[GroupId]) {
 }
 
 /// Waits until the node is ready and all of its replicas have caught up, and then lets it lead again.
-fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> Outcome {
+fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> OperationState {
     let now = draft.cluster().now;
     let upgrade = &draft.cluster().policy.upgrade;
     let behind = behind(draft, node);
@@ -238,7 +242,7 @@ fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> Outcome {
     if now >= pod.created + upgrade.progress_deadline {
         draft.raise(ProblemKind::RolloutStalled, format!("waiting since the restart for {what}"));
     }
-    Outcome::waiting(RollOut, format!("bring node {node} back"), what)
+    OperationState::waiting(RollOut, format!("bring node {node} back"), what)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Deletes the objects of removed nodes whose volumes are kept: the last step of their removal.
 
 use crate::draft::Draft;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::step::Step;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     for (&id, node) in &draft.cluster().nodes {
         let retired = node.volume.as_ref().is_some_and(|volume| volume.retired);
         let has_pod = node.pod.as_ref().is_some_and(|pod| !pod.terminating);
@@ -13,5 +13,5 @@ pub fn run(draft: &mut Draft) -> Outcome {
             draft.take(Step::DeleteNode { node: id });
         }
     }
-    Outcome::Idle
+    OperationState::Idle
 }

@@ -4,7 +4,7 @@ use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::memory::MoveReason;
 use crate::observed::{GroupId, NodeId, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::groups::resize_groups;
 use crate::ops::shared::moves::{self, Budget, must_go};
 use crate::placement::Board;
@@ -13,7 +13,7 @@ use crate::step::Step;
 /// A drain is stalled when the node has had the same number of replicas for this long.
 const STALLED_AFTER: Seconds = 900;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let leaving: Vec<NodeId> = leaving(draft);
     let mut budget = Budget::of(draft, draft.cluster().policy.rebalance.moves);
     let mut board = draft.board();
@@ -43,22 +43,22 @@ pub fn run(draft: &mut Draft) -> Outcome {
     };
     let (text, waiting_for) = (format!("drain node {first}"), format!("{left} replicas to move"));
     match stalled.len() < leaving.len() {
-        true => Outcome::waiting(kind, text, waiting_for),
-        false if draft.memory.moves.is_empty() => Outcome::Idle,
-        false => Outcome::blocked(kind, text, waiting_for),
+        true => OperationState::waiting(kind, text, waiting_for),
+        false if draft.memory.moves.is_empty() => OperationState::Idle,
+        false => OperationState::blocked(kind, text, waiting_for),
     }
 }
 
 /// Replicas that are in no configuration any more have to be destroyed, too.
-fn leftovers(draft: &Draft) -> Outcome {
+fn leftovers(draft: &Draft) -> OperationState {
     let has_some = |id: &NodeId| {
         let node = &draft.facts.nodes[id];
         let store = draft.cluster().nodes[id].store.answer();
         node.departing && node.joined && store.is_some_and(|store| store.replicas > 0)
     };
-    let Some(node) = draft.facts.nodes.keys().copied().find(has_some) else { return Outcome::Idle };
+    let Some(node) = draft.facts.nodes.keys().copied().find(has_some) else { return OperationState::Idle };
     let waiting_for = "its last replicas to be destroyed";
-    Outcome::waiting(OperationKind::Drain, format!("drain node {node}"), waiting_for)
+    OperationState::waiting(OperationKind::Drain, format!("drain node {node}"), waiting_for)
 }
 
 /// First the nodes that do not serve, because their groups lack a replica.

@@ -5,12 +5,12 @@
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::observed::{Node, NodeId};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::nodes::away;
 use crate::planted::{Mistake, has};
 use crate::step::{PodDeletion, Step};
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     // A removal may have been cancelled in this very decision.
     let stays = |id: &NodeId| draft.steps.contains(&Step::SetOffline { node: *id, offline: false });
     let ready = |id: &NodeId| {
@@ -19,7 +19,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     let Some(node) = draft.facts.nodes.keys().copied().find(ready) else { return wait(draft) };
     let (kind, text) = (kind(draft, node), format!("remove node {node}"));
     if !draft.facts.most_answer(node) {
-        return Outcome::waiting(kind, text, "most of the other nodes to answer");
+        return OperationState::waiting(kind, text, "most of the other nodes to answer");
     }
     let unaware = unaware(draft, node);
     if unaware.is_empty() {
@@ -28,22 +28,22 @@ pub fn run(draft: &mut Draft) -> Outcome {
     for other in unaware {
         draft.take(Step::Tombstone { node: other, dead: node });
     }
-    Outcome::working(kind, text)
+    OperationState::working(kind, text)
 }
 
 /// The removal may have to wait for a node that is in no group but has not confirmed that it is empty.
-fn wait(draft: &Draft) -> Outcome {
+fn wait(draft: &Draft) -> OperationState {
     let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_named(*id);
-    let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return Outcome::Idle };
+    let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return OperationState::Idle };
     if keeps_states(draft, node) {
         let text = format!(
             "node {node} is not removed while it keeps states set aside; check and remove them with dtkv set-aside"
         );
-        return Outcome::NeedsUser(ProblemKind::ScaleInBlocked, text);
+        return OperationState::NeedsUser(ProblemKind::ScaleInBlocked, text);
     }
     let longest = draft.cluster().policy.recovery.node_down;
     let waiting_for = format!("node {node} to answer, or to be down for {longest} s");
-    Outcome::blocked(kind(draft, node), format!("remove node {node}"), waiting_for)
+    OperationState::blocked(kind(draft, node), format!("remove node {node}"), waiting_for)
 }
 
 /// Whether its volume has states that were set aside, which may be the last copy of some keys.

@@ -2,18 +2,18 @@
 
 use crate::draft::Draft;
 use crate::observed::{NodeId, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::volumes;
 
 /// The machines of a zone may appear a little later than a volume.
 const PATIENCE: Seconds = 30;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let now = draft.cluster().now;
     let stranded: Vec<NodeId> = draft.facts.staying().filter(|id| volumes::is_stranded(draft, *id)).collect();
     draft.memory.stranded.retain(|id, _| stranded.contains(id));
     let is_over = |id: &NodeId| now >= *draft.memory.stranded.entry(*id).or_insert(now) + PATIENCE;
-    let Some(node) = stranded.into_iter().find(is_over) else { return Outcome::Idle };
+    let Some(node) = stranded.into_iter().find(is_over) else { return OperationState::Idle };
     let volume = draft.cluster().nodes[&node].volume.as_ref();
     let zones: Vec<&str> = volume.iter().flat_map(|volume| &volume.zones).map(String::as_str).collect();
     let why = format!("its volume was created in zone {}, where its pod cannot run", zones.join(", "));

@@ -4,7 +4,7 @@ use crate::decision::OperationKind::Drain;
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::observed::NodeId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::capacity::{remaining, shortage};
 use crate::ops::shared::nodes::object;
 use crate::ops::shared::{volumes, zones};
@@ -13,47 +13,47 @@ use crate::step::Step;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let staying: Vec<NodeId> = draft.facts.staying().collect();
     let surplus = staying.len().saturating_sub(draft.cluster().policy.nodes as usize);
     if surplus == 0 {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     if zones::lacks_one(draft, &staying) {
         return give_back(draft, &staying);
     }
     if volumes::may_bring_zone(draft, &staying) {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     shrink(draft, &staying, surplus)
 }
 
 /// Removes a surplus node that shares its zone with another, so that a new volume may be created in the missing zone.
-fn give_back(draft: &mut Draft, staying: &[NodeId]) -> Outcome {
+fn give_back(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
     let redundant = staying.iter().rev().copied().find(|id| volumes::is_redundant(draft, *id));
-    let Some(node) = redundant else { return Outcome::Idle };
+    let Some(node) = redundant else { return OperationState::Idle };
     let why = "its volume was created in a zone that has a node, and another zone has none";
     volumes::give_up(draft, node, why)
 }
 
-fn shrink(draft: &mut Draft, staying: &[NodeId], surplus: usize) -> Outcome {
+fn shrink(draft: &mut Draft, staying: &[NodeId], surplus: usize) -> OperationState {
     let chosen = choose(draft, staying, surplus);
     let rest: BTreeSet<NodeId> = remaining(draft).filter(|id| !chosen.contains(id)).collect();
     if let Some(why) = shortage(draft, &rest) {
-        return Outcome::NeedsUser(
+        return OperationState::NeedsUser(
             ProblemKind::ScaleInBlocked,
             format!("{} cannot be removed: {why}", nodes(chosen)),
         );
     }
-    let mut outcome = Outcome::Idle;
+    let mut state = OperationState::Idle;
     for node in chosen {
         if !draft.facts.nodes[&node].offline && draft.facts.most_answer(node) {
             draft.announce("Draining", format!("node {node} is drained and removed"));
             let step = Step::SetOffline { node, offline: true };
-            outcome = outcome.or(draft.begin(Drain, format!("begin to drain node {node}"), step));
+            state = state.or(draft.begin(Drain, format!("begin to drain node {node}"), step));
         }
     }
-    outcome
+    state
 }
 
 /// Chooses the nodes to remove. The only node of a zone that is needed comes last. Otherwise in this order:

@@ -5,7 +5,7 @@ use crate::decision::OperationKind::{Replace, ScaleOut};
 use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::observed::NodeId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::nodes::{can_stay, is_gone, object};
 use crate::ops::shared::{failures, volumes, zones};
 use crate::planted::{Mistake, has};
@@ -13,7 +13,7 @@ use crate::step::Step;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let staying: Vec<NodeId> = draft.facts.staying().collect();
     let specified = draft.cluster().policy.nodes as usize;
     if staying.len() < specified {
@@ -26,7 +26,11 @@ pub fn run(draft: &mut Draft) -> Outcome {
     // There are enough nodes, but not in enough zones: the only node of one was lost. Another one is created there,
     // and then `scale_in` removes one elsewhere.
     let can_swap = staying.len() > specified && staying.iter().any(|id| volumes::is_redundant(draft, *id));
-    if zones::lacks_one(draft, &staying) && !can_swap { make(draft, &staying, 1) } else { Outcome::Idle }
+    if zones::lacks_one(draft, &staying) && !can_swap {
+        make(draft, &staying, 1)
+    } else {
+        OperationState::Idle
+    }
 }
 
 /// Nodes that are being removed and could stay: first those that still have the most replicas.
@@ -38,22 +42,22 @@ fn reusable(draft: &Draft, missing: usize) -> Vec<NodeId> {
     leaving
 }
 
-fn keep(draft: &mut Draft, leaving: &[NodeId]) -> Outcome {
-    let mut outcome = Outcome::Idle;
+fn keep(draft: &mut Draft, leaving: &[NodeId]) -> OperationState {
+    let mut state = OperationState::Idle;
     for &node in leaving {
         draft.announce("DrainCancelled", format!("node {node} stays"));
         let step = Step::SetOffline { node, offline: false };
-        outcome = outcome.or(draft.begin(ScaleOut, format!("keep node {node}"), step));
+        state = state.or(draft.begin(ScaleOut, format!("keep node {node}"), step));
     }
-    outcome
+    state
 }
 
-fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> Outcome {
+fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> OperationState {
     if count == 0 {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     if let Some(why) = failures::limit(draft) {
-        return Outcome::NeedsUser(ProblemKind::NodesNeverServed, why);
+        return OperationState::NeedsUser(ProblemKind::NodesNeverServed, why);
     }
     let mut loads = zones::loads(draft, staying);
     let is_unsure = staying.iter().any(|id| draft.facts.is_place_unknown(*id));
@@ -61,7 +65,7 @@ fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> Outcome {
     let chooses = !draft.cluster().scheduling.do_volumes_choose || has(Mistake::VolumesIgnored);
     let replaced = unreplaced(draft);
     let first = if has(Mistake::IdsReused) { 1 } else { draft.cluster().identity.next_node_id };
-    let mut outcome = Outcome::Idle;
+    let mut state = OperationState::Idle;
     for turn in 0..count {
         let node = first + turn as NodeId;
         let replaces = replaced.get(turn).copied();
@@ -72,9 +76,9 @@ fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> Outcome {
         }
         let kind = if replaces.is_some() { Replace } else { ScaleOut };
         let step = Step::CreateNode { node, zone, replaces };
-        outcome = outcome.or(draft.begin(kind, format!("create node {node}"), step));
+        state = state.or(draft.begin(kind, format!("create node {node}"), step));
     }
-    outcome
+    state
 }
 
 /// Lost nodes that have no successor yet.

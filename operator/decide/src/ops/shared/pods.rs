@@ -3,7 +3,7 @@
 use crate::decision::OperationKind;
 use crate::draft::Draft;
 use crate::observed::{NodeId, Pod};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::step::{PodDeletion, Step};
 
 /// The pod of a node.
@@ -17,8 +17,8 @@ pub fn is_outdated(draft: &Draft, pod: &Pod) -> bool {
 }
 
 /// Deletes the pod of a node; `maintain_nodes` creates the new one.
-pub fn restart(draft: &mut Draft, node: NodeId, text: String) -> Outcome {
-    let Some(pod) = pod(draft, node) else { return Outcome::Idle };
+pub fn restart(draft: &mut Draft, node: NodeId, text: String) -> OperationState {
+    let Some(pod) = pod(draft, node) else { return OperationState::Idle };
     draft.announce("Restarting", format!("the pod of node {node} is replaced"));
     let step = Step::DeletePod { node, uid: pod.uid.clone(), why: PodDeletion::Restart };
     draft.begin(OperationKind::RollOut, text, step)

@@ -5,7 +5,7 @@ use super::zones;
 use crate::decision::OperationKind;
 use crate::draft::Draft;
 use crate::observed::{Binding, NodeId};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::policy::ZoneRule;
 use crate::step::Step;
 use std::collections::BTreeSet;
@@ -63,9 +63,9 @@ pub fn is_redundant(draft: &Draft, id: NodeId) -> bool {
 }
 
 /// Begins to remove an empty node because of its volume.
-pub fn give_up(draft: &mut Draft, node: NodeId, why: &str) -> Outcome {
+pub fn give_up(draft: &mut Draft, node: NodeId, why: &str) -> OperationState {
     if !draft.facts.most_answer(node) {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     let remedy = "a storage class with volumeBindingMode: WaitForFirstConsumer avoids this, but only a new cluster \
                   can use it";

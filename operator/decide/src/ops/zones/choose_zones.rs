@@ -2,11 +2,11 @@
 
 use crate::draft::Draft;
 use crate::observed::{Binding, NodeId};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::{volumes, zones};
 use crate::step::Step;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let has_choice = |id: &NodeId| {
         let volume = cluster.nodes[id].volume.as_ref();
@@ -15,7 +15,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
     };
     let open: Vec<NodeId> = draft.facts.staying().filter(has_choice).collect();
     if open.is_empty() {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     let all: Vec<NodeId> = draft.facts.staying().collect();
     let mut loads = zones::loads(draft, &all);
@@ -32,7 +32,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
             draft.memory.zones.insert(id, (1, cluster.now));
         }
     }
-    Outcome::Idle
+    OperationState::Idle
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 use crate::draft::Draft;
 use crate::observed::{Cluster, Node, NodeId, Process, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::zones::{are_zones_the_same, pause};
 use crate::planted::{Mistake, has};
 use crate::policy::ZoneRule;
@@ -15,7 +15,7 @@ use crate::step::Step;
 /// pause, and after longer ones.
 const AGAIN: Seconds = 60;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let missing = |id: NodeId| {
         let node = cluster.nodes.get(&id)?;
@@ -38,7 +38,7 @@ pub fn run(draft: &mut Draft) -> Outcome {
             draft.memory.zones.insert(id, (tries + 1, cluster.now));
         }
     }
-    Outcome::Idle
+    OperationState::Idle
 }
 
 fn bound_to(node: &Node) -> Option<&String> {

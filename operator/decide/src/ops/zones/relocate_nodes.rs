@@ -4,7 +4,7 @@
 use crate::draft::Draft;
 use crate::memory::Tries;
 use crate::observed::{Binding, NodeId, Pod, Seconds};
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::zones;
 use crate::policy::ZoneRule;
 use crate::step::{PodDeletion, Step};
@@ -15,19 +15,19 @@ const FOR_ROOM: Seconds = 300;
 /// ... and how long in a zone where it can never run.
 const FOR_NOTHING: Seconds = 15;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let is_waiting = |id: &NodeId| cluster.nodes.get(id).is_some_and(|node| !has_machine(node.pod.as_ref()));
     draft.memory.unplaced.retain(|id, _| is_waiting(id));
     if !cluster.scheduling.are_pods_pinned {
-        return Outcome::Idle;
+        return OperationState::Idle;
     }
     for &id in draft.facts.nodes.keys() {
         renew(draft, id);
     }
     // One at a time: where the next one goes depends on it.
     draft.facts.nodes.keys().any(|id| relocate(draft, *id));
-    Outcome::Idle
+    OperationState::Idle
 }
 
 fn has_machine(pod: Option<&Pod>) -> bool {

@@ -4,19 +4,19 @@ use crate::decision::OperationKind::Zones;
 use crate::draft::Draft;
 use crate::memory::MoveReason;
 use crate::observed::GroupId;
-use crate::ops::Outcome;
+use crate::ops::OperationState;
 use crate::ops::shared::moves::{self, Budget};
 use crate::policy::RebalanceMode;
 
-pub fn run(draft: &mut Draft) -> Outcome {
+pub fn run(draft: &mut Draft) -> OperationState {
     match draft.cluster().policy.rebalance.mode {
-        RebalanceMode::Manual => Outcome::Idle,
+        RebalanceMode::Manual => OperationState::Idle,
         _ => repair(draft, draft.cluster().policy.rebalance.moves),
     }
 }
 
 /// The same in every rebalance mode, with at most this many moves at a time.
-pub fn repair(draft: &mut Draft, moves: u32) -> Outcome {
+pub fn repair(draft: &mut Draft, moves: u32) -> OperationState {
     let mut board = draft.board();
     let misplaced: Vec<GroupId> = board.misplaced().collect();
     let mut budget = Budget::of(draft, moves);
@@ -34,5 +34,9 @@ pub fn repair(draft: &mut Draft, moves: u32) -> Outcome {
             board.apply(group, Some(from), Some(to));
         }
     }
-    if possible { Outcome::working(Zones, "move replicas to other zones") } else { Outcome::Idle }
+    if possible {
+        OperationState::working(Zones, "move replicas to other zones")
+    } else {
+        OperationState::Idle
+    }
 }

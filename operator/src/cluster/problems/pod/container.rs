@@ -1,6 +1,6 @@
 //! Finds out why a container does not run.
 
-use super::{Problem, quoted};
+use super::{ClusterProblem, quoted};
 use dtkv_crds::names;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PodStatus};
@@ -19,13 +19,13 @@ const WAITING: [&str; 7] = [
 ];
 
 /// The problem of the first container that has one, in the order in which they start.
-pub fn problem(status: &PodStatus, now: Timestamp) -> Option<Problem> {
+pub fn problem(status: &PodStatus, now: Timestamp) -> Option<ClusterProblem> {
     let first = status.init_container_statuses.iter().flatten().map(|container| (container, true));
     let others = status.container_statuses.iter().flatten().map(|container| (container, false));
     first.chain(others).find_map(|(container, may_end)| of(container, may_end, now))
 }
 
-fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<Problem> {
+fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<ClusterProblem> {
     let state = container.state.as_ref()?;
     let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
     if let Some(waiting) = &state.waiting {
@@ -36,7 +36,10 @@ fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<Prob
             "CrashLoopBackOff" => last.map(|last| ended(container, last)),
             other => {
                 let reason = WAITING.into_iter().find(|known| *known == other).unwrap_or("ContainerWaiting");
-                Some(Problem::new(reason, format!("{} cannot start: {}", called(container), quoted(message))))
+                Some(ClusterProblem::new(
+                    reason,
+                    format!("{} cannot start: {}", called(container), quoted(message)),
+                ))
             }
         };
     }
@@ -57,23 +60,26 @@ fn called(container: &ContainerStatus) -> String {
 }
 
 /// Kubernetes alternates between two reasons, and only one of them has the cause.
-fn no_image(container: &ContainerStatus, message: &str) -> Problem {
+fn no_image(container: &ContainerStatus, message: &str) -> ClusterProblem {
     let image = &container.image;
     let again = format!("Back-off pulling image \"{image}\"");
     let why = message.strip_prefix(again.as_str()).unwrap_or(message);
     let why = why.trim_start_matches([':', ' ']).trim_start_matches("ErrImagePull: ");
     let why = if why.is_empty() { String::new() } else { format!(": {}", quoted(why)) };
-    Problem::new("ImagePullBackOff", format!("cannot pull image {image}{why}"))
+    ClusterProblem::new("ImagePullBackOff", format!("cannot pull image {image}{why}"))
 }
 
-fn ended(container: &ContainerStatus, how: &ContainerStateTerminated) -> Problem {
+fn ended(container: &ContainerStatus, how: &ContainerStateTerminated) -> ClusterProblem {
     let who = called(container);
     if how.reason.as_deref() == Some("OOMKilled") {
-        return Problem::new("OOMKilled", format!("{who} was killed because it reached its memory limit"));
+        return ClusterProblem::new(
+            "OOMKilled",
+            format!("{who} was killed because it reached its memory limit"),
+        );
     }
     let words = last_words(how.message.as_deref().unwrap_or_default());
     let words = if words.is_empty() { words } else { format!(": {words}") };
-    Problem::new("CrashLoopBackOff", format!("{who} keeps exiting with code {}{words}", how.exit_code))
+    ClusterProblem::new("CrashLoopBackOff", format!("{who} keeps exiting with code {}{words}", how.exit_code))
 }
 
 /// The last message of a log, without its time. Indented lines belong to the line before them.

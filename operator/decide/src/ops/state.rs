@@ -1,11 +1,11 @@
-//! The result of an operation.
+//! The state of an operation.
 
 use crate::decision::{OperationKind, ProblemKind};
 
-/// The result of an operation in one reconcile.
+/// The state of an operation after one reconcile.
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum OperationState {
     /// It has nothing to do, or only upkeep that no other operation has to wait for.
     Idle,
     /// It changes the cluster, or waits for its own change to take effect. Less urgent operations wait.
@@ -27,24 +27,32 @@ pub struct Activity {
     pub waiting_for: String,
 }
 
-impl Outcome {
+impl OperationState {
     /// It takes this step now.
-    pub fn working(kind: OperationKind, step: impl Into<String>) -> Outcome {
-        Outcome::waiting(kind, step, "")
+    pub fn working(kind: OperationKind, step: impl Into<String>) -> OperationState {
+        OperationState::waiting(kind, step, "")
     }
 
     /// It has begun, and waits for its own change to take effect.
-    pub fn waiting(kind: OperationKind, step: impl Into<String>, waiting_for: impl Into<String>) -> Outcome {
-        Outcome::Working(Activity { kind, step: step.into(), waiting_for: waiting_for.into() })
+    pub fn waiting(
+        kind: OperationKind,
+        step: impl Into<String>,
+        waiting_for: impl Into<String>,
+    ) -> OperationState {
+        OperationState::Working(Activity { kind, step: step.into(), waiting_for: waiting_for.into() })
     }
 
     /// It cannot take this step before something else has happened.
-    pub fn blocked(kind: OperationKind, step: impl Into<String>, waiting_for: impl Into<String>) -> Outcome {
-        Outcome::Blocked(Activity { kind, step: step.into(), waiting_for: waiting_for.into() })
+    pub fn blocked(
+        kind: OperationKind,
+        step: impl Into<String>,
+        waiting_for: impl Into<String>,
+    ) -> OperationState {
+        OperationState::Blocked(Activity { kind, step: step.into(), waiting_for: waiting_for.into() })
     }
 
-    /// This outcome, or the other one if this is idle.
-    pub fn or(self, other: Outcome) -> Outcome {
-        if self == Outcome::Idle { other } else { self }
+    /// This state, or the other one if this is idle.
+    pub fn or(self, other: OperationState) -> OperationState {
+        if self == OperationState::Idle { other } else { self }
     }
 }
