@@ -125,7 +125,7 @@ spec:
             description: The observed state of the node.
             properties:
               conditions:
-                description: "Conditions: Ready, Served, LeadersEvicted, Drained, Synced."
+                description: "Conditions: Ready, Served, LeadersEvicted, Drained, Synced and, after a kill for memory, OOMKilled."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -205,6 +205,29 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              leaders:
+                description: >-
+                  Where leaders belong. Nodes have a priority from 0 to 100, by default 1, and
+                  each group is led by a healthy voter with the highest one. Any other voter still
+                  leads when it must. A change restarts nothing and moves no replica.
+                properties:
+                  nodePriorities:
+                    additionalProperties:
+                      maximum: 100
+                      minimum: 0
+                      type: integer
+                    description: "Priority of single nodes, by their ids, like {\"3\": 0}. It replaces that of the zone."
+                    maxProperties: 256
+                    type: object
+                  zonePriorities:
+                    additionalProperties:
+                      maximum: 100
+                      minimum: 0
+                      type: integer
+                    description: "Priority of the nodes in a zone, by its name, like {\"zone-a\": 2}."
+                    maxProperties: 256
+                    type: object
+                type: object
               nodes:
                 default: 3
                 description: >-

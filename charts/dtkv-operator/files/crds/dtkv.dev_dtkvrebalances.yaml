@@ -64,8 +64,10 @@ spec:
                   rule: self == oldSelf
               approvedProposal:
                 description: >-
-                  Hash of the approved proposal, from status.proposal.hash. If the proposal has
-                  changed since, its hash differs and it is not carried out.
+                  Hash of the approved proposal, from status.proposal.hash. The hash covers how
+                  many replicas each node loses and gets, or how many leaderships if no replica
+                  moves. If these numbers change before the plan starts, it is not carried out. The
+                  operator may choose other groups than those shown.
                 maxLength: 64
                 minLength: 1
                 type: string
