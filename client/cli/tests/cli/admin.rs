@@ -83,7 +83,7 @@ fn a_node_that_refuses_writes_is_no_healthy_cluster() {
     user.fake.settings().identity.disk_low = true;
     let status = user.run("status");
     assert_eq!(status.code, 1, "{status:?}");
-    assert!(status.out.contains("has a nearly full disk and refuses writes that grow"), "{status:?}");
+    assert!(status.out.contains("cannot grow, because n1 has a nearly full disk"), "{status:?}");
     user.fake.settings().identity.disk_low = false;
     user.fake.settings().identity.problems = vec!["has a stalled disk: check it".into()];
     assert_eq!(user.run("status -o json").code, 1);
