@@ -71,6 +71,7 @@ mod cluster {
     }
     /// Nodes at the limits of their resources.
     mod limits {
+        mod cgroup;
         mod memory;
         mod open_files;
         mod overload;

@@ -155,6 +155,12 @@ fn load(file: Option<&Path>, overrides: &Overrides) -> Result<Config, ConfigErro
 fn run(args: &RunArgs) -> Result<()> {
     let config = load(args.config.as_deref(), &args.overrides)?;
     telemetry::init_log(config.log.level.directives(), config.log.format == config::LogFormat::Json)?;
+    // A configuration from a pipe cannot be read a second time.
+    if args.config.as_deref().is_none_or(Path::is_file)
+        && let Err(error) = crate::allocator::tune(&config)
+    {
+        tracing::warn!(%error, "cannot tune the allocator for little memory; the node may keep more than it needs");
+    }
     runtime(config.node.worker_threads)?.block_on(async {
         let shutdown = shutdown_signal()?;
         let node = Node::build(config).await?;

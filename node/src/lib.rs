@@ -2,6 +2,7 @@
 //!
 //! [`Node::build`] wires it together, and [`Node::run`] serves until shutdown.
 
+mod allocator;
 pub mod cli;
 pub mod dev;
 mod wiring;

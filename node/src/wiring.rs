@@ -141,7 +141,7 @@ impl Node {
                 peer_address: config.peer_address(),
                 client_address: config.client_address(),
             },
-            TransportOptions::of(&config, access.entrance.clone()),
+            plan.fit(TransportOptions::of(&config, access.entrance.clone())),
             book,
             TransportMetrics::register(&registry),
         );

@@ -4,6 +4,7 @@
 pub(crate) mod cost;
 pub mod scope;
 pub mod txn;
+pub(crate) mod unsent;
 pub mod validate;
 
 use crate::admission::validate::check_op;

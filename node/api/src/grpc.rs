@@ -5,5 +5,6 @@ pub mod health;
 pub mod kv;
 pub mod pipe;
 pub(crate) mod reflection;
+pub(crate) mod unbuffered;
 
 type CallResult<A> = Result<tonic::Response<A>, tonic::Status>;

@@ -50,6 +50,7 @@ impl Service {
     /// Answers a request that is not gRPC.
     pub(crate) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
+        let origin = request.extensions().get().cloned();
         let (head, body) = request.into_parts();
         let mut body = Incoming::new(&head.headers, body);
         let is_health = head.uri.path() == health::PATH;
@@ -66,8 +67,9 @@ impl Service {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
         self.0.metrics.http_responses.with_label_values(&[response.status().as_str()]).inc();
+        let is_watch = response.headers().get("content-type").is_some_and(|kind| kind == reply::EVENTS);
         let response = response.map(|body| if is_head { Body::empty() } else { Body::new(body) });
-        if is_health { response } else { self.name_cluster(response) }
+        if is_health { response } else { self.name_cluster(self.count_unsent(response, origin, is_watch)) }
     }
 
     async fn dispatch(&self, head: Parts, body: &mut Incoming) -> HttpResult {

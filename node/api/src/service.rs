@@ -2,23 +2,27 @@
 
 use crate::access::AccessControl;
 use crate::admission::Budget;
+use crate::admission::unsent::Unsent;
 use crate::caller::audience::Audience;
 use crate::calls::forward::Directory;
 use crate::errors;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::{load, overview};
 use crate::watch::packed::WatchLimits;
+use axum::http::Response;
 use dtkv_contract::{limits, v1};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::telemetry::MemoryShare;
 use dtkv_node_engine::Engine;
 use dtkv_node_machine::watch::WatchMetrics;
+use dtkv_node_net::accept::Origin;
 use dtkv_node_net::transport::Transport;
 use dtkv_node_raft::store::Store;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
 
 /// Limits of the service.
 #[derive(Clone, Debug)]
@@ -59,6 +63,7 @@ pub(crate) struct Inner {
     pub overview: overview::Cache,
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
+    pub unsent: Arc<Unsent>,
     pub metrics: ServiceMetrics,
     pub memory: MemoryShare,
     /// Cancelled when the node begins to stop. It still answers requests.
@@ -85,6 +90,7 @@ impl Service {
         metrics: ServiceMetrics,
     ) -> Service {
         let budget = Budget::new(options.inflight_bytes_max);
+        let unsent = Unsent::new(options.inflight_bytes_max / 2);
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
         let memory = MemoryShare::take();
         let directory = Directory::default();
@@ -98,6 +104,7 @@ impl Service {
             overview: overview::Cache::default(),
             options,
             budget,
+            unsent,
             metrics,
             memory,
             stopping,
@@ -121,6 +128,17 @@ impl Service {
 
     pub(crate) fn failure(&self, failure: Failure) -> v1::Failure {
         errors::to_v1(failure, |node| self.0.store.address(node).map(|address| self.as_reached(address)))
+    }
+
+    /// Counts a response against the memory for responses until its connection has sent it.
+    pub(crate) fn count_unsent(
+        &self,
+        response: Response<Body>,
+        origin: Option<Arc<Origin>>,
+        is_watch: bool,
+    ) -> Response<Body> {
+        let Some(origin) = origin else { return response };
+        response.map(|body| Body::new(self.0.unsent.count(body, origin, is_watch)))
     }
 
     pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {

@@ -1,26 +1,48 @@
-//! Measures the memory of this node against its limit, and decides whether growth has to stop.
+//! Measures the memory of this node against its limit, and says what still fits.
 //!
-//! The system kills a process that exceeds the limit of its container. So the node refuses what grows its data when
-//! little is left, and stays up for reads and removes.
+//! The system kills a process that exceeds the limit of its container. So the node keeps a reserve, and gives up more as
+//! less of it is left:
+//!
+//! | left | the node |
+//! |---|---|
+//! | less than the reserve | is *low*: it refuses writes that grow the data |
+//! | less than half of it | also refuses locks, registrations and overwrites, loads no replica, and unloads those that grow |
+//!
+//! The allocator keeps the pages of removed keys as long as other keys share them, and uses them for new ones. So that
+//! memory counts as left, up to a point: new values of another size may not fit into it.
 
 mod limit;
+mod pages;
 
 pub use limit::memory_limit;
+pub use pages::release_pages;
 
+use crate::planted::{self, Mistake};
+use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// Growth is refused when less than this fraction of the limit, or less than this many bytes, is free. Accepted writes
-/// need that reserve: they are in memory several times until they are on disk. The reserve is at most a quarter of the
-/// limit.
+/// The reserve is this fraction of the limit, or this many bytes, but at most a quarter of the limit. Accepted writes need
+/// it: they are in memory several times until they are on disk.
 const RESERVE_PART: u64 = 8;
 const RESERVE_BYTES_MIN: u64 = 64 << 20;
 const RESERVE_PART_MAX: u64 = 4;
 /// Growth is accepted again when this fraction of the reserve is free in addition to it. This prevents flapping.
 const RELIEF_PART: u64 = 8;
+/// The memory is measured whenever the data has grown by this fraction of the reserve.
+const STEP_PART: u64 = 64;
+/// With half of the reserve gone, the data may still grow by this fraction of it before a replica is unloaded.
+const GRACE_PART: u64 = 16;
+/// The changes that checkpoints write at the same time take at most this fraction of the limit.
+const CHECKPOINTS_PART: u64 = 32;
+/// The unsaved changes of a replica take at most this fraction of the free memory, but always this many bytes.
+const UNSAVED_PART: u64 = 8;
+const UNSAVED_BYTES_MIN: u64 = 256 << 10;
 
 /// New nodes are in memory this many times until their checkpoint is on disk: in the tree, the batch and the memtable.
-const COPIES: u64 = 3;
+pub const COPIES: u64 = 3;
 
 /// The memory of a node, as last measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,11 +66,88 @@ impl MemoryState {
 #[derive(Debug)]
 pub struct MemoryWatch {
     limit: u64,
-    nodes: u64,
+    /// Number of nodes in the process; None if only the data counts.
+    nodes: Option<u64>,
     used: AtomicU64,
+    /// The sum of all [`DataAccount`]s.
+    data: AtomicU64,
+    /// When the data reaches this size, the memory is measured again.
+    look_at: AtomicU64,
+    /// When the data exceeds this size, a replica that grows is unloaded.
+    unload_at: AtomicU64,
+    room: AtomicU64,
+    room_to_load: AtomicU64,
+    peak: Mutex<Peak>,
     is_low: AtomicBool,
+    measured: Notify,
+    /// A permit for each KiB.
+    checkpoints: Semaphore,
     used_bytes: IntGauge,
     low: IntGauge,
+}
+
+/// The most data that the node has had, and what it used besides at that time.
+#[derive(Debug, Default)]
+struct Peak {
+    data: u64,
+    overhead: u64,
+}
+
+impl Peak {
+    /// How much of the used memory only held data that has been removed since.
+    fn reusable(&mut self, used: u64, data: u64) -> u64 {
+        if data >= self.data || planted::has(Mistake::FreedMemoryIgnored) {
+            *self = Peak { data, overhead: used.saturating_sub(data) };
+        }
+        (self.data - data).min(used.saturating_sub(data).saturating_sub(self.overhead))
+    }
+}
+
+/// The size of the data of one replica. It counts for its node until it is dropped.
+#[derive(Debug)]
+pub struct DataAccount {
+    watch: Arc<MemoryWatch>,
+    bytes: AtomicU64,
+}
+
+impl DataAccount {
+    /// An empty account.
+    pub fn new(watch: Arc<MemoryWatch>) -> DataAccount {
+        DataAccount { watch, bytes: AtomicU64::new(0) }
+    }
+
+    /// The memory of the node.
+    pub fn node(&self) -> &MemoryWatch {
+        &self.watch
+    }
+
+    /// The size of the data.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Sets the size. Measures the memory after much growth, because a replica that catches up can fill the reserve
+    /// between two regular measurements.
+    pub fn set(&self, bytes: u64) {
+        let (watch, before) = (&self.watch, self.bytes.swap(bytes, Relaxed));
+        if bytes < before {
+            if before - bytes > watch.reserve() / STEP_PART {
+                // Notes the peak, which may lie between two measurements.
+                watch.look();
+            }
+            watch.data.fetch_sub(before - bytes, Relaxed);
+        } else if bytes > before
+            && watch.data.fetch_add(bytes - before, Relaxed) + (bytes - before) >= watch.look_at.load(Relaxed)
+        {
+            watch.look();
+        }
+    }
+}
+
+impl Drop for DataAccount {
+    fn drop(&mut self) {
+        self.set(0);
+    }
 }
 
 impl MemoryWatch {
@@ -58,6 +157,15 @@ impl MemoryWatch {
     /// # Errors
     /// When the registry already has these metrics.
     pub fn new(limit: u64, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryWatch> {
+        MemoryWatch::register(limit, Some(nodes.max(1) as u64), registry)
+    }
+
+    /// For tests, which share their process: a node in which only the data takes memory.
+    pub fn of_data_alone(limit: u64) -> MemoryWatch {
+        MemoryWatch::register(limit, None, &Registry::new()).expect("the registry is empty")
+    }
+
+    fn register(limit: u64, nodes: Option<u64>, registry: &Registry) -> prometheus::Result<MemoryWatch> {
         let gauge = |name, help| {
             let gauge = IntGauge::new(name, help)?;
             registry.register(Box::new(gauge.clone()))?;
@@ -67,9 +175,17 @@ impl MemoryWatch {
             .set(as_gauge(limit));
         let watch = MemoryWatch {
             limit,
-            nodes: nodes.max(1) as u64,
+            nodes,
             used: AtomicU64::new(0),
+            data: AtomicU64::new(0),
+            look_at: AtomicU64::new(u64::MAX),
+            unload_at: AtomicU64::new(u64::MAX),
+            room: AtomicU64::new(u64::MAX),
+            room_to_load: AtomicU64::new(u64::MAX),
+            peak: Mutex::default(),
             is_low: AtomicBool::new(false),
+            measured: Notify::new(),
+            checkpoints: Semaphore::new(kib(limit / CHECKPOINTS_PART) as usize),
             used_bytes: gauge(
                 "dtkv_memory_used_bytes",
                 "Memory of this node that the operating system cannot take back.",
@@ -83,49 +199,123 @@ impl MemoryWatch {
         Ok(watch)
     }
 
-    /// Measures the memory again.
-    pub fn look(&self) {
-        if let Some(used) = process_bytes() {
-            self.note(used / self.nodes);
+    fn reserve(&self) -> u64 {
+        match self.limit {
+            0 => u64::MAX,
+            limit => (limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(limit / RESERVE_PART_MAX),
         }
     }
 
-    fn note(&self, used: u64) {
-        self.used.store(used, Ordering::Relaxed);
+    /// Measures the memory again.
+    pub fn look(&self) {
+        // Locked first, so that an older measurement never replaces a newer one.
+        let mut peak = self.peak.lock();
+        let data = self.data.load(Relaxed);
+        if let Some(used) = self.nodes.map_or(Some(data), |nodes| Some(process_bytes()? / nodes)) {
+            self.note(&mut peak, used, data);
+        }
+    }
+
+    fn note(&self, peak: &mut Peak, used: u64, data: u64) {
+        self.used.store(used, Relaxed);
         self.used_bytes.set(as_gauge(used));
         if self.limit == 0 {
             return;
         }
-        let was_low = self.is_low.load(Ordering::Relaxed);
-        let reserve = (self.limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(self.limit / RESERVE_PART_MAX);
-        let needed = if was_low { reserve + reserve / RELIEF_PART } else { reserve };
-        let is_low = self.limit.saturating_sub(used) < needed;
-        if is_low == was_low {
-            return;
-        }
-        self.is_low.store(is_low, Ordering::Relaxed);
-        self.low.set(is_low.into());
-        let limit = self.limit;
-        if is_low {
-            tracing::warn!(used, limit, "the memory is nearly full: refusing writes that grow the data");
+        let (limit, reserve, was_low) = (self.limit, self.reserve(), self.is_low());
+        let free = limit.saturating_sub(used);
+        let left = limit.saturating_sub(used - peak.reusable(used, data));
+        // Growth into the memory of removed data stops early enough to leave some of the reserve for locks.
+        let room = left.saturating_sub(reserve).min(free.saturating_sub(reserve / 8 * 5));
+        let is_low = room <= if was_low { reserve / RELIEF_PART } else { 0 };
+        self.room.store(if is_low { 0 } else { room }, Relaxed);
+        let has_reserve = free > reserve / 2;
+        self.room_to_load.store(if has_reserve { left - reserve / 2 } else { 0 }, Relaxed);
+        self.look_at.store(data + reserve / STEP_PART, Relaxed);
+        if has_reserve {
+            self.unload_at.store(u64::MAX, Relaxed);
         } else {
-            tracing::info!(used, limit, "there is memory again");
+            self.unload_at.fetch_min(data + reserve / GRACE_PART, Relaxed);
         }
+        if is_low != was_low {
+            self.is_low.store(is_low, Relaxed);
+            self.low.set(is_low.into());
+            if is_low {
+                tracing::warn!(
+                    used,
+                    data,
+                    limit,
+                    "the memory is nearly full: refusing writes that grow the data"
+                );
+            } else {
+                tracing::info!(used, data, limit, "there is memory again");
+            }
+        }
+        self.measured.notify_one();
+    }
+
+    /// Waits for the next measurement of a node with a limit. For one caller only.
+    pub async fn measured(&self) {
+        self.measured.notified().await;
     }
 
     /// Whether growth is refused.
     #[inline]
     pub fn is_low(&self) -> bool {
-        self.is_low.load(Ordering::Relaxed)
+        self.is_low.load(Relaxed)
+    }
+
+    /// By how many bytes the data may grow before the memory is low.
+    #[inline]
+    pub fn room(&self) -> u64 {
+        self.room.load(Relaxed)
+    }
+
+    /// How many bytes of data the node may load. This includes half of the reserve, so that whatever has filled a node
+    /// fits into it again.
+    #[inline]
+    pub fn room_to_load(&self) -> u64 {
+        self.room_to_load.load(Relaxed)
+    }
+
+    /// Whether half of the reserve is left.
+    #[inline]
+    pub fn has_reserve(&self) -> bool {
+        self.room_to_load() > 0
+    }
+
+    /// Whether the data keeps growing although half of the reserve is gone.
+    #[inline]
+    pub fn is_overrun(&self) -> bool {
+        self.data.load(Relaxed) > self.unload_at.load(Relaxed)
+    }
+
+    /// Whether it is worth the time to make the allocator return free pages.
+    pub fn wants_pages_back(&self) -> bool {
+        self.limit > 0 && self.used.load(Relaxed) > self.limit - self.reserve() / 2 * 3
+    }
+
+    /// How many bytes of changes a replica may have before it must wait for a checkpoint, which needs a multiple of them.
+    #[inline]
+    pub fn unsaved_bytes_max(&self) -> u64 {
+        if self.limit == 0 {
+            return u64::MAX;
+        }
+        let free = self.limit.saturating_sub(self.used.load(Relaxed));
+        (free / UNSAVED_PART).min(self.limit / CHECKPOINTS_PART).max(UNSAVED_BYTES_MIN)
+    }
+
+    /// Waits until the checkpoints of other replicas leave room for one of this many bytes.
+    pub async fn room_for_checkpoint(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        // The less is free, the more each byte counts.
+        let all = self.limit / CHECKPOINTS_PART;
+        let counted = bytes.saturating_mul(all.div_ceil(self.unsaved_bytes_max()));
+        self.checkpoints.acquire_many(kib(counted.min(all))).await.ok()
     }
 
     /// The last measurement.
     pub fn state(&self) -> MemoryState {
-        MemoryState {
-            used_bytes: self.used.load(Ordering::Relaxed),
-            limit_bytes: self.limit,
-            is_low: self.is_low(),
-        }
+        MemoryState { used_bytes: self.used.load(Relaxed), limit_bytes: self.limit, is_low: self.is_low() }
     }
 }
 
@@ -144,6 +334,10 @@ fn process_bytes() -> Option<u64> {
     Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
 }
 
+fn kib(bytes: u64) -> u32 {
+    u32::try_from(bytes >> 10).unwrap_or(u32::MAX)
+}
+
 fn as_gauge(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
@@ -152,38 +346,81 @@ fn as_gauge(bytes: u64) -> i64 {
 mod tests {
     use super::*;
 
+    fn node(limit_mib: u64) -> MemoryWatch {
+        MemoryWatch::of_data_alone(limit_mib << 20)
+    }
+
+    fn measure(watch: &MemoryWatch, used_mib: u64, data_mib: u64) {
+        watch.data.store(data_mib << 20, Relaxed);
+        watch.note(&mut watch.peak.lock(), used_mib << 20, data_mib << 20);
+    }
+
     #[test]
     fn memory_is_low_when_little_is_left_and_heals_a_little_above() {
-        let limit = 6_400 << 20;
-        let watch = MemoryWatch::new(limit, 1, &Registry::new()).unwrap();
-        for (used, is_low) in [(0, false), (5_600, false), (5_601, true), (5_501, true), (5_500, false)] {
-            let used = used << 20;
-            watch.note(used);
-            assert_eq!(watch.state(), MemoryState { used_bytes: used, limit_bytes: limit, is_low });
-            assert_eq!(watch.low.get(), i64::from(is_low));
+        let watch = node(6_400);
+        for (used, is_low) in [(0, false), (5_599, false), (5_600, true), (5_500, true), (5_499, false)] {
+            measure(&watch, used, 0);
+            assert_eq!(
+                watch.state(),
+                MemoryState { used_bytes: used << 20, limit_bytes: 6_400 << 20, is_low }
+            );
+            assert_eq!((watch.low.get(), watch.room() == 0), (i64::from(is_low), is_low));
         }
-        watch.note(u64::MAX);
+        measure(&watch, u64::MAX >> 20, 0);
         assert!(watch.is_low());
     }
 
     #[test]
     fn a_small_node_keeps_more_in_reserve() {
-        for (limit, used_max) in [(400, 336), (256, 192), (100, 75)] {
-            let watch = MemoryWatch::new(limit << 20, 1, &Registry::new()).unwrap();
-            // What this process takes does not matter.
-            watch.note(0);
-            watch.note(used_max << 20);
-            assert!(!watch.is_low(), "{used_max} of {limit}");
-            watch.note((used_max << 20) + 1);
-            assert!(watch.is_low(), "{used_max} of {limit}");
+        for (limit, low_at) in [(400, 336), (256, 192), (100, 75)] {
+            let watch = node(limit);
+            measure(&watch, low_at - 1, 0);
+            assert_eq!(watch.room(), 1 << 20, "{low_at} of {limit}");
+            measure(&watch, low_at, 0);
+            assert!(watch.is_low(), "{low_at} of {limit}");
         }
     }
 
     #[test]
     fn without_a_limit_memory_is_never_low() {
-        let watch = MemoryWatch::new(0, 1, &Registry::new()).unwrap();
-        watch.note(u64::MAX);
-        assert!(!watch.is_low());
+        let watch = node(0);
+        measure(&watch, u64::MAX >> 20, 1);
+        assert!(!watch.is_low() && watch.has_reserve() && !watch.is_overrun() && !watch.wants_pages_back());
+    }
+
+    #[test]
+    fn removed_data_makes_room_although_the_allocator_keeps_its_pages() {
+        let room_after = |used, data| {
+            let watch = node(256);
+            measure(&watch, 196, 150);
+            assert!(watch.is_low());
+            measure(&watch, used, data);
+            watch.room() >> 20
+        };
+        assert_eq!(room_after(196, 75), 20);
+        assert_eq!(room_after(196, 149), 0);
+        assert_eq!(room_after(121, 75), 71, "pages that were returned count once");
+        assert_eq!(room_after(216, 80), 0, "new values that do not fit into the freed memory");
+        let _planted = Mistake::FreedMemoryIgnored.plant();
+        assert_eq!(room_after(196, 75), 0);
+    }
+
+    #[test]
+    fn a_node_gives_up_more_as_its_reserve_shrinks() {
+        let watch = node(256);
+        for (used, data, has_reserve, is_overrun) in [
+            (223, 150, true, false),
+            (224, 150, false, false),
+            (250, 150, false, false),
+            (250, 154, false, false),
+            (250, 155, false, true),
+            (250, 100, false, false),
+            (250, 105, false, true),
+            (223, 160, true, false),
+        ] {
+            measure(&watch, used, data);
+            assert_eq!((watch.has_reserve(), watch.is_overrun()), (has_reserve, is_overrun), "{used} {data}");
+        }
     }
 
     #[test]

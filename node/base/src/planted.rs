@@ -141,6 +141,26 @@ pub enum Mistake {
     LockGrantedTwice,
     /// The fencing token is the index of the grant, so it is not unique within an entry.
     TokenGoesBack,
+    /// The memory of removed keys counts as used while the allocator keeps its pages.
+    FreedMemoryIgnored,
+    /// A leader accepts growth although another member is full.
+    FullMemberIgnored,
+    /// A leader refuses growth for a full member that has since died.
+    FullMemberRemembered,
+    /// A replica loads and applies whatever it gets, however little memory is left.
+    ReplicaNeverUnloaded,
+    /// A node whose memory is nearly full refuses every snapshot.
+    FullNodeRefusesSnapshot,
+    /// A full node refuses locks, registrations and overwrites.
+    ReserveNotUsed,
+    /// A replica applies entries faster than its checkpoints write them.
+    CatchUpNotPaced,
+    /// A write that has timed out stays queued.
+    ExpiredWriteKept,
+    /// Responses wait for their clients without a limit for the node.
+    UnsentNotCounted,
+    /// Events wait for their streams without a limit for the node.
+    QueuedEventsNotCounted,
     /// A write succeeds with any fencing token.
     FencingIgnored,
     /// A write succeeds with any expected update index.

@@ -41,6 +41,7 @@ pub use ahead::Lookahead;
 pub use digest::{Digest, TreeHasher};
 pub use dirty::Dirty;
 pub use event::{Event, EventKind};
+pub use forecast::Demand;
 pub use list::{ListPage, ListQuery};
 pub use node::{ListedNode, Meta, NodeView};
 pub use owner::OwnedQuery;

@@ -4,6 +4,7 @@ pub mod consensus;
 pub mod integrity;
 pub mod leader;
 pub mod lifecycle;
+pub mod memory;
 pub mod metrics;
 pub mod parking;
 pub mod requests;
@@ -368,9 +369,10 @@ impl Group {
         self.fatal_error().is_none() && self.0.contact.is_orphaned(patience)
     }
 
-    /// Drops history for watches that is no longer needed. To be called for parked replicas as well.
+    /// Drops history for watches and cached log that exceed their limits. To be called for parked replicas as well.
     pub fn trim_history(&self) {
         self.0.replica.hub().trim();
+        self.0.log.trim(self.0.replica.settled_index());
     }
 
     /// Periodic work: deadlines, checkpoints, log purges and parking.

@@ -8,6 +8,7 @@ mod format;
 pub mod identity;
 pub mod inbound;
 mod integrity;
+mod memory;
 pub mod records;
 pub mod roll_call;
 mod sweep;
@@ -36,7 +37,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// When to retry a write that was refused for lack of disk space.
+/// When to retry a write that was refused for lack of disk space or memory.
 const SPACE_RETRY_AFTER_MS: u32 = 1_000;
 /// Number of replicas that are loaded at the same time when the node starts. Most of them wait for the disk.
 const STARTS_AT_ONCE: usize = 16;
@@ -87,6 +88,7 @@ struct Inner {
     metrics: ReplicaMetrics,
     started: Instant,
     peers: Arc<PeerLiveness>,
+    member_memory: memory::MemberMemory,
     roles: Mutex<roll_call::Roles>,
     identity: RwLock<NodeIdentity>,
     /// Held while a changed identity is written to disk.
@@ -132,6 +134,7 @@ impl Store {
             metrics,
             started: dtkv_node_base::clock::now(),
             peers: Arc::default(),
+            member_memory: memory::MemberMemory::default(),
             roles: Mutex::default(),
             identity: RwLock::new(identity),
             saving_identity: tokio::sync::Mutex::new(()),
@@ -150,6 +153,8 @@ impl Store {
     async fn start(self) -> Result<Store, StoreError> {
         self.begin_run().await?;
         self.0.tasks.lock().spawn(disks::run(Arc::downgrade(&self.0)));
+        self.0.tasks.lock().spawn(memory::report(Arc::downgrade(&self.0)));
+        self.0.tasks.lock().spawn(memory::release(Arc::downgrade(&self.0)));
         let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
         let descriptors = futures::stream::iter(records::descriptors(&self.0.engine)?);
@@ -170,6 +175,7 @@ impl Store {
         tasks.spawn(roll_call::run(Arc::downgrade(&self.0)));
         tasks.spawn(balance::run(Arc::downgrade(&self.0)));
         tasks.spawn(format::run(Arc::downgrade(&self.0)));
+        tasks.spawn(memory::recover(Arc::downgrade(&self.0)));
         tasks.spawn(sweep::run(Arc::downgrade(&self.0)));
         tasks.spawn(integrity::run(Arc::downgrade(&self.0)));
         tasks.spawn(integrity::read_back(Arc::downgrade(&self.0)));
@@ -231,7 +237,7 @@ impl Store {
             disk_reserve_bytes: disk.reserve_bytes,
             disk_low: disk.is_low,
             memory_limit_bytes: memory.limit_bytes,
-            memory_low: memory.is_low,
+            memory_low: memory.is_low || groups.values().any(|group| group.unloaded_bytes().is_some()),
             states_set_aside: self.0.set_aside.count(),
             // The service adds the remaining fields, which describe the process.
             ..v1::IdentityResponse::default()
@@ -278,23 +284,19 @@ impl Store {
         &self.0.options.memory
     }
 
-    /// Whether the disk or the memory is nearly full.
-    pub fn is_full(&self) -> bool {
-        self.0.engine.is_disk_low() || self.0.options.memory.is_low()
-    }
-
     /// Refuses requests that grow the data while the disk or the memory is nearly full.
     ///
     /// # Errors
     /// OVERLOADED, with the setting for the reserve.
     pub fn check_space(&self) -> Result<(), Failure> {
-        if self.0.options.memory.is_low() {
-            return Err(Failure::overloaded(self.memory_message(), SPACE_RETRY_AFTER_MS));
-        }
-        self.check_disk_space()
+        self.check_own_memory().and_then(|()| self.check_disk_space())
     }
 
-    fn check_disk_space(&self) -> Result<(), Failure> {
+    /// Refuses requests that grow the data while the disk is nearly full.
+    ///
+    /// # Errors
+    /// OVERLOADED, with the setting for the reserve.
+    pub fn check_disk_space(&self) -> Result<(), Failure> {
         if !self.0.engine.is_disk_low() {
             return Ok(());
         }
@@ -305,16 +307,6 @@ impl Store {
             disk.free_bytes, disk.reserve_bytes
         );
         Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
-    }
-
-    fn memory_message(&self) -> String {
-        let memory = self.0.options.memory.state();
-        format!(
-            "the memory of this node is nearly full: {} of {} bytes are used; only reads and removes are served until \
-             there is more. Remove keys, move groups to other nodes, or raise the limit of the container or \
-             node.memory_bytes",
-            memory.used_bytes, memory.limit_bytes
-        )
     }
 
     /// Id of this node's cluster; empty until the node joins one.

@@ -3,6 +3,7 @@
 
 use dtkv_node_base::config::{ByteSize, Config};
 use dtkv_node_base::memory::memory_limit;
+use dtkv_node_net::transport::TransportOptions;
 
 /// Minimum memory for the log entries that replicas cache.
 const LOG_BYTES_MIN: u64 = 8 << 20;
@@ -38,6 +39,15 @@ impl MemoryPlan {
             "memory of this node"
         );
         plan
+    }
+
+    /// Lowers how much each stream of a peer may send ahead, which waits in memory while the disk is busy.
+    pub(super) fn fit(&self, options: TransportOptions) -> TransportOptions {
+        let fitting = u32::try_from(self.limit / 128).ok().filter(|_| self.limit > 0).unwrap_or(u32::MAX);
+        TransportOptions {
+            stream_window_bytes: options.stream_window_bytes.min(fitting.max(1 << 20)),
+            ..options
+        }
     }
 
     fn within(config: &mut Config, limit: u64) -> MemoryPlan {

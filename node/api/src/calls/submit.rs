@@ -96,15 +96,17 @@ impl Service {
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
+        let in_flight = (hold.of_others() + expected.created_bytes) as u64;
+        self.0.store.check_memory(group, proceeding, in_flight)?;
         self.check_disk(&submission.ops)?;
         Ok(hold)
     }
 
-    /// Refuses writes while too much data waits for the disk, and writes that grow the data while the disk or
-    /// the memory is nearly full.
+    /// Refuses writes while too much data waits for the disk, and writes that grow the data while the disk is
+    /// nearly full.
     pub(crate) fn check_disk(&self, ops: &[u8]) -> Result<(), Failure> {
-        if self.0.store.is_full() && admission::grows(ops) {
-            self.0.store.check_space()?;
+        if self.0.engine.is_disk_low() && admission::grows(ops) {
+            self.0.store.check_disk_space()?;
         }
         let (waiting, limit) = (self.0.engine.queue_bytes(), self.0.options.queue_bytes_max);
         if waiting <= limit {

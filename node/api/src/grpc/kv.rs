@@ -1,6 +1,6 @@
 //! The Kv service. `calls`, `watch` and `pipe` do the work.
 
-use super::CallResult;
+use super::{CallResult, unbuffered};
 use crate::access::Pass;
 use crate::caller::Caller;
 use crate::calls::{self, Call};
@@ -8,8 +8,8 @@ use crate::service::Service;
 use crate::watch::plain::{Plain, StateWatch};
 use dtkv_contract::v1;
 use dtkv_contract::v1::kv_server::Kv;
+use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 type StreamResult<A> = CallResult<BoxStream<'static, Result<A, Status>>>;
@@ -25,7 +25,7 @@ impl Service {
         let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
         let status = move |failure| service.status(caller, failure);
         let responses = self.plain_watch(caller, pass, request.into_inner()).await.map_err(&status)?;
-        Ok(Response::new(responses.map_err(status).boxed()))
+        Ok(unbuffered::respond(responses.map_err(status)))
     }
 }
 
@@ -127,11 +127,11 @@ impl Kv for Service {
     }
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> StreamResult<v1::WatchResponse> {
-        Ok(Response::new(Box::pin(self.open_watches(
+        Ok(unbuffered::respond(self.open_watches(
             Caller::of(&request),
             Pass::of(&request),
             request.into_inner(),
-        ))))
+        )))
     }
 
     async fn pipe(&self, request: Request<Streaming<v1::Frame>>) -> StreamResult<v1::FrameReply> {

@@ -6,6 +6,7 @@ use crate::access::Need;
 use crate::caller::Caller;
 use crate::calls::rights::{self, Row};
 use crate::errors::{self, DetailsFormat};
+use crate::grpc::unbuffered;
 use crate::service::Service;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{Request, Response};
@@ -56,6 +57,7 @@ where
                 self.service.name_cluster(Status::unimplemented("this node has no such call").into_http());
             return Box::pin(async { Ok(unknown) });
         };
+        let origin = request.extensions().get::<Arc<Origin>>().cloned();
         let admitted = invalid.map_or_else(|| self.service.let_in(name, row, &mut request), Err);
         // With details, Rust clients before 0.8.0 would take this for a node without groups.
         if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
@@ -75,8 +77,12 @@ where
                 },
                 Err(failure) => Err(failure),
             };
-            Ok(service
-                .name_cluster(result.unwrap_or_else(|failure| service.status(caller, failure).into_http())))
+            let response = result.unwrap_or_else(|failure| service.status(caller, failure).into_http());
+            Ok(service.name_cluster(service.count_unsent(
+                unbuffered::complete(response),
+                origin,
+                name.starts_with("Watch"),
+            )))
         })
     }
 }

@@ -209,6 +209,10 @@ impl Service {
             let message = format!("this node has {open} watches, the limit is {limit}");
             return Err(Failure::overloaded(message, admission::RETRY_AFTER_MS));
         }
+        if !self.0.store.memory().has_reserve() {
+            let message = "this node has too little memory left for another watch; ask another node";
+            return Err(Failure::overloaded(message, admission::RETRY_AFTER_MS));
+        }
         group.watch(request, outbox)
     }
 }

@@ -6,9 +6,45 @@ use dtkv_contract::limits::{BATCH_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Op};
+use dtkv_node_base::planted::{self, Mistake};
 use std::collections::HashMap;
 
+/// A temporary node counts as a registration if its key, its value and its missing parents have at most this many bytes.
+const REGISTRATION_BYTES_MAX: usize = 4 << 10;
+
+/// What writes need of a node's memory, from the least to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Demand {
+    /// They only remove and renew.
+    Nothing,
+    /// They keep applications alive: locks, registrations, and values that are no larger than those they replace.
+    Reserve,
+    /// They grow the data.
+    Growth,
+}
+
 impl Tree {
+    /// What these operations need, unless other callers change their keys first.
+    pub fn demand_of(&self, ops: &[u8]) -> Demand {
+        single_ops(ops).map(|op| self.demand_of_one(&op)).max().unwrap_or(Demand::Nothing)
+    }
+
+    fn demand_of_one(&self, op: &Op<'_>) -> Demand {
+        match op.kind.operation().growth {
+            Growth::None => return Demand::Nothing,
+            Growth::WithNewValue if !op.has_new_value => return Demand::Nothing,
+            _ => {}
+        }
+        let nearest = self.nearest(op.key);
+        let is_no_larger =
+            **nearest.key() == *op.key && nearest.value().map_or(0, |value| value.len()) >= op.value.len();
+        let parents = if op.create_parents { parent_bytes(op.key, nearest.key().len() + 1) } else { 0 };
+        let is_registration =
+            op.ttl_ms.is_some() && op.key.len() + op.value.len() + parents <= REGISTRATION_BYTES_MAX;
+        let stays_small = is_no_larger || is_registration || op.kind == Kind::TryLock;
+        if stays_small && !planted::has(Mistake::ReserveNotUsed) { Demand::Reserve } else { Demand::Growth }
+    }
+
     /// Size of what the gets in these transactions return, unless other callers write larger values first.
     pub fn bytes_read_by(&self, ops: &[u8]) -> usize {
         let mut written: HashMap<&[u8], usize> = HashMap::new();
@@ -57,4 +93,46 @@ fn single_ops(ops: &[u8]) -> impl Iterator<Item = Op<'_>> {
         };
         own.into_iter().chain(inside.into_iter().flat_map(|ops| packed::ops(ops).flatten()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::ApplyContext;
+
+    fn pack(ops: &[Op<'_>]) -> Vec<u8> {
+        let mut packed = Vec::new();
+        ops.iter().for_each(|op| op.pack(&mut packed));
+        packed
+    }
+
+    #[test]
+    fn locks_registrations_and_overwrites_need_only_the_reserve() {
+        let put = |key, value| Op::new(Kind::Put, key, value);
+        let temporary = |key, value| Op { ttl_ms: Some(1_000), create_parents: true, ..put(key, value) };
+        let mut tree = Tree::new();
+        let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: 0 };
+        tree.apply(at, &pack(&[put(b"flag", b"10")]), &mut Vec::new()).unwrap();
+        let (large, deep) = ([0; REGISTRATION_BYTES_MAX], "d.".repeat(100) + "k");
+        let batch = pack(&[put(b"flag", b"1"), put(b"new", b"")]);
+        let cases = [
+            (Op::new(Kind::Remove, b"flag", b""), Demand::Nothing),
+            (Op::new(Kind::CompareAndSet, b"flag", b""), Demand::Nothing),
+            (put(b"flag", b"01"), Demand::Reserve),
+            (Op { has_new_value: true, ..Op::new(Kind::CompareAndSet, b"flag", b"1") }, Demand::Reserve),
+            (Op::new(Kind::TryLock, b"leader", &[0; 8]), Demand::Reserve),
+            (temporary(b"services.a", b"up"), Demand::Reserve),
+            (put(b"flag", b"100"), Demand::Growth),
+            (put(b"flag.below", b""), Demand::Growth),
+            (Op::new(Kind::Mkdir, b"new", b""), Demand::Growth),
+            (temporary(b"a", &large), Demand::Growth),
+            (temporary(deep.as_bytes(), b""), Demand::Growth),
+            (Op::new(Kind::Batch, b"", &batch), Demand::Growth),
+        ];
+        for (op, demand) in cases {
+            assert_eq!(tree.demand_of(&pack(&[op])), demand, "{op:?}");
+        }
+        let _planted = Mistake::ReserveNotUsed.plant();
+        assert_eq!(tree.demand_of(&pack(&[put(b"flag", b"01")])), Demand::Growth);
+    }
 }

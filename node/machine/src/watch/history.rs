@@ -36,12 +36,14 @@ pub struct EntryEvents {
     pub events: Vec<Event>,
     bytes: u64,
     at: Instant,
+    /// How often the queues of streams refer to it.
+    queued: AtomicU64,
 }
 
 impl EntryEvents {
     pub(super) fn new(index: u64, time_ms: u64, events: Vec<Event>) -> EntryEvents {
         let bytes = events.iter().map(|event| event.bytes() as u64).sum();
-        EntryEvents { index, time_ms, events, bytes, at: clock::now() }
+        EntryEvents { index, time_ms, events, bytes, at: clock::now(), queued: AtomicU64::new(0) }
     }
 
     /// Memory that the events take while they are referenced.
@@ -69,6 +71,7 @@ impl EntryEvents {
         (bytes <= bytes_max).then(|| EntryEvents {
             events: self.events.iter().map(copy).collect(),
             bytes,
+            queued: AtomicU64::new(0),
             ..*self
         })
     }
@@ -80,6 +83,10 @@ pub struct NodeHistory {
     /// Bytes in the shares of the groups.
     kept: AtomicU64,
     kept_max: u64,
+    /// The part of `kept_max` for which the node has no memory now.
+    withheld: AtomicU64,
+    /// Bytes of the entries that wait in the queues of streams, which may keep them longer than the history does.
+    queued: AtomicU64,
     /// Bytes in the reserve.
     reserved: AtomicU64,
     reserved_max: u64,
@@ -93,16 +100,46 @@ impl NodeHistory {
         NodeHistory {
             kept: AtomicU64::new(0),
             kept_max: bytes_max - reserve,
+            withheld: AtomicU64::new(0),
+            queued: AtomicU64::new(0),
             reserved: AtomicU64::new(0),
             reserved_max: reserve.max(RESERVE_BYTES_MIN),
             gauge,
         }
     }
 
+    /// Shrinks the shares to a quarter, and this many bytes, while the node is short of memory.
+    pub fn fit(&self, spare_bytes: u64) {
+        self.withheld.store((self.kept_max / 4 * 3).saturating_sub(spare_bytes), Ordering::Relaxed);
+    }
+
+    fn shares_max(&self) -> u64 {
+        self.kept_max - self.withheld.load(Ordering::Relaxed)
+    }
+
+    /// Whether a stream may queue this entry. Each entry counts once, however many streams wait for it.
+    pub(super) fn may_queue(&self, entry: &EntryEvents) -> bool {
+        entry.queued.load(Ordering::Relaxed) > 0
+            || self.queued.load(Ordering::Relaxed) <= (self.shares_max() / 2).max(RESERVE_BYTES_MIN)
+            || planted::has(Mistake::QueuedEventsNotCounted)
+    }
+
+    pub(super) fn note_queued(&self, entry: &EntryEvents) {
+        if entry.queued.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.queued.fetch_add(entry.bytes, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn note_dequeued(&self, entry: &EntryEvents) {
+        if entry.queued.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.queued.fetch_sub(entry.bytes, Ordering::Relaxed);
+        }
+    }
+
     /// Bytes for shares that are not in use. No group keeps more than this, so a new group gets as much room as each
     /// existing one.
     fn free_bytes(&self) -> u64 {
-        self.kept_max.saturating_sub(self.kept.load(Ordering::Relaxed))
+        self.shares_max().saturating_sub(self.kept.load(Ordering::Relaxed))
     }
 
     fn keep(&self, bytes: u64) {

@@ -3,7 +3,7 @@
 use crate::tree::Event;
 use crate::watch::ahead::Ahead;
 use crate::watch::by_key::ByKey;
-use crate::watch::history::{Compacted, EntryEvents, History};
+use crate::watch::history::{Compacted, EntryEvents, History, NodeHistory};
 use crate::watch::outbox::Outbox;
 use crate::watch::{WatchMetrics, WatchOptions};
 use dtkv_node_base::clock;
@@ -34,6 +34,7 @@ pub struct Hub {
     /// Index of the last entry whose dispatch is complete.
     completed: AtomicU64,
     woken: Notify,
+    node: Arc<NodeHistory>,
     metrics: WatchMetrics,
 }
 
@@ -68,8 +69,14 @@ impl Hub {
             is_running: AtomicBool::new(false),
             completed: AtomicU64::new(applied),
             woken: Notify::new(),
+            node: options.node.clone(),
             metrics: options.metrics.clone(),
         }
+    }
+
+    /// The memory for the events of all groups of the node.
+    pub(super) fn node_history(&self) -> &Arc<NodeHistory> {
+        &self.node
     }
 
     /// The group.

@@ -519,6 +519,7 @@ impl State {
             // Without the value, the scan of the history ends the watch, after the events that are queued.
             Mode::Events { is_live, next, .. }
                 if !self.queue.has_room(batch, options.queue_bytes_max)
+                    || !watch.hub.node_history().may_queue(batch)
                     || batch.lacks_value(at) && !watch.keys_only =>
             {
                 *is_live = false;
@@ -531,7 +532,7 @@ impl State {
                 true
             }
             Mode::Events { .. } => {
-                self.queue.push(Queued { id, at, batch: batch.clone() });
+                self.queue.push(Queued { id, at, batch: batch.clone() }, watch.hub.node_history());
                 true
             }
         }

@@ -73,6 +73,17 @@ impl Origin {
         self.is_unwanted.store(true, Ordering::Relaxed);
     }
 
+    /// Closes the connection, without what it has yet to send.
+    pub fn close_now(&self) {
+        self.is_cut.store(true, Ordering::Release);
+        self.reader.wake();
+    }
+
+    /// Whether the connection has been told to close.
+    pub fn is_closing(&self) -> bool {
+        self.is_cut.load(Ordering::Acquire)
+    }
+
     /// Closes the connection if it is unwanted or has outlived its certificate.
     pub(super) fn check(&self, loaded: Option<&Arc<Loaded>>, now_seconds: u64) {
         let is_over = self
@@ -81,14 +92,13 @@ impl Origin {
             .zip(loaded)
             .is_some_and(|(shown, loaded)| shown.is_over(loaded, now_seconds));
         if is_over || self.is_unwanted.load(Ordering::Relaxed) {
-            self.is_cut.store(true, Ordering::Release);
-            self.reader.wake();
+            self.close_now();
         }
     }
 
     pub(super) fn is_cut(&self, context: &Context<'_>) -> bool {
         self.reader.register(context.waker());
-        self.is_cut.load(Ordering::Acquire)
+        self.is_closing()
     }
 }
 

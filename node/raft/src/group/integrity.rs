@@ -253,7 +253,9 @@ impl Group {
 
     /// What is known about the state, the details, and the index at which it last agreed with a majority.
     pub fn integrity(&self) -> (v1::Integrity, String, u64) {
-        let (damage, verdict) = (self.0.replica.damage(), self.verdict());
+        // An unloaded replica has no state in memory, but nothing is wrong with its records.
+        let damage = self.0.replica.damage().filter(|damage| damage.remedy != Remedy::Room);
+        let verdict = self.verdict();
         let known = self.0.integrity.known.lock();
         let (integrity, detail) = match (damage, verdict) {
             (Some(damage), _) => match &known.repair_failure {

@@ -85,9 +85,9 @@ impl Group {
         let (engine, id, log_budget) = (parts.engine.clone(), parts.id, parts.options.log_budget.clone());
         let (first_epoch, watch, metrics) =
             (parts.first_epoch, parts.options.watch.clone(), parts.metrics.clone());
-        let set_aside = parts.set_aside.clone();
+        let (set_aside, memory) = (parts.set_aside.clone(), parts.options.memory.clone());
         let opened = tokio::task::spawn_blocking(move || {
-            let replica = Replica::open(engine.clone(), id, first_epoch, &watch, metrics)?;
+            let replica = Replica::open(engine.clone(), id, first_epoch, &watch, memory, metrics)?;
             let log = LogStore::open(engine.clone(), id, log_budget)?;
             log.fit_to_stored_state(replica.applied_state().0)?;
             let is_new = log.last_index() == 0 && replica.applied_index() == 0;
@@ -115,10 +115,9 @@ impl Group {
             lease,
         );
         let (node_id, log_store, replica_to_start) = (parts.node_id, log.clone(), replica.clone());
-        let memory = parts.options.memory.clone();
         let start = move |config: Arc<openraft::Config>| {
             let replica = replica_to_start.clone();
-            let (machine, let_go) = StateMachine::new(replica.clone(), memory.clone());
+            let (machine, let_go) = StateMachine::new(replica.clone());
             replica.note_loading();
             let raft = openraft::Raft::new(node_id, config, network.clone(), log_store.clone(), machine);
             async move {
@@ -261,7 +260,9 @@ impl Group {
             Some(Body::Append(append)) if self.0.log.contradicts(append) => {
                 Err(Failure::precondition(self.contradiction()))
             }
-            Some(Body::Append(append)) if !append.entries.is_empty() => self.check_log_room(),
+            Some(Body::Append(append)) if !append.entries.is_empty() => {
+                self.check_log_room().and_then(|()| self.check_append_room())
+            }
             _ => Ok(()),
         };
         if let Err(failure) = allowed {

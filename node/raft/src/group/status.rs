@@ -84,7 +84,11 @@ impl Group {
             ready: self.is_ready(),
             gone_back: self.has_gone_back(),
             last_term: last_log.map_or(0, |id| id.committed_leader_id().term),
-            failure: broken.or(stopped).or(contradiction).unwrap_or_default(),
+            failure: broken
+                .or(contradiction)
+                .or_else(|| self.unloaded_reason())
+                .or(stopped)
+                .unwrap_or_default(),
             integrity: integrity.into(),
             integrity_detail,
             compared_index,

@@ -36,6 +36,9 @@ impl Inbound for StoreInbound {
         if let Some(pb::message::Body::RollCall(roll)) = &message.body {
             return store.answer_roll_call(from, roll, message.call, &reply);
         }
+        if let Some(pb::message::Body::MemoryReport(report)) = message.body {
+            return store.0.member_memory.update(Some((from, report)));
+        }
         if let Some(pb::message::Body::HistoryQuery(_)) = message.body {
             return store.answer_history(&message, &reply);
         }
@@ -91,10 +94,11 @@ impl Inbound for StoreInbound {
             if let Some(why) = group.refusal(header.vote.as_ref()) {
                 return Err(Failure::precondition(why));
             }
-            // The state of a damaged replica is useless, and is dropped before the new one is loaded.
+            // Memory is no reason to refuse: the snapshot may be smaller than the state, and is loaded only if it fits.
             match group.is_damaged() {
                 true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
-                false => store.check_space()?,
+                false if planted::has(Mistake::FullNodeRefusesSnapshot) => store.check_space()?,
+                false => store.check_disk_space()?,
             }
             store.reach_format(header.format)?;
             group.touch();

@@ -95,7 +95,7 @@ impl TestNode {
             },
             leader_priority: options.leader_priority,
             durability: "fsync",
-            memory: Arc::default(),
+            memory: options.group.memory.clone(),
             address: address.clone(),
         };
         let metrics = ReplicaMetrics::register(&Registry::new())?;

@@ -5,6 +5,7 @@ mod expiry;
 mod format;
 mod harness;
 mod leadership;
+mod memory;
 mod once;
 mod placement;
 

@@ -1,6 +1,6 @@
 //! Events that wait to be sent on a stream.
 
-use crate::watch::history::EntryEvents;
+use crate::watch::history::{EntryEvents, NodeHistory};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -17,6 +17,8 @@ pub(super) struct Queued {
 pub(super) struct Queue {
     events: VecDeque<Queued>,
     bytes: u64,
+    /// Counts the entries of all queues of the node. Known from the first event on.
+    node: Option<Arc<NodeHistory>>,
 }
 
 const PLACE_BYTES: u64 = size_of::<Queued>() as u64;
@@ -43,17 +45,18 @@ impl Queue {
 
     /// Keeps the events of the watches with these ids.
     pub fn retain(&mut self, keep: impl Fn(u32) -> bool) {
-        std::mem::take(self)
-            .events
-            .into_iter()
+        let mut before = std::mem::take(self);
+        let Some(node) = before.node.clone() else { return };
+        std::iter::from_fn(|| before.pop())
             .filter(|event| keep(event.id))
-            .for_each(|event| self.push(event));
+            .for_each(|event| self.push(event, &node));
     }
 
-    pub fn push(&mut self, event: Queued) {
+    pub fn push(&mut self, event: Queued, node: &Arc<NodeHistory>) {
         self.bytes += PLACE_BYTES;
         if !is_of(self.events.back(), &event.batch) {
             self.bytes += event.batch.bytes();
+            self.node.get_or_insert_with(|| node.clone()).note_queued(&event.batch);
         }
         self.events.push_back(event);
     }
@@ -63,8 +66,15 @@ impl Queue {
         self.bytes -= PLACE_BYTES;
         if !is_of(self.events.front(), &event.batch) {
             self.bytes -= event.batch.bytes();
+            self.node.iter().for_each(|node| node.note_dequeued(&event.batch));
         }
         Some(event)
+    }
+}
+
+impl Drop for Queue {
+    fn drop(&mut self) {
+        while self.pop().is_some() {}
     }
 }
 

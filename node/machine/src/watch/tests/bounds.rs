@@ -28,6 +28,34 @@ fn events_that_wait_keep_no_more_of_their_entries_than_the_queue_may_hold() {
     assert_eq!(stream.ended.len(), 1, "and then that more was missed");
 }
 
+#[test]
+fn streams_that_stall_at_different_times_keep_no_more_entries_than_the_node_allows() {
+    const STREAMS: usize = 20;
+    let kept = || {
+        let options = WatchOptions {
+            node: Arc::new(NodeHistory::new(NODE_BYTES, WatchMetrics::default().history_bytes)),
+            ..WatchOptions::default()
+        };
+        let mut fixture = Fixture { hub: Arc::new(Hub::new(GroupId(1), 0, &options)), ..Fixture::new() };
+        let (value, mut entries, mut streams) = (vec![b'v'; 1 << 20], Vec::new(), Vec::new());
+        for _ in 0..STREAMS {
+            let mut stream = Stream::with(100, 100);
+            fixture.watch_events(&stream, 1, "small", None);
+            stream.drain();
+            streams.push(stream);
+            fixture.apply(&[put("small"), Op::new(Kind::Put, b"large", &value)]);
+            entries.extend(fixture.hub.read(fixture.index, 1).unwrap().iter().map(Arc::downgrade));
+            fixture.dispatch();
+        }
+        let kept = entries.iter().filter(|entry| entry.strong_count() > 0).count();
+        assert!(streams.iter_mut().all(|stream| !stream.take(1).is_empty()), "the history serves the others");
+        kept
+    };
+    assert!((4..10).contains(&kept()), "{}", kept());
+    let _planted = dtkv_node_base::planted::Mistake::QueuedEventsNotCounted.plant();
+    assert_eq!(kept(), STREAMS);
+}
+
 fn publish(hub: &Hub, entries: Range<u64>) {
     for index in entries {
         let value = Some(vec![b'v'; 1000].into());

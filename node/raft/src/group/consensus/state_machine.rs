@@ -4,7 +4,6 @@ use crate::group::consensus::types::{LogId, SnapshotMeta, StoredMembership, Type
 use crate::group::requests::cost;
 use crate::group::storage::replica::Replica;
 use crate::group::storage::snapshot::SnapshotHandle;
-use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::planted;
 use futures::future::Shared;
 use futures::{FutureExt, Stream, StreamExt};
@@ -21,15 +20,14 @@ pub type LetGo = Shared<oneshot::Receiver<Infallible>>;
 /// Connects openraft to the shared [`Replica`], which holds all state.
 pub struct StateMachine {
     replica: Arc<Replica>,
-    memory: Arc<MemoryWatch>,
     _in_use: oneshot::Sender<Infallible>,
 }
 
 impl StateMachine {
     /// A state machine on this replica.
-    pub fn new(replica: Arc<Replica>, memory: Arc<MemoryWatch>) -> (StateMachine, LetGo) {
+    pub fn new(replica: Arc<Replica>) -> (StateMachine, LetGo) {
         let (in_use, let_go) = oneshot::channel();
-        (StateMachine { replica, memory, _in_use: in_use }, let_go.shared())
+        (StateMachine { replica, _in_use: in_use }, let_go.shared())
     }
 }
 
@@ -48,12 +46,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         planted::apply_slowly().await;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            cost::check_memory(&self.replica, &entry, &self.memory)?;
+            cost::check_memory(&self.replica, &entry, self.replica.memory())?;
+            let (is_own, bytes) = (responder.is_some(), self.replica.loaded_bytes());
             let applied = self.replica.apply(&entry);
             // A damaged replica has no results. Dropping the responder reports an unknown outcome.
             if let Some((responder, applied)) = responder.zip(applied) {
                 responder.send(applied);
             }
+            self.replica.stay_within_memory(!is_own && self.replica.loaded_bytes() > bytes).await?;
         }
         Ok(())
     }

@@ -37,6 +37,8 @@ impl Group {
             match damage.remedy {
                 Remedy::Memory => self.repair_from(Replica::store_machine).await,
                 Remedy::Chosen(node) => self.request_copy([node], true).await,
+                // Refusals are normal until the group has shrunk.
+                Remedy::Room => self.request_copy(self.member_nodes(), false).await.or(Ok(())),
                 Remedy::Peers(first) => {
                     let others = self.member_nodes().into_iter().filter(|node| !first.contains(node));
                     self.request_copy(first.iter().copied().chain(others), false).await
@@ -98,7 +100,8 @@ impl Group {
         let mut refusals = Vec::new();
         for node in sources {
             let (index_min, index_max) = self.0.replica.repairable_indexes().into_inner();
-            let request = Body::CopyRequest(pb::CopyRequest { index_min, index_max, is_chosen });
+            let bytes_max = self.copy_bytes_max();
+            let request = Body::CopyRequest(pb::CopyRequest { index_min, index_max, is_chosen, bytes_max });
             match self.ask(node, request, ASK_TIMEOUT).await {
                 Ok(_) => {
                     self.0.integrity.known.lock().source = Some(node);
@@ -119,6 +122,9 @@ impl Group {
             Integrity::Damaged => return Err(Failure::precondition("its own state is damaged")),
             Integrity::Disputed if !request.is_chosen => {
                 return Err(Failure::precondition("its own state is disputed"));
+            }
+            _ if request.bytes_max.is_some_and(|bytes_max| replica.loaded_bytes() > bytes_max) => {
+                return Err(Failure::precondition("its state is too large"));
             }
             _ if self.0.transport.is_sending_snapshot(to, id) => return Ok(()),
             _ => {}
@@ -209,6 +215,7 @@ impl Group {
         if source == self.node_id() {
             return match self.0.replica.damage() {
                 None => self.end_dispute().await,
+                Some(damage) if damage.remedy == Remedy::Room => Err(Failure::precondition(damage.detail)),
                 Some(damage) if damage.remedy == Remedy::Memory => {
                     self.repair_from(Replica::store_machine).await
                 }

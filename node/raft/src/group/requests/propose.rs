@@ -43,7 +43,8 @@ const MERGED_OPS_MAX: u32 = 1024;
 const MERGED_BYTES_MAX: usize = 256 << 10;
 /// While this many proposals are in flight, small frames wait to be merged.
 const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
-/// While other groups are written to and this one has this many bytes in flight, all its frames wait.
+/// While a group has this many bytes in flight, all its frames wait if other groups are written to, or if it commits
+/// nothing.
 const SHARED_IN_FLIGHT_BYTES: usize = 2 << 20;
 
 /// Packed writes of one caller. The service has checked them.
@@ -61,6 +62,7 @@ pub struct WriteFrame {
 struct Waiting {
     ops: Bytes,
     count: u32,
+    deadline: Instant,
     reply: ReplySlot,
 }
 
@@ -80,6 +82,8 @@ struct Queue {
     in_flight: u32,
     in_flight_bytes: usize,
     is_contended: bool,
+    /// Whether a proposed write has timed out, and no proposal has completed since.
+    is_stuck: bool,
     /// How many callers are waking the group. Frames wait for them.
     paused: u32,
     closed: bool,
@@ -101,7 +105,19 @@ impl Queue {
     }
 
     fn is_held(&self) -> bool {
-        self.paused > 0 || self.is_contended && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
+        self.paused > 0
+            || (self.is_contended || self.is_stuck) && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
+    }
+
+    /// Takes the waiting frames whose deadline has passed.
+    fn take_expired(&mut self, now: Instant) -> VecDeque<Waiting> {
+        let is_late = |frame: &Waiting| frame.deadline <= now;
+        if !self.waiting.iter().any(is_late) || planted::has(Mistake::ExpiredWriteKept) {
+            return VecDeque::new();
+        }
+        let late;
+        (late, self.waiting) = self.waiting.drain(..).partition(is_late);
+        late
     }
 }
 
@@ -130,7 +146,7 @@ impl Proposals {
     pub fn propose(self: &Arc<Self>, frame: WriteFrame) {
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
-        let waiting = Waiting { ops: frame.ops, count: frame.count, reply };
+        let waiting = Waiting { ops: frame.ops, count: frame.count, deadline: frame.deadline, reply };
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
@@ -157,9 +173,21 @@ impl Proposals {
         self.advance(queue);
     }
 
-    /// Answers the frames whose deadline has passed; returns how many.
+    /// Answers the frames whose deadline has passed; returns how many. Those that still wait are never proposed.
     pub fn expire(&self, now: Instant) -> usize {
-        self.deadlines.expire(now, self.group)
+        let unproposed = self.queue.lock().take_expired(now);
+        for frame in &unproposed {
+            let message = format!(
+                "{} did not commit earlier writes before the deadline of this one; try again, and see dtkv status",
+                self.group
+            );
+            frame.reply.send(Err(Failure::new(Reason::Timeout, message)));
+        }
+        let proposed = self.deadlines.expire(now, self.group);
+        if proposed > 0 {
+            self.queue.lock().is_stuck = true;
+        }
+        unproposed.len() + proposed
     }
 
     /// Number of proposals in flight and waiting frames.
@@ -205,8 +233,12 @@ impl Proposals {
         queue.is_submitting = false;
     }
 
-    fn submit(&self, frames: Vec<Waiting>, flight: Arc<Flight>) {
+    fn submit(&self, mut frames: Vec<Waiting>, flight: Arc<Flight>) {
         let (ops, count) = merge(&frames);
+        if let [single] = &mut frames[..] {
+            // It gets all results without them, and the log can then drop them from memory before they are committed.
+            single.ops = Bytes::new();
+        }
         // First the term, then the clock. The clock is unreliable until all entries of earlier terms have
         // been applied; read in this order, Raft refuses a proposal with such a clock.
         let term = CommittedLeaderId { term: self.replica.applied_term() };
@@ -241,6 +273,7 @@ impl Proposals {
         let mut queue = self.queue.lock();
         queue.in_flight = queue.in_flight.saturating_sub(1);
         queue.in_flight_bytes -= bytes;
+        queue.is_stuck = false;
         self.advance(queue);
     }
 }
@@ -421,7 +454,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn waiting(count: u32, bytes: usize) -> Waiting {
-        Waiting { ops: Bytes::from(vec![0; bytes]), count, reply: ReplySlot::new(Box::new(|_| {})) }
+        let reply = ReplySlot::new(Box::new(|_| {}));
+        Waiting { ops: Bytes::from(vec![0; bytes]), count, deadline: clock::now(), reply }
     }
 
     #[test]
@@ -441,6 +475,22 @@ mod tests {
         assert!(queue.ready.is_empty());
         queue.push(waiting(DIRECT_OPS_MIN, 500));
         assert_eq!((queue.ready[0].len(), queue.in_flight, queue.in_flight_bytes), (2, 3, 510));
+    }
+
+    #[test]
+    fn a_group_that_commits_nothing_proposes_little_and_drops_what_has_timed_out() {
+        let kept = || {
+            let mut queue = Queue { is_stuck: true, ..Queue::default() };
+            (0..3).for_each(|_| queue.push(waiting(1, SHARED_IN_FLIGHT_BYTES)));
+            let now = clock::now();
+            queue.push(Waiting { deadline: now + std::time::Duration::from_secs(1), ..waiting(7, 10) });
+            queue.take_expired(now);
+            assert_eq!(queue.ready.len(), 1);
+            queue.waiting.iter().map(|frame| frame.count).collect::<Vec<_>>()
+        };
+        assert_eq!(kept(), [7]);
+        let _planted = Mistake::ExpiredWriteKept.plant();
+        assert_eq!(kept(), [1, 1, 7]);
     }
 
     /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.
@@ -487,7 +537,7 @@ mod tests {
             (0..count).for_each(|_| Op::new(Kind::Put, b"k", b"v").pack(&mut ops));
             let send = send.clone();
             let reply: Reply = Box::new(move |answer| drop(send.send((number, answer))));
-            Waiting { ops: ops.into(), count: count.into(), reply: ReplySlot::new(reply) }
+            Waiting { ops: ops.into(), reply: ReplySlot::new(reply), ..waiting(count.into(), 0) }
         };
         let frames = vec![frame(0, None, 1), frame(1, Some(4), 2), frame(2, Some(5), 1)];
         let applied = |results: &[u8], repeat| Applied {

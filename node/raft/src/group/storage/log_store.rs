@@ -181,6 +181,12 @@ impl LogStore {
             && append.vote.map(|vote| vote.term) >= log.vote.map(|vote| vote.leader_id.term)
     }
 
+    /// Drops entries from memory if the budget has shrunk. Those up to `written` must be on disk.
+    pub fn trim(&self, written: u64) {
+        let truncations = self.0.log.read().window.truncations();
+        evict_written(&self.0.log, written, truncations);
+    }
+
     /// The engine that has the log.
     pub fn engine(&self) -> &Engine {
         &self.0.engine

@@ -7,7 +7,7 @@ use crate::group::consensus::types::{
 use crate::group::parking::InUse;
 use crate::group::storage::replica::read_back;
 use crate::group::storage::snapshot::{Received, SnapshotHandle};
-use crate::group::storage::stored_state::Database;
+use crate::group::storage::stored_state::{Database, loaded_bytes};
 use bytes::Bytes;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
@@ -41,6 +41,8 @@ pub struct SnapshotReceiver {
     database: Database,
     /// When the records are durable.
     mark: Mark,
+    /// About how much memory the records would take.
+    loaded_bytes: u64,
 }
 
 impl Group {
@@ -57,6 +59,9 @@ impl Group {
         if turn.is_none() && !planted::has(Mistake::SecondSnapshotDeleted) {
             let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
             return Err(Failure::overloaded(message, BUSY_RETRY_AFTER_MS));
+        }
+        if self.0.replica.is_closed() {
+            return Err(Failure::stopping(self.id()));
         }
         if header.is_copy && !self.is_damaged() {
             return Err(Failure::precondition(format!(
@@ -76,6 +81,7 @@ impl Group {
             epoch,
             database,
             mark: Mark::default(),
+            loaded_bytes: 0,
         });
         // Epochs count on from the valid one at every start, so this one may have been used before.
         if !planted::has(Mistake::EpochUsedTwice) {
@@ -89,6 +95,19 @@ impl SnapshotReceiver {
     async fn write(&mut self, ops: Vec<WriteOp>) -> Result<(), Failure> {
         self.mark = self.database.write(&self.engine, ops).await.map_err(internal)?;
         Ok(())
+    }
+
+    /// A source of release 0.10.0 sends a copy of any size, and the checkpoint of any source may predate a removal.
+    fn check_copy_fits(&self) -> Result<(), Failure> {
+        let is_needless =
+            |bytes_max: u64| self.header.is_copy && self.loaded_bytes > bytes_max + bytes_max / 8;
+        match self.group.copy_bytes_max().filter(|bytes_max| is_needless(*bytes_max)) {
+            Some(bytes_max) => Err(Failure::precondition(format!(
+                "the state of {} takes more than the {bytes_max} bytes that fit into the memory of this node",
+                self.group.id()
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Makes the records durable, and then reads them from the disk.
@@ -152,6 +171,8 @@ impl SnapshotSink for SnapshotReceiver {
     fn records(&mut self, chunk: Bytes) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
+            self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
+            self.check_copy_fits()?;
             let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);
             let put = |(key, record): (Bytes, Bytes)| {
                 WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)

@@ -7,6 +7,7 @@
 mod checkpoint;
 mod damage;
 mod install;
+mod memory;
 pub mod read_back;
 
 pub use checkpoint::Compared;
@@ -18,7 +19,7 @@ use crate::group::consensus::types::{
 };
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::storage::snapshot::{Records, SnapshotHandle};
-use crate::group::storage::stored_state::{Database, StoredState, WrongRecords};
+use crate::group::storage::stored_state::{Database, Loaded, StoredState, WrongRecords};
 use crate::group::ttl::expiry_pace::ExpiryPace;
 use crate::group::ttl::group_clock::GroupClock;
 use checkpoint::Frozen;
@@ -27,6 +28,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::memory::{DataAccount, MemoryWatch};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::tally::Tally;
@@ -52,7 +54,8 @@ const FREEING_PAUSE: Duration = Duration::from_millis(1);
 pub struct State {
     /// The machine to which the log is applied.
     pub machine: Machine,
-    /// Whether the machine is only an empty placeholder, because a snapshot is being installed.
+    /// Whether the machine is only an empty placeholder, because a snapshot is being installed or the replica is
+    /// unloaded.
     is_dropped: bool,
     /// The last applied log id.
     pub applied: Option<LogId>,
@@ -118,6 +121,10 @@ pub struct Replica {
     compared_index: AtomicU64,
     /// Follows `State::damage`.
     is_damaged: AtomicBool,
+    /// The memory that the state would take, if the replica is unloaded; otherwise 0.
+    unloaded_bytes: AtomicU64,
+    /// The memory that the machine takes.
+    account: Arc<DataAccount>,
     /// The epoch whose state is disputed; 0 if none is.
     disputed_epoch: AtomicU64,
     is_closed: AtomicBool,
@@ -162,7 +169,7 @@ impl State {
 
 impl Replica {
     /// Loads the stored state from disk. The replica uses no epochs before `first_epoch`. It is damaged if the records
-    /// are not those that were written.
+    /// are not those that were written, and unloaded if they do not fit into memory.
     ///
     /// # Errors
     /// When the engine fails or the progress record is damaged.
@@ -171,20 +178,27 @@ impl Replica {
         id: GroupId,
         first_epoch: u64,
         watch: &WatchOptions,
+        memory: Arc<MemoryWatch>,
         metrics: ReplicaMetrics,
     ) -> io::Result<Replica> {
         let stored = StoredState::find(&engine, id, first_epoch)?;
         let position = stored.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
         let (database, epoch, applied) = (stored.database, stored.epoch, position.log_id);
-        let loaded = database.load(&engine, id, epoch, Spares::default()).and_then(|machine| {
-            read_back::check(&metrics, machine.tally(), stored.expected_tally().unwrap_or(machine.tally()))?;
-            Ok(machine)
+        let account = Arc::new(DataAccount::new(memory));
+        let loaded = database.load(&engine, (id, epoch), Spares::default(), &account).and_then(|loaded| {
+            if let (Loaded::Machine(machine), Some(expected)) = (&loaded, stored.expected_tally()) {
+                read_back::check(&metrics, machine.tally(), expected)?;
+            }
+            Ok(loaded)
         });
-        let (mut machine, wrong) = match loaded {
-            Ok(machine) => (machine, None),
-            Err(error) => (Machine::default(), Some(error.downcast::<WrongRecords>()?)),
+        let (mut machine, too_large, wrong) = match loaded {
+            Ok(Loaded::Machine(machine)) => (*machine, None, None),
+            Ok(Loaded::TooLarge(bytes)) => (Machine::default(), Some(bytes), None),
+            Err(error) => (Machine::default(), None, Some(error.downcast::<WrongRecords>()?)),
         };
-        let (tally, written_index) = (machine.tally(), machine.tree.nearest(b"").meta().update_index);
+        account.set(machine.bytes());
+        let tally = too_large.and(stored.expected_tally()).unwrap_or(machine.tally());
+        let written_index = machine.tree.nearest(b"").meta().update_index;
         machine.tree.limit_events(watch.history_bytes_max);
         stored.delete_leftovers(&engine, id)?;
         let clock = GroupClock::new(machine.tree.counters().clock_ms, clock::now());
@@ -205,6 +219,8 @@ impl Replica {
             written_index: AtomicU64::new(written_index),
             compared_index: AtomicU64::new(0),
             is_damaged: AtomicBool::new(false),
+            unloaded_bytes: AtomicU64::new(0),
+            account,
             disputed_epoch: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
@@ -217,6 +233,10 @@ impl Replica {
         };
         if let Some(wrong) = wrong {
             replica.mark_damaged(epoch, Remedy::Peers(Vec::new()), &wrong.0);
+        }
+        if let Some(bytes) = too_large {
+            replica.mark_unloaded(&mut replica.state.write(), bytes);
+            replica.close_hub();
         }
         Ok(replica)
     }
@@ -379,12 +399,14 @@ impl Replica {
             // An error has stopped the engine, and with it the node.
             tokio::spawn(self.clone().write_checkpoint());
         }
+        let bytes = state.machine.bytes();
         let tree = &mut state.machine.tree;
         let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
         if tree.has_detached() && !had_detached {
             tokio::spawn(free_detached(Arc::downgrade(self)));
         }
         drop(state);
+        self.account.set(bytes);
         let expired =
             events.first().filter(|event| event.kind == EventKind::Expire).map_or(0, |_| events.len());
         if has_gap {
@@ -490,9 +512,12 @@ fn apply_commands(
 /// Frees the nodes of removed directories, between the requests of clients.
 async fn free_detached(replica: Weak<Replica>) {
     let free_some = |replica: Arc<Replica>| {
-        let tree = &mut replica.state.write().machine.tree;
-        tree.free_detached(FREED_AT_ONCE);
-        tree.has_detached()
+        let machine = &mut replica.state.write().machine;
+        if machine.tree.has_detached() {
+            machine.tree.free_detached(FREED_AT_ONCE);
+            replica.account.set(machine.bytes());
+        }
+        machine.tree.has_detached()
     };
     while replica.upgrade().is_some_and(free_some) {
         tokio::time::sleep(FREEING_PAUSE).await;

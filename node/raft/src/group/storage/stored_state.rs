@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::memory::DataAccount;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1::Applied;
 use dtkv_node_base::tally::Tally;
@@ -17,6 +18,24 @@ use std::io;
 
 /// Bytes that are copied at once.
 const COPIED_AT_ONCE: usize = 1 << 20;
+
+/// About how much more memory a loaded record takes than its key and its bytes.
+const RECORD_OVERHEAD_BYTES: usize = 160;
+/// The memory is checked after this many bytes of a state have been loaded. A smaller state is always loaded.
+const LOADED_AT_ONCE: u64 = 64 << 10;
+
+/// About how much memory a record takes once it is loaded.
+pub fn loaded_bytes(key: &[u8], record: &[u8]) -> u64 {
+    (key.len() + record.len() + RECORD_OVERHEAD_BYTES) as u64
+}
+
+/// The result of loading a stored state.
+pub enum Loaded {
+    /// The state fits into memory.
+    Machine(Box<Machine>),
+    /// It does not, and would take about this many bytes.
+    TooLarge(u64),
+}
 
 /// The disk works, but the records on it are not those that were written.
 #[derive(Debug, thiserror::Error)]
@@ -153,23 +172,43 @@ impl Database {
         Ok(spares)
     }
 
-    /// The machine that the records of an epoch describe.
+    /// The machine that the records of an epoch describe, if it fits into memory. Sets the account to its size.
     ///
     /// # Errors
     /// When the engine fails or a record is damaged.
-    pub fn load(self, engine: &Engine, id: GroupId, epoch: u64, spares: Spares) -> io::Result<Machine> {
+    pub fn load(
+        self,
+        engine: &Engine,
+        (id, epoch): (GroupId, u64),
+        spares: Spares,
+        account: &DataAccount,
+    ) -> io::Result<Loaded> {
         let (from, to) = disk_format::state_range(id, epoch);
-        let mut machine = Machine::default();
+        let mut machine = Box::<Machine>::default();
         machine.tree.set_spares(spares);
-        for item in engine.scan(self.family(), &from, &to) {
-            let (key, record) = item?;
+        let mut records = engine.scan(self.family(), &from, &to);
+        while let Some((key, record)) = records.next().transpose()? {
             machine
                 .load(&key[from.len()..], &record)
                 .map_err(|error| WrongRecords(format!("damaged record in the checkpoint: {error}")))?;
+            let bytes = machine.bytes();
+            if bytes < account.bytes() + LOADED_AT_ONCE {
+                continue;
+            }
+            account.set(bytes);
+            if !account.node().has_reserve() && !planted::has(Mistake::ReplicaNeverUnloaded) {
+                drop(machine);
+                account.set(0);
+                account.node().look();
+                let rest =
+                    records.map(|item| item.map(|(key, record)| loaded_bytes(&key[from.len()..], &record)));
+                return Ok(Loaded::TooLarge(bytes + rest.sum::<io::Result<u64>>()?));
+            }
         }
         // The empty list still has its capacity.
         machine.tree.set_spares(Spares::default());
-        Ok(machine)
+        account.set(machine.bytes());
+        Ok(Loaded::Machine(machine))
     }
 
     /// Deletes the records of an epoch.

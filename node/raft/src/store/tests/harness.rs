@@ -86,6 +86,14 @@ impl Options {
         Options::of(group)
     }
 
+    /// Checkpoints only when something needs one.
+    pub fn no_checkpoints() -> Options {
+        Options::of(GroupOptions {
+            checkpoint_interval: Duration::from_secs(3_600),
+            ..Options::default().group
+        })
+    }
+
     /// Elections only on request.
     pub fn no_elections() -> Options {
         let group = GroupOptions {
@@ -187,8 +195,7 @@ impl Cluster {
 
     /// Sets the memory of the replicas that start from now on; 0: no limit.
     pub fn set_memory_limit(&mut self, bytes: u64) {
-        self.options.group.memory =
-            Arc::new(MemoryWatch::new(bytes, 1, &prometheus::Registry::new()).unwrap());
+        self.options.group.memory = Arc::new(MemoryWatch::of_data_alone(bytes));
     }
 
     /// Starts a killed node again, and waits until all running nodes reach each other.

@@ -13,6 +13,8 @@ pub struct LogBudget {
 struct Shared {
     used: AtomicU64,
     bytes_max: u64,
+    /// The part of `bytes_max` that is not available now.
+    withheld: AtomicU64,
 }
 
 /// What the log of one group takes.
@@ -25,8 +27,14 @@ pub(super) struct Usage {
 impl LogBudget {
     /// A budget of which nothing is used.
     pub fn new(memory_bytes_max: u64, disk_bytes_max: u64) -> LogBudget {
-        let shared = |bytes_max| Shared { used: AtomicU64::new(0), bytes_max };
+        let shared = |bytes_max| Shared { used: AtomicU64::new(0), bytes_max, withheld: AtomicU64::new(0) };
         LogBudget { memory: shared(memory_bytes_max), disk: shared(disk_bytes_max) }
+    }
+
+    /// Shrinks the memory to an eighth, and this many bytes, while the node is short of it.
+    pub fn fit(&self, spare_bytes: u64) {
+        let withheld = (self.memory.bytes_max / 8 * 7).saturating_sub(spare_bytes);
+        self.memory.withheld.store(withheld, Ordering::Relaxed);
     }
 
     /// How many bytes a group that uses `own` may keep in memory.
@@ -55,7 +63,7 @@ impl Shared {
     /// As much as it then leaves free for the others, so groups that need much get equal parts.
     fn fair(&self, own: u64) -> u64 {
         let others = self.used.load(Ordering::Relaxed).saturating_sub(own);
-        self.bytes_max.saturating_sub(others) / 2
+        (self.bytes_max - self.withheld.load(Ordering::Relaxed)).saturating_sub(others) / 2
     }
 
     fn change(&self, before: u64, after: u64) {

@@ -109,9 +109,9 @@ impl Replica {
     /// Returns whether there was something to write.
     async fn write_locked(self: &Arc<Self>) -> io::Result<bool> {
         // An earlier checkpoint may have taken the changes in, or a snapshot may have replaced the machine.
-        if self.state.read().frozen.is_none() || self.is_closed() {
-            return Ok(false);
-        }
+        let frozen_bytes = self.state.read().frozen.as_ref().map(|frozen| frozen.bytes);
+        let Some(frozen_bytes) = frozen_bytes.filter(|_| !self.is_closed()) else { return Ok(false) };
+        let _room = self.memory().room_for_checkpoint(frozen_bytes).await;
         self.move_stored_state().await?;
         let replica = self.clone();
         // On a blocking thread, because this work would delay clients on a thread of the runtime.
@@ -155,8 +155,8 @@ impl Replica {
             }
             if let Some((worked, frozen_bytes)) = last.map(|(began, bytes)| (began.elapsed(), bytes)) {
                 planted::pause(Spot::Checkpoint);
-                // Unless changes arrive faster than they are written.
-                if self.unsaved_bytes() < frozen_bytes {
+                // Unless changes arrive faster than they are written, or entries wait for this checkpoint.
+                if self.unsaved_bytes() < frozen_bytes && frozen_bytes < self.memory().unsaved_bytes_max() {
                     std::thread::sleep(worked * REST);
                 }
             }

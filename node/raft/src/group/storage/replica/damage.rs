@@ -24,6 +24,8 @@ pub enum Remedy {
     Peers(Vec<NodeId>),
     /// From the replica that a person has chosen.
     Chosen(NodeId),
+    /// From its own disk or any sound replica, as soon as it fits into memory; see `memory`.
+    Room,
 }
 
 /// What is wrong with a replica.
@@ -39,7 +41,7 @@ pub struct Damage {
 
 impl State {
     /// A later finding replaces an earlier one, unless it would make the replica trust its machine again.
-    fn mark_damaged(&mut self, remedy: Remedy, detail: &str) {
+    pub(super) fn mark_damaged(&mut self, remedy: Remedy, detail: &str) {
         let position = match &self.damage {
             Some(_) if remedy == Remedy::Memory => return,
             Some(earlier) => earlier.position.clone(),
@@ -56,13 +58,21 @@ impl Replica {
         if state.epoch != epoch || state.is_dropped && state.damage.is_none() {
             return false;
         }
+        if remedy != Remedy::Memory {
+            self.unloaded_bytes.store(0, Ordering::Release);
+        }
         state.mark_damaged(remedy, detail);
         self.is_damaged.store(true, Ordering::Release);
         self.unsaved_bytes.store(0, Ordering::Relaxed);
         drop(state);
         tracing::error!(group = %self.id, detail, "the replica is damaged, and serves nothing until it is repaired");
-        self.hub.close(self.damaged_failure());
+        self.close_hub();
         true
+    }
+
+    /// Ends the watches of a damaged replica.
+    pub(super) fn close_hub(&self) {
+        self.hub.close(self.damaged_failure());
     }
 
     /// Whether the replica is damaged, without taking the lock.
@@ -99,10 +109,9 @@ impl Replica {
     }
 
     fn damaged_failure(&self) -> Failure {
-        let message = format!(
-            "the replica of {} on this node is damaged; ask another node, and see dtkv status",
-            self.id
-        );
+        let what = if self.unloaded_bytes().is_some() { "does not fit into memory" } else { "is damaged" };
+        let message =
+            format!("the replica of {} on this node {what}; ask another node, and see dtkv status", self.id);
         Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) }
     }
 

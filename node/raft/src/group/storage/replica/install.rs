@@ -9,7 +9,7 @@ use super::{
 use crate::group::consensus::types::SnapshotMeta;
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::snapshot::Received;
-use crate::group::storage::stored_state::{self, Database};
+use crate::group::storage::stored_state::{self, Database, Loaded};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::planted::{self, Mistake, Spot};
@@ -24,23 +24,33 @@ use std::sync::atomic::Ordering;
 const REPLAYED_LOCKED_MAX: u64 = 4;
 
 impl Replica {
-    /// Installs the records of an epoch. The replica answers no reads meanwhile.
+    /// Installs the records of an epoch. The replica answers no reads meanwhile. If they do not fit into memory, they
+    /// still become the stored state, and the replica is unloaded.
     ///
     /// # Errors
     /// When the engine fails or the records are not those that were received. The old stored state stays valid then,
     /// and the replica must be opened again.
     pub async fn install(self: &Arc<Self>, meta: &SnapshotMeta, received: Received) -> io::Result<()> {
         let _disk = self.disk.lock().await;
-        let machine = self.switch_stored_state(meta, received).await?;
+        let loaded = self.switch_stored_state(meta, received).await?;
         let mut state = self.state.write();
         (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
         let term = term_of(meta.last_log_id);
-        self.clock.observe(term, machine.tree.counters().clock_ms, clock::now());
+        if let Loaded::Machine(machine) = &loaded {
+            self.clock.observe(term, machine.tree.counters().clock_ms, clock::now());
+        }
         self.applied_index.store(state.applied_index(), Ordering::Release);
         self.applied_term.store(term, Ordering::Release);
-        self.resume(&mut state, machine);
+        match loaded {
+            Loaded::Machine(machine) => self.resume(&mut state, *machine),
+            Loaded::TooLarge(bytes) => self.mark_unloaded(&mut state, bytes),
+        }
         drop(state);
-        self.reopen_hub();
+        if self.is_damaged() {
+            self.close_hub()
+        } else {
+            self.reopen_hub()
+        }
         Ok(())
     }
 
@@ -60,7 +70,13 @@ impl Replica {
         if self.is_closed() || !self.is_damaged() || !fitting.contains(&from) {
             return Err(io::Error::other(format!("the replica cannot use a state at index {from} now")));
         }
-        let mut machine = self.switch_stored_state(meta, received).await?;
+        let mut machine = match self.switch_stored_state(meta, received).await? {
+            Loaded::Machine(machine) => *machine,
+            Loaded::TooLarge(bytes) => {
+                self.mark_unloaded(&mut self.state.write(), bytes);
+                return Err(io::Error::other("the new state does not fit into memory"));
+            }
+        };
         let replica = self.clone();
         let replay = tokio::task::spawn_blocking(move || {
             let mut at = from;
@@ -92,7 +108,7 @@ impl Replica {
     }
 
     /// Drops the machine, loads the new one, and makes its records the stored state. The caller holds `disk`.
-    async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Machine> {
+    async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Loaded> {
         let (engine, id, database) = (self.engine.clone(), self.id, Database::of_new(&self.engine));
         let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());
         let old = {
@@ -110,17 +126,25 @@ impl Replica {
         if planted::has(Mistake::SecondSnapshotDeleted) {
             switch.push(WriteOp::delete_range(database.family(), disk_format::epochs_after(id, epoch)));
         }
+        let account = self.account.clone();
         let load = tokio::task::spawn_blocking(move || {
             planted::pause(Spot::Installation);
             if received.database != database {
                 stored_state::copy_to_state_database(&engine, id, epoch)?;
             }
-            let machine = database.load(&engine, id, epoch, database.spares(&engine, id, epoch, old)?)?;
-            read_back::check(&metrics, machine.tally(), received.tally)?;
-            io::Result::Ok((machine, database.write_with_progress(&engine, switch)?))
+            let spares = database.spares(&engine, id, epoch, old)?;
+            account.set(0);
+            account.node().look();
+            let loaded = database.load(&engine, (id, epoch), spares, &account)?;
+            if let Loaded::Machine(machine) = &loaded {
+                read_back::check(&metrics, machine.tally(), received.tally)?;
+            }
+            io::Result::Ok((loaded, database.write_with_progress(&engine, switch)?))
         });
-        let (mut machine, mark) = load.await.map_err(io::Error::other)??;
-        machine.tree.limit_events(self.history_bytes_max);
+        let (mut loaded, mark) = load.await.map_err(io::Error::other)??;
+        if let Loaded::Machine(machine) = &mut loaded {
+            machine.tree.limit_events(self.history_bytes_max);
+        }
         let index = checkpointed.position.index();
         {
             let mut state = self.state.write();
@@ -133,7 +157,7 @@ impl Replica {
         }
         *self.settling.lock() = Settling { index, ..Settling::default() };
         self.unsaved_bytes.store(0, Ordering::Relaxed);
-        Ok(machine)
+        Ok(loaded)
     }
 
     /// Applies the entries after `at`, up to `to`. Nobody waits for their results or events.
@@ -162,6 +186,8 @@ impl Replica {
     /// Serves again, with a machine that is at the applied entry.
     fn resume(self: &Arc<Self>, state: &mut State, machine: Machine) {
         (state.machine, state.is_dropped, state.damage) = (machine, false, None);
+        self.account.set(state.machine.bytes());
+        self.unloaded_bytes.store(0, Ordering::Release);
         self.is_damaged.store(false, Ordering::Release);
         self.note_deadline(None, state.machine.tree.next_deadline());
         if state.machine.tree.has_detached() {

@@ -1,0 +1,146 @@
+//! Nodes in real cgroups with different limits, where the system kills a node that takes too much.
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use dtkv_client::v1::{Failure, PutRequest};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use prost::Message;
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const GROUPS: u32 = 4;
+const VALUE_BYTES: usize = 256 << 10;
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// A cgroup for one node. It is removed when it is dropped, after the node.
+struct Cgroup {
+    path: PathBuf,
+    limit_file: &'static str,
+}
+
+impl Cgroup {
+    fn create(node: u64) -> Result<Cgroup> {
+        let own = fs::read_to_string("/proc/self/cgroup")?;
+        let of = |controller| own.lines().find_map(|line| Some(line.split_once(controller)?.1));
+        let (parent, limit_file) = match of(":memory:/") {
+            Some(own) => (Path::new("/sys/fs/cgroup/memory").join(own), "memory.limit_in_bytes"),
+            // In version 2, a cgroup with processes cannot limit its children.
+            None => {
+                let own = Path::new(of("0::/").context("this process is in no cgroup")?);
+                (Path::new("/sys/fs/cgroup").join(own.parent().unwrap_or(own)), "memory.max")
+            }
+        };
+        let path = parent.join(format!("dtkv-e2e-{}-n{node}", std::process::id()));
+        fs::create_dir(&path).with_context(|| format!("create {}", path.display()))?;
+        let cgroup = Cgroup { path, limit_file };
+        ensure!(cgroup.path.join(limit_file).exists(), "{} cannot limit memory", parent.display());
+        Ok(cgroup)
+    }
+
+    /// Starts a stopped node in this cgroup.
+    async fn start(&self, cluster: &mut Cluster, node: u64, limit_mib: u64) -> Result<()> {
+        fs::write(self.path.join(self.limit_file), (limit_mib << 20).to_string())?;
+        let (script, program) = (cluster.node(node).directory().join("start"), host::program("dtkv-node")?);
+        let members = self.path.join("cgroup.procs");
+        fs::write(&script, format!("#!/bin/sh\necho $$ >{members:?} && exec {program:?} \"$@\"\n"))?;
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+        cluster.node_mut(node).program = Some(script);
+        cluster.restart(node).await?;
+        ensure!(cluster.admin(node).identity().await?.memory_limit_bytes == limit_mib << 20);
+        Ok(())
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir(&self.path);
+    }
+}
+
+/// Writes new keys to all groups at once, until each is refused because this node is full. Returns their number.
+async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
+    let (cause, value) = (format!("memory of n{full}"), Bytes::from(vec![b'v'; VALUE_BYTES]));
+    let fill_group = async |group_id| {
+        let (mut kv, mut written) = (cluster.kv(1).await?, 0);
+        wait_until(&format!("a refusal for the {cause}"), WITHIN, async || {
+            loop {
+                let key = format!("data.{directory}.{written}").into();
+                let put = PutRequest {
+                    group_id,
+                    key,
+                    value: value.clone(),
+                    create_parents: true,
+                    ..Default::default()
+                };
+                let Err(status) = kv.put(put).await else {
+                    written += 1;
+                    continue;
+                };
+                let failure = Failure::decode(status.details())?;
+                return Ok(if failure.message.contains(&cause) { Ok(written) } else { Err(failure) });
+            }
+        })
+        .await
+    };
+    Ok(futures::future::try_join_all((1..=GROUPS).map(fill_group)).await?.into_iter().sum())
+}
+
+/// Waits until n3 has the log of every group, and returns how many of its replicas are not loaded.
+async fn caught_up(cluster: &Cluster) -> Result<usize> {
+    let mut unloaded = 0;
+    for group in 1..=GROUPS {
+        let index = cluster.status(1, group).await?.applied_index;
+        let has_log = async || Ok(cluster.status(3, group).await?.applied_index >= index);
+        wait_until("n3 has caught up", WITHIN, has_log).await?;
+        unloaded += usize::from(cluster.status(3, group).await?.failure.contains("does not fit"));
+    }
+    Ok(unloaded)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Result<()> {
+    let cgroups = match (1..=3).map(Cgroup::create).collect::<Result<Vec<_>>>() {
+        Ok(cgroups) => cgroups,
+        Err(error) => return Ok(writeln!(std::io::stderr(), "skipped: cgroup: {error:#}")?),
+    };
+    let mut cluster =
+        Cluster::start("cgroup", "its nodes have little memory", ClusterOptions::new(3, GROUPS)).await?;
+    cluster.kill_all()?;
+    for ((node, limit_mib), cgroup) in [(1, 512), (2, 320), (3, 160)].into_iter().zip(&cgroups) {
+        cgroup.start(&mut cluster, node, limit_mib).await?;
+    }
+    cluster.wait_ready().await?;
+    let written = fill(&cluster, "first", 3).await?;
+    ensure!(written * VALUE_BYTES > 16 << 20, "only {written} values were stored");
+
+    // The groups outgrow n3 while it is away.
+    cluster.node_mut(3).kill()?;
+    let mut more = 0;
+    wait_until("the data exceeds the limit of n3", WITHIN, async || {
+        more += fill(&cluster, &format!("after{more}"), 2).await?;
+        Ok((written + more) * VALUE_BYTES > 140 << 20)
+    })
+    .await?;
+    cgroups[2].start(&mut cluster, 3, 160).await?;
+    ensure!(caught_up(&cluster).await? > 0, "all replicas of n3 are loaded");
+
+    cluster.node_mut(3).kill()?;
+    cgroups[2].start(&mut cluster, 3, 112).await?;
+    ensure!(caught_up(&cluster).await? > 0, "all replicas of n3 are loaded");
+
+    let recursive = dtkv_client::RemoveOptions { recursive: true, ..Default::default() };
+    for group in 1..=GROUPS {
+        cluster.client().group(group).remove_with("data", recursive).await?;
+    }
+    wait_until("n3 has loaded all replicas", WITHIN, async || Ok(caught_up(&cluster).await? == 0)).await?;
+    for group in 1..=GROUPS {
+        wait_until("growth", WITHIN, async || Ok(cluster.client().group(group).put("new", "v").await))
+            .await?;
+        cluster.same_digest(group, &[1, 2, 3]).await?;
+    }
+    cluster.finish()
+}

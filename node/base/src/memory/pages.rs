@@ -1,0 +1,20 @@
+//! Makes the allocator return the pages that have become free.
+//!
+//! mimalloc gives each thread pages of its own, and only that thread can return them. It does so after every 10,000
+//! allocations that miss its fast path, so a node that refuses writes would keep them for ever. The function that does it at
+//! once cannot be called from safe code.
+
+use std::hint::black_box;
+use tokio::task::JoinSet;
+
+/// The default of mimalloc's option `generic_collect`.
+const ALLOCATIONS: usize = 10_000;
+/// Too large for the fast path.
+const BYTES: usize = 2 << 10;
+
+/// Takes a fraction of a millisecond on each thread of the runtime. It may miss some threads, so call it regularly.
+pub async fn release_pages() {
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    let allocate = async || (0..ALLOCATIONS).for_each(|_| drop(black_box(Vec::<u8>::with_capacity(BYTES))));
+    (0..2 * threads).map(|_| allocate()).collect::<JoinSet<()>>().join_all().await;
+}

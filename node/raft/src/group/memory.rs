@@ -1,0 +1,56 @@
+//! What the store needs of a replica to keep the node within its memory. See `storage/replica/memory`.
+
+use crate::group::Group;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_machine::tree::Demand;
+use std::io;
+
+/// While the reserve of the memory is short, a replica takes entries only if at most this much waits for the disk.
+const QUEUED_BYTES_MAX: usize = 1 << 20;
+
+impl Group {
+    /// What these operations need of the memory of each replica.
+    ///
+    /// # Errors
+    /// While the replica has no state.
+    pub fn demand_of(&self, ops: &[u8]) -> Result<Demand, Failure> {
+        Ok(self.0.replica.state()?.machine.tree.demand_of(ops))
+    }
+
+    /// About how much memory the state would take; None unless the replica is unloaded.
+    pub fn unloaded_bytes(&self) -> Option<u64> {
+        self.0.replica.unloaded_bytes()
+    }
+
+    /// Why the replica is unloaded; None if it is not.
+    pub(super) fn unloaded_reason(&self) -> Option<String> {
+        self.unloaded_bytes().and_then(|_| Some(self.0.replica.damage()?.detail))
+    }
+
+    /// The largest state that an unloaded replica can use: it must fit, and be smaller than its own.
+    pub(super) fn copy_bytes_max(&self) -> Option<u64> {
+        self.unloaded_bytes().map(|own| self.0.options.memory.room_to_load().min(own / 16 * 15))
+    }
+
+    /// Checks that the node has memory for more entries on their way to the disk. The leader sends them again.
+    pub(super) fn check_append_room(&self) -> Result<(), Failure> {
+        if self.0.options.memory.has_reserve() || self.0.log.engine().queue_bytes() <= QUEUED_BYTES_MAX {
+            return Ok(());
+        }
+        Err(Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0))
+    }
+
+    /// Stops an unloaded replica, so that it can be started again. False if it has a state, or is about to get one.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn stop_if_unloaded(&self) -> io::Result<bool> {
+        let turn = self.0.receiving.try_lock();
+        if turn.is_err() || self.unloaded_bytes().is_none() {
+            return Ok(false);
+        }
+        self.shutdown().await;
+        // The next start reads what this replica has only queued.
+        self.0.log.settle().await.map(|()| true)
+    }
+}

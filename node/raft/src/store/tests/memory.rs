@@ -1,0 +1,214 @@
+//! Nodes with little memory, in which only the data counts. The harness proposes without asking for memory, as leaders of
+//! earlier releases do.
+
+use super::harness::{Cluster, Options};
+use crate::store::inbound::StoreInbound;
+use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::{Consistency, Integrity};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::SnapshotHeader;
+use dtkv_node_base::planted::{Mistake, Plot};
+use dtkv_node_net::transport::Inbound;
+
+const VALUE_BYTES: usize = 32 << 10;
+const LIMIT_BYTES: u64 = 2 << 20;
+/// So many values make a node with this limit full, but leave it half of its reserve ...
+const FULL: usize = 50;
+/// ... and so many exceed the limit.
+const TOO_MANY: usize = 70;
+
+/// Runs a test whose threads all see the mistakes that it plants.
+fn run(test: impl Future<Output = ()>) {
+    let plot = Plot::here();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(2).enable_all().on_thread_start(move || plot.enter());
+    builder.build().unwrap().block_on(test);
+}
+
+async fn restart_small(cluster: &mut Cluster, node: u64) {
+    cluster.set_memory_limit(LIMIT_BYTES);
+    cluster.restart(node).await;
+    cluster.set_memory_limit(0);
+}
+
+/// n1 leads group 1, and only n3 has a limit.
+async fn with_small_follower(options: Options) -> Cluster {
+    let mut cluster = Cluster::start(3, options).await;
+    restart_small(&mut cluster, 3).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    cluster
+}
+
+async fn fill(cluster: &Cluster, group: u32, values: usize) {
+    for number in 0..values {
+        let (key, value) = (format!("data.{number}"), [b'v'; VALUE_BYTES]);
+        let put = Op { create_parents: true, ..Op::new(Kind::Put, key.as_bytes(), &value) };
+        cluster.write(1, group, put).await.unwrap();
+    }
+}
+
+async fn empty(cluster: &Cluster, group: u32) {
+    cluster.write(1, group, Op { recursive: true, ..Op::new(Kind::Remove, b"data", b"") }).await.unwrap();
+}
+
+/// Whether n1 would admit a put to group 1.
+fn admit(cluster: &Cluster, key: &str) -> Result<(), Failure> {
+    let (store, mut ops) = (cluster.store(1), Vec::new());
+    Op::new(Kind::Put, key.as_bytes(), b"v").pack(&mut ops);
+    store.check_memory(&store.group(GroupId(1))?, &ops, 0)
+}
+
+async fn wait_refused(cluster: &Cluster, cause: &str) {
+    let is_refused = || async { admit(cluster, "new").is_err_and(|failure| failure.message.contains(cause)) };
+    eventually(cause, is_refused).await;
+}
+
+fn is_unloaded(cluster: &Cluster, node: u64, group: u32) -> bool {
+    cluster.status(node, group).failure.contains("does not fit into the memory")
+}
+
+async fn wait_applied(cluster: &Cluster, node: u64) {
+    let index = cluster.status(1, 1).applied_index;
+    eventually("the follower has all entries", || async { cluster.status(node, 1).applied_index >= index })
+        .await;
+}
+
+#[test]
+fn a_leader_refuses_growth_while_a_member_is_full_and_alive() {
+    run(async {
+        let mut cluster = with_small_follower(Options::default()).await;
+        fill(&cluster, 1, FULL).await;
+        wait_refused(&cluster, "the memory of n3 is nearly full").await;
+        assert_eq!(admit(&cluster, "data.0"), Ok(()));
+        let planted = Mistake::FullMemberIgnored.plant();
+        assert_eq!(admit(&cluster, "new"), Ok(()));
+        drop(planted);
+
+        empty(&cluster, 1).await;
+        eventually("growth after a removal", || async { admit(&cluster, "new") }).await;
+        fill(&cluster, 1, FULL).await;
+        wait_refused(&cluster, "the memory of n3 is nearly full").await;
+        cluster.kill(3).await;
+        eventually("growth without the dead member", || async { admit(&cluster, "new") }).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
+    run(async {
+        let mut cluster = with_small_follower(Options::keeps_a_tail()).await;
+        fill(&cluster, 1, TOO_MANY).await;
+        wait_applied(&cluster, 3).await;
+        assert!(is_unloaded(&cluster, 3, 1) && cluster.store(3).identity().memory_low);
+        assert_ne!(cluster.status(3, 1).integrity(), Integrity::Damaged);
+        wait_refused(&cluster, "g1 does not fit into the memory of n3").await;
+        let refused = cluster.try_get(3, 1, "data.0", Consistency::Stale).await.unwrap_err();
+        assert!(refused.message.contains("does not fit into memory"), "{refused}");
+
+        // It still counts for commits.
+        cluster.kill(2).await;
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 3]).await;
+        assert_eq!(cluster.store(3).list_set_aside().await.unwrap().states, []);
+        eventually("growth after a removal", || async { admit(&cluster, "new") }).await;
+
+        let _planted = Mistake::ReplicaNeverUnloaded.plant();
+        fill(&cluster, 1, TOO_MANY).await;
+        wait_applied(&cluster, 3).await;
+        cluster.store(3).memory().look();
+        assert!(cluster.store(3).memory().state().used_bytes > LIMIT_BYTES);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_node_starts_with_what_fits_and_loads_the_rest_when_there_is_room() {
+    run(async {
+        let mut cluster = Cluster::start(1, Options::keeps_a_tail()).await;
+        for group in [1, 2] {
+            cluster.bootstrap(group, &[1]).await;
+            cluster.leader(group).await;
+            fill(&cluster, group, FULL).await;
+            cluster.wait_equal(group, &[1]).await;
+        }
+        restart_small(&mut cluster, 1).await;
+        let loaded = eventually("exactly one replica is loaded", || async {
+            let loaded: Vec<u32> =
+                [1, 2].into_iter().filter(|group| cluster.status(1, *group).ready).collect();
+            <[u32; 1]>::try_from(loaded)
+        });
+        let [loaded] = loaded.await;
+        let other = 3 - loaded;
+        assert!(is_unloaded(&cluster, 1, other));
+        assert!(cluster.store(1).memory().state().used_bytes < LIMIT_BYTES);
+
+        empty(&cluster, loaded).await;
+        eventually("the other replica serves", || async {
+            let last =
+                cluster.try_get(1, other, &format!("data.{}", FULL - 1), Consistency::Linearizable).await;
+            last.is_ok_and(|answer| answer.results.len() > VALUE_BYTES)
+        })
+        .await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_full_node_takes_any_snapshot_and_loads_the_one_that_fits() {
+    run(async {
+        let mut cluster = with_small_follower(Options::small_log()).await;
+        fill(&cluster, 1, FULL).await;
+        cluster.wait_equal(1, &[1, 3]).await;
+        wait_refused(&cluster, "the memory of n3 is nearly full").await;
+        let generation = cluster.store(3).group(GroupId(1)).unwrap().generation();
+        let header = SnapshotHeader { group_id: 1, generation, ..SnapshotHeader::default() };
+        let planted = Mistake::FullNodeRefusesSnapshot.plant();
+        let refused = StoreInbound::new(cluster.store(3)).snapshot(NodeId(1), header).await.err();
+        assert!(refused.is_some_and(|failure| failure.message.contains("nearly full")));
+        drop(planted);
+
+        for has_grown in [false, true] {
+            let missed = cluster.status(1, 1).last_index + 1;
+            cluster.kill(3).await;
+            fill(&cluster, 1, TOO_MANY).await;
+            if !has_grown {
+                empty(&cluster, 1).await;
+            }
+            cluster.wait_equal(1, &[1, 2]).await;
+            let is_purged =
+                || async { [1, 2].iter().all(|node| cluster.status(*node, 1).purged_index > missed) };
+            eventually("the log is purged", is_purged).await;
+            cluster.set_memory_limit(LIMIT_BYTES);
+            cluster.revive(3).await;
+            wait_applied(&cluster, 3).await;
+            eventually("a snapshot is installed", || async { cluster.snapshots_installed(3) > 0 }).await;
+            assert_eq!(is_unloaded(&cluster, 3, 1), has_grown);
+        }
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 2, 3]).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn entries_wait_for_a_checkpoint_when_their_changes_would_not_fit_into_one() {
+    run(async {
+        let mut cluster = Cluster::start(1, Options::no_checkpoints()).await;
+        restart_small(&mut cluster, 1).await;
+        cluster.bootstrap(1, &[1]).await;
+        cluster.leader(1).await;
+        let checkpoints = || cluster.store(1).0.metrics.checkpoints.get();
+        let planted = Mistake::CatchUpNotPaced.plant();
+        fill(&cluster, 1, 20).await;
+        assert_eq!(checkpoints(), 0);
+        drop(planted);
+        fill(&cluster, 1, 20).await;
+        assert!(checkpoints() >= 2, "{}", checkpoints());
+        cluster.stop().await;
+    });
+}
