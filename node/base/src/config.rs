@@ -102,6 +102,7 @@ settings! {
         memory_bytes: Option<ByteSize> = None,
         /// A write or sync that takes longer than this (ms) marks the disk as stalled. Until it recovers, the
         /// node transfers its leaderships and reports not ready; the process keeps running. 0: never.
+        /// Leaders of groups that are in use resign earlier; see raft.election_timeout_max_ms.
         disk_stall_ms: u64 = 10_000,
         /// How long a stopping node may take to hand over its leaderships, in ms.
         handover_timeout_ms: u64 = 5_000,
@@ -183,7 +184,8 @@ settings! {
         /// after its loss, voters wait for half of it.
         election_timeout_min_ms: u64 = 1_000,
         /// Longest election timeout, in ms: the time within which a failed election is repeated, and after
-        /// which a leader that gets no answer has lost its quorum.
+        /// which a leader that gets no answer has lost its quorum. A leader that commits nothing for 1.25 times as long
+        /// resigns if the other voters can work without it.
         election_timeout_max_ms: u64 = 2_000,
         /// Time between two heartbeats of a leader, in ms. They are only sent when something was lost, or to
         /// nodes of earlier releases. Stale reads return data of about this age at most while the leader can

@@ -27,6 +27,26 @@ pub enum Mistake {
     VoteHoldIgnored,
     /// A node says that it still leads every group that others ask about.
     EveryLeaderConfirmed,
+    /// A replica does not look for a leader while its vote names one, although it has never heard that one.
+    VoteTakenForLeader,
+    /// A node that makes calls counts as reachable, although it answers none.
+    CallsTakenForAnswers,
+    /// A leader stays although nothing commits.
+    StalledLeaderStays,
+    /// A leader stays although its disk hangs.
+    HangingDiskIgnored,
+    /// A leader resigns although no other could commit either.
+    ResignsInVain,
+    /// A follower that gets no entries does not notice it.
+    StarvationIgnored,
+    /// A replica counts as removed although its whole group has no leader.
+    LeaderlessTakenForRemoved,
+    /// A slow follower keeps the leader from purging its log.
+    SlowFollowerPinsLog,
+    /// A voter stops campaigning as soon as it has appended its own demotion.
+    DemotedVoterRests,
+    /// The time for which a replica has run counts from its last wake.
+    RunCountedFromWake,
     /// A stale read reports the time since the leader was last heard as the age of its data.
     SilenceForAge,
     /// The answer to an append request also confirms requests that were sent later.

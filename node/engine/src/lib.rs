@@ -363,7 +363,12 @@ impl Engine {
     /// Checks whether the disk is stalled, that is, busy with one write or sync for longer than `disk_stall`.
     /// To be called regularly by a task that does not wait for the disk.
     pub fn look_for_stall(&self) {
-        self.0.stall.look(self.0.commit.busy_for());
+        self.0.stall.look(self.disk_busy_for());
+    }
+
+    /// For how long the disk has been busy with its oldest write or sync of the log.
+    pub fn disk_busy_for(&self) -> std::time::Duration {
+        self.0.commit.busy_for()
     }
 
     /// How long the write or sync in progress has taken so far.

@@ -26,7 +26,9 @@ use crate::group::leader::contact::Contact;
 use crate::group::leader::election::Search;
 use crate::group::leader::heartbeat::Heartbeat;
 use crate::group::leader::leader_view::LeaderView;
-use crate::group::leader::peer_liveness::PeerLiveness;
+use crate::group::leader::peer_liveness::{PeerLiveness, Unfed};
+use crate::group::leader::progress::Progress;
+use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::leader::vote_hold::VoteHold;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::parking::Parking;
@@ -108,6 +110,19 @@ impl Default for GroupOptions {
     }
 }
 
+impl GroupOptions {
+    /// How long a leader may commit nothing. A commit may wait for two syncs, and disks that take a second for each must
+    /// cause no election.
+    pub fn stall_max(&self) -> Duration {
+        Duration::from_millis(self.election_timeout_max_ms).mul_f64(1.25)
+    }
+
+    /// How long a replica stays ready without contact or progress.
+    fn silence_max(&self) -> Duration {
+        2 * Duration::from_millis(self.election_timeout_max_ms)
+    }
+}
+
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 struct Inner {
@@ -130,6 +145,8 @@ struct Inner {
     /// Held by the receiver of a snapshot.
     receiving: Arc<tokio::sync::Mutex<()>>,
     integrity: Integrity,
+    quorum: Arc<QuorumClock>,
+    progress: Progress,
     search: Search,
     pin: leader::pin::Pin,
     heartbeat: Heartbeat,
@@ -333,7 +350,7 @@ impl Group {
 
     /// Whether this replica leads.
     pub fn is_leader(&self) -> bool {
-        self.0.raft.is_leader() && self.fatal_error().is_none()
+        self.0.raft.is_leader() && self.fatal_error().is_none() && !self.0.contact.has_resigned()
     }
 
     /// The term in which this replica leads. None if it does not, or has offered its leadership to another node.
@@ -343,7 +360,8 @@ impl Group {
 
     /// The leader, as far as this replica knows.
     pub fn leader(&self) -> Option<NodeId> {
-        self.0.raft.server_metrics().borrow_watched().current_leader
+        let leader = self.0.raft.server_metrics().borrow_watched().current_leader;
+        leader.filter(|_| !self.0.contact.has_resigned())
     }
 
     /// The term, as far as this replica knows.
@@ -351,22 +369,24 @@ impl Group {
         self.0.raft.server_metrics().borrow_watched().vote.leader_id.term
     }
 
-    /// Whether the replica has applied the log that it had at its start, and is in touch with its leader or,
-    /// as the leader, with a quorum.
+    /// Whether the replica has applied the log that it had at its start, and gets the entries of its leader or, as the
+    /// leader, commits its own.
     pub fn is_ready(&self) -> bool {
-        let silence_max = 2 * Duration::from_millis(self.0.options.election_timeout_max_ms);
         self.fatal_error().is_none()
             && !self.is_damaged()
             && !self.has_gone_back()
             && self.is_recovered()
-            && self.0.contact.is_recent(silence_max)
+            && self.0.contact.is_recent(self.0.options.silence_max())
+            && self.unfed().is_none()
+            && self.commit_wait() <= self.0.options.silence_max()
     }
 
-    /// Whether the replica has no leader although the nodes of a majority are reachable. Such a replica must
-    /// not make its whole node not ready.
+    /// Whether the group goes on without this replica: its leader leaves it out, or it has no leader although the nodes
+    /// of a majority are reachable and do not lack one. Such a replica must not make its whole node not ready.
     pub fn is_orphaned(&self) -> bool {
         let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
-        self.fatal_error().is_none() && self.0.contact.is_orphaned(patience)
+        let is_alone = || self.0.contact.is_orphaned(patience) && !self.was_group_leaderless(patience);
+        self.fatal_error().is_none() && (self.unfed() == Some(Unfed::LeftOut) || is_alone())
     }
 
     /// Drops history for watches and cached log that exceed their limits. To be called for parked replicas as well.
@@ -385,6 +405,7 @@ impl Group {
         self.0.metrics.proposals_expired.inc_by(expired as u64);
         self.upkeep(now, log_tail_bytes);
         self.send_heartbeat_if_needed(now);
+        self.find_leader();
         self.recover_if_needed(now);
         self.trim_history();
         self.judge_watches();

@@ -9,6 +9,7 @@ pub mod identity;
 pub mod inbound;
 mod integrity;
 mod memory;
+mod progress;
 pub mod records;
 pub mod roll_call;
 mod sweep;
@@ -90,6 +91,7 @@ struct Inner {
     peers: Arc<PeerLiveness>,
     member_memory: memory::MemberMemory,
     roles: Mutex<roll_call::Roles>,
+    progress: Mutex<progress::Reviews>,
     identity: RwLock<NodeIdentity>,
     /// Held while a changed identity is written to disk.
     saving_identity: tokio::sync::Mutex<()>,
@@ -136,6 +138,7 @@ impl Store {
             peers: Arc::default(),
             member_memory: memory::MemberMemory::default(),
             roles: Mutex::default(),
+            progress: Mutex::default(),
             identity: RwLock::new(identity),
             saving_identity: tokio::sync::Mutex::new(()),
             groups: RwLock::default(),
@@ -171,6 +174,8 @@ impl Store {
         greeting.await.map_err(io::Error::other)?;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();
+        // Leaders that have answered the first question of a replica were told that this node is starting.
+        self.groups().into_iter().for_each(|group| drop(tokio::spawn(group.ask_for_leader())));
         tasks.spawn(ticker::run(Arc::downgrade(&self.0)));
         tasks.spawn(roll_call::run(Arc::downgrade(&self.0)));
         tasks.spawn(balance::run(Arc::downgrade(&self.0)));

@@ -7,5 +7,6 @@ pub(super) mod heartbeat;
 pub mod leader_view;
 pub mod peer_liveness;
 pub(super) mod pin;
+pub mod progress;
 pub mod quorum_clock;
 pub mod vote_hold;

@@ -12,6 +12,7 @@ use crate::group::leader::election::Search;
 use crate::group::leader::heartbeat::Heartbeat;
 use crate::group::leader::leader_view::LeaderView;
 use crate::group::leader::peer_liveness::PeerLiveness;
+use crate::group::leader::progress::Progress;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::leader::vote_hold::VoteHold;
 use crate::group::metrics::ReplicaMetrics;
@@ -155,7 +156,8 @@ impl Group {
             round: Duration::from_millis(parts.options.heartbeat_interval_ms),
             rounds: Duration::from_millis(parts.options.election_timeout_max_ms),
         };
-        let reads = Reads::new(id, raft.clone(), replica.clone(), contact.clone(), quorum, patience, metrics);
+        let reads =
+            Reads::new(id, raft.clone(), replica.clone(), contact.clone(), quorum.clone(), patience, metrics);
         let group = Group(Arc::new(Inner {
             id,
             node_id: parts.node_id,
@@ -176,6 +178,8 @@ impl Group {
             receiving: Arc::default(),
             pin: Default::default(),
             integrity,
+            quorum,
+            progress: Progress::default(),
             search: Search::default(),
             heartbeat: Heartbeat::default(),
             refresh: Refresh::default(),
@@ -188,7 +192,6 @@ impl Group {
         }));
         group.follow_raft();
         group.note_roles();
-        group.find_leader();
         Ok(group)
     }
 
@@ -226,6 +229,12 @@ impl Group {
             // So its tally counts in no majority, and no leadership is offered to it.
             let report = Body::TallyReport(pb::TallyReport { is_damaged: true, ..Default::default() });
             return reply.send(pb::Message { call: message.call, ..self.message_of(report) });
+        }
+        if self.has_gone_back() && matches!(message.body, Some(Body::PreVote(_))) {
+            // A bare refusal would let the candidate think that it was removed.
+            let answer = pb::VoteReply { lacks_leader: !self.has_leader(), ..Default::default() };
+            return reply
+                .send(pb::Message { call: message.call, ..self.message_of(Body::VoteReply(answer)) });
         }
         if let Some(why) = self.refusal(appender(&message)) {
             let refusal = self.message_of(Body::Refused(why));

@@ -35,6 +35,8 @@ pub struct ReplicaMetrics {
     pub parked: IntCounter,
     /// Times that a parked group was woken.
     pub woken: IntCounter,
+    /// Times that a leader resigned because it could not commit.
+    pub resignations: IntCounter,
 }
 
 impl ReplicaMetrics {
@@ -99,6 +101,10 @@ impl ReplicaMetrics {
             )?,
             parked: counter("dtkv_group_parked_total", "Times that an idle group was parked")?,
             woken: counter("dtkv_group_woken_total", "Times that a parked group was woken")?,
+            resignations: counter(
+                "dtkv_group_resignations_total",
+                "Times that a leader on this node resigned because it could not commit",
+            )?,
         })
     }
 }

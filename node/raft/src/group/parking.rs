@@ -101,13 +101,21 @@ impl Group {
     /// Checks whether this replica can work for a caller that is prepared to wait.
     ///
     /// # Errors
-    /// GROUP_NOT_READY when it leads and cannot reach a quorum. Nothing has happened then.
+    /// GROUP_NOT_READY when it leads and cannot reach a quorum; NOT_LEADER when it has resigned. Nothing has happened
+    /// then.
     pub fn check_quorum(&self) -> Result<(), Failure> {
+        if self.0.contact.has_resigned() {
+            return Err(Failure::not_leader(self.id(), None));
+        }
         if self.0.contact.reaches_quorum() || !self.is_leader() {
             return Ok(());
         }
+        Err(self.quorum_lost())
+    }
+
+    pub(super) fn quorum_lost(&self) -> Failure {
         let message = format!("{}: the leader has lost contact with its quorum", self.id());
-        Err(Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) })
+        Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) }
     }
 
     /// Parks the replica if it has been idle long enough and nothing is left to do.

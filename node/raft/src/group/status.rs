@@ -2,6 +2,7 @@
 
 use crate::group::Group;
 use crate::group::consensus::types::TypeConfig;
+use crate::group::leader::peer_liveness::Unfed;
 use dtkv_contract::v1::{self, Consistency, Role};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -54,14 +55,18 @@ impl Group {
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         let broken = self.fatal_error().map(|fatal_error| fatal_error.cause.clone());
         let contradiction = self.is_contradicted().then(|| self.contradiction());
-        let state = if broken.is_some() { ServerState::Shutdown } else { metrics.state };
+        let (state, leader) = match self.0.contact.has_resigned() {
+            true => (ServerState::Follower, None),
+            false => (metrics.state, metrics.current_leader),
+        };
+        let state = if broken.is_some() { ServerState::Shutdown } else { state };
         let (integrity, integrity_detail, compared_index) = self.integrity();
         v1::GroupStatus {
             group_id: self.id().0,
             node_id: self.node_id().0,
             role: role(state).into(),
             term: metrics.vote.leader_id.term,
-            leader_id: metrics.current_leader.map_or(0, |node| node.0),
+            leader_id: leader.map_or(0, |node| node.0),
             voters: ids(joint.next()),
             outgoing_voters: ids(joint.next()),
             learners: config.learner_ids().map(|node| node.0).collect(),
@@ -76,8 +81,8 @@ impl Group {
             tree_bytes,
             tree_nodes,
             history_bytes: self.0.replica.hub().history_bytes(),
-            peers: self.peers(&metrics),
-            commit_wait_ms: 0,
+            peers: leader.map(|_| self.peers(&metrics)).unwrap_or_default(),
+            commit_wait_ms: millis(self.commit_wait()),
             confirmed: false,
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
@@ -93,6 +98,7 @@ impl Group {
             integrity_detail,
             compared_index,
             pinned_ms: millis(self.pinned_for()),
+            starved: self.unfed() == Some(Unfed::Starved),
         }
     }
 

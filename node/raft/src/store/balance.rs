@@ -75,6 +75,7 @@ impl Store {
             && !self.0.identity.read().draining
             && !self.0.transport.is_receiving_snapshots()
             && !has_gone_back
+            && !self.has_resigned_recently()
     }
 
     /// What this node reports in roll calls, to earlier releases and to others. Earlier releases know no priorities, and

@@ -32,7 +32,7 @@ fn refuse(message: &pb::Message, reply: &ReplySender, why: String) {
 impl Inbound for StoreInbound {
     fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
         let Some(store) = self.store() else { return };
-        store.hear(from);
+        store.hear_call(from);
         if let Some(pb::message::Body::RollCall(roll)) = &message.body {
             return store.answer_roll_call(from, roll, message.call, &reply);
         }

@@ -3,8 +3,10 @@
 //! Several times a second, a node asks every node that has a replica in common with it: do you still lead these groups?
 //! One message and its answer replace the heartbeats of thousands of groups. A node that is silent for too long, or
 //! that refuses connections, is lost, and the groups that it led look for new leaders. The same happens to a group that
-//! the node does not lead any more, because it has been restarted, handed over, or one of its replicas has stopped.
+//! the node does not lead any more, because it has been restarted, has handed over or resigned, or its replica has
+//! stopped. The answer also names the groups in which the asker gets no entries.
 
+use crate::group::leader::peer_liveness::Unfed;
 use crate::store::{Inner, Store};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
@@ -36,8 +38,8 @@ const FORGET_EVERY: Duration = Duration::from_secs(60);
 pub(super) struct Roles {
     changes: Option<u64>,
     read_at: Option<Instant>,
-    /// The groups that this node leads, and their terms.
-    led: FxHashMap<GroupId, u64>,
+    /// The groups that this node leads, with their terms and members.
+    led: FxHashMap<GroupId, (u64, BTreeSet<NodeId>)>,
     /// For each leader of the others, the question whether it still leads.
     followed: BTreeMap<NodeId, pb::RollCall>,
 }
@@ -46,6 +48,11 @@ impl Roles {
     /// Number of groups that this node leads.
     pub(super) fn led_count(&self) -> u32 {
         self.led.len() as u32
+    }
+
+    /// The groups that this node leads.
+    pub(super) fn led_groups(&self) -> Vec<GroupId> {
+        self.led.keys().copied().collect()
     }
 }
 
@@ -58,6 +65,7 @@ pub(super) async fn run(store: Weak<Inner>) {
     let mut interval = tokio::time::interval(options.interval);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut before, mut forgotten) = (dtkv_node_base::clock::now(), dtkv_node_base::clock::now());
+    let mut resumed = before;
     loop {
         interval.tick().await;
         let Some(inner) = store.upgrade() else { return };
@@ -65,6 +73,7 @@ pub(super) async fn run(store: Weak<Inner>) {
         if before.elapsed() > options.interval * 3 {
             // This process was paused, so the silence of the others says nothing about them.
             store.0.peers.excuse();
+            resumed = dtkv_node_base::clock::now();
         }
         before = dtkv_node_base::clock::now();
         if forgotten.elapsed() > FORGET_EVERY {
@@ -72,9 +81,10 @@ pub(super) async fn run(store: Weak<Inner>) {
             store.forget_strangers();
         }
         store.call_roll(options.silence_max);
-        for node in store.0.peers.silent_for(options.silence_max) {
+        for node in store.0.peers.find_lost(options.silence_max) {
             store.lose_node(node);
         }
+        store.review_leaders(resumed);
     }
 }
 
@@ -95,7 +105,7 @@ impl Store {
                 roll.groups.push(group.id().0);
                 roll.terms.push(term);
             } else if let Some(term) = group.leads() {
-                roles.led.insert(group.id(), term);
+                roles.led.insert(group.id(), (term, group.member_nodes()));
             }
         }
         roles
@@ -103,12 +113,14 @@ impl Store {
 
     fn call_roll(&self, patience: Duration) {
         let (takes_leaders, candidacy) = self.candidacy();
+        let disk_hangs = self.is_disk_late();
         let rolls: Vec<(NodeId, pb::RollCall)> = {
             let roles = self.roles();
             let roll_of = |node| pb::RollCall {
                 leads: roles.led_count(),
                 takes_leaders,
                 candidacy: Some(candidacy.clone()),
+                disk_hangs,
                 ..roles.followed.get(&node).cloned().unwrap_or_default()
             };
             self.0.peers.watched().into_iter().map(|node| (node, roll_of(node))).collect()
@@ -125,10 +137,13 @@ impl Store {
         let is_earlier = !self.0.transport.answers_roll_calls(node);
         self.0.peers.note_needs_heartbeats(node, is_earlier);
         if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < patience / 2) {
-            self.hear(node);
+            self.hear_answer(node);
         }
         let Ok(pb::Message { body: Some(Body::RollCallReply(reply)), .. }) = answer else { return };
-        self.hear(node);
+        self.hear_answer(node);
+        let starved = reply.starved.iter().map(|id| (GroupId(*id), Unfed::Starved));
+        let left_out = reply.left_out.iter().map(|id| (GroupId(*id), Unfed::LeftOut));
+        self.0.peers.note_unfed(node, starved.chain(left_out).collect());
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();
         for (id, term) in roll.groups.into_iter().zip(roll.terms) {
             if not_led.contains(&id)
@@ -143,27 +158,53 @@ impl Store {
     /// Answers the question of another node.
     pub(super) fn answer_roll_call(&self, from: NodeId, roll: &pb::RollCall, call: u64, reply: &ReplySender) {
         self.0.peers.note_candidacy(from, roll, self.0.options.roll_call.silence_max);
-        let not_led = {
-            let roles = self.roles();
-            let leads = |id: u32, term: u64| {
-                planted::has(Mistake::EveryLeaderConfirmed) || roles.led.get(&GroupId(id)) == Some(&term)
-            };
-            let asked = roll.groups.iter().zip(&roll.terms);
-            asked.filter(|(id, term)| !leads(**id, **term)).map(|(id, _)| *id).collect()
-        };
-        let body = Some(Body::RollCallReply(pb::RollCallReply { not_led }));
+        self.0.peers.note_disk(from, roll.disk_hangs);
+        let body = Some(Body::RollCallReply(self.reply_to(from, roll)));
         reply.send(pb::Message { call, body, ..pb::Message::default() });
     }
 
-    /// A message of the node has arrived.
-    pub(super) fn hear(&self, node: NodeId) {
-        if self.0.peers.note_heard(node) {
-            tracing::info!(%node, "the node is back");
-            self.0.groups.read().values().for_each(|group| group.node_returned(node));
+    fn reply_to(&self, from: NodeId, roll: &pb::RollCall) -> pb::RollCallReply {
+        let unreachable = self.0.peers.is_mute(from).then_some(Unfed::Starved);
+        let (roles, reviews) = (self.roles(), self.0.progress.lock());
+        let mut reply = pb::RollCallReply::default();
+        for (id, asked_term) in roll.groups.iter().zip(&roll.terms) {
+            let unfed = match roles.led.get(&GroupId(*id)).filter(|(term, _)| term == asked_term) {
+                Some((_, members)) if !members.contains(&from) => Some(Unfed::LeftOut),
+                Some(_) => unreachable.or_else(|| reviews.unfed.get(&(from, GroupId(*id))).copied()),
+                None if planted::has(Mistake::EveryLeaderConfirmed) => None,
+                None => {
+                    reply.not_led.push(*id);
+                    None
+                }
+            };
+            match unfed {
+                Some(Unfed::Starved) => reply.starved.push(*id),
+                Some(Unfed::LeftOut) => reply.left_out.push(*id),
+                None => {}
+            }
+        }
+        reply
+    }
+
+    /// A call of the node has arrived.
+    pub(super) fn hear_call(&self, node: NodeId) {
+        if self.0.peers.note_call(node) {
+            self.welcome(node);
         }
     }
 
-    /// The node cannot be reached, or has been silent for too long.
+    fn hear_answer(&self, node: NodeId) {
+        if self.0.peers.note_answer(node) {
+            self.welcome(node);
+        }
+    }
+
+    fn welcome(&self, node: NodeId) {
+        tracing::info!(%node, "the node is back");
+        self.0.groups.read().values().for_each(|group| group.node_returned(node));
+    }
+
+    /// The node cannot be reached, or has not answered for too long.
     pub(super) fn lose_node(&self, node: NodeId) {
         if self.0.peers.note_lost(node) {
             tracing::warn!(%node, "the node is lost; the groups that it leads look for new leaders");

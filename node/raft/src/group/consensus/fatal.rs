@@ -3,6 +3,7 @@
 use crate::group::Group;
 use crate::group::consensus::types::TypeConfig;
 use dtkv_node_base::clock;
+use dtkv_node_base::planted::{self, Mistake};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 pub struct FatalError {
     /// The error of openraft, or that it panicked.
     pub cause: String,
-    /// How long the replica had been running.
+    /// How long the replica had been running, parked or not.
     pub ran: Duration,
 }
 
@@ -25,7 +26,7 @@ impl Group {
 
     /// Follows the changes of the Raft core that has just been started, and waits for its end, on a task of its own.
     pub(in crate::group) fn watch_raft(&self) {
-        let (group, began, raft) = (Arc::downgrade(&self.0), clock::now(), self.raft());
+        let (group, woken, raft) = (Arc::downgrade(&self.0), clock::now(), self.raft());
         let (mut changes, last) = (raft.server_metrics(), raft.metrics());
         drop(raft);
         tokio::spawn(async move {
@@ -35,12 +36,12 @@ impl Group {
                 Group(inner).note_roles();
             }
             if let Some(inner) = group.upgrade() {
-                Group(inner).note_end(began, &last.borrow_watched().running_state);
+                Group(inner).note_end(woken, &last.borrow_watched().running_state);
             }
         });
     }
 
-    fn note_end(&self, began: Instant, state: &Result<(), Fatal<TypeConfig>>) {
+    fn note_end(&self, woken: Instant, state: &Result<(), Fatal<TypeConfig>>) {
         let cause = match state {
             Err(Fatal::Stopped) => return,
             Err(error) => error.to_string(),
@@ -48,7 +49,9 @@ impl Group {
             Ok(()) => "its Raft core panicked".to_owned(),
         };
         tracing::error!(group = %self.id(), cause, "the replica has stopped by itself and serves no more requests");
-        let _ = self.0.fatal_error.set(FatalError { cause, ran: began.elapsed() });
+        let ran =
+            if planted::has(Mistake::RunCountedFromWake) { woken.elapsed() } else { self.0.contact.age() };
+        let _ = self.0.fatal_error.set(FatalError { cause, ran });
         self.0.peers.note_role();
     }
 

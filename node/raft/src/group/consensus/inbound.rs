@@ -323,10 +323,10 @@ where
             self.raft.get().trigger().heartbeat().await?;
             self.raft.get().trigger().reset_backoff([candidate]).await?;
         }
-        Ok(Some(self.own_vote(false)))
+        Ok(Some(Body::VoteReply(self.own_vote(false))))
     }
 
-    fn own_vote(&self, granted: bool) -> Body {
+    fn own_vote(&self, granted: bool) -> pb::VoteReply {
         let vote = self.raft.server_metrics().borrow_watched().vote;
         vote_reply(&vote, self.last_log_id().as_ref(), granted)
     }
@@ -347,7 +347,7 @@ where
             rpc.leadership_transfer = true;
             self.vote_hold.vote(self.raft.get().vote(rpc)).await?
         };
-        Ok(vote_reply(&answer.vote, answer.last_log_id.as_ref(), answer.vote_granted))
+        Ok(Body::VoteReply(vote_reply(&answer.vote, answer.last_log_id.as_ref(), answer.vote_granted)))
     }
 
     /// Whether this replica would vote for the candidate. Changes nothing.
@@ -357,9 +357,14 @@ where
         if let Some(refused) = self.refuse_beside_leader(candidate).await? {
             return Ok(refused);
         }
-        let own = self.raft.server_metrics().borrow_watched().vote.leader_id;
+        let (own, is_member) = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.vote.leader_id, metrics.membership_config.membership().get_node(&candidate).is_some())
+        };
         let is_free = term > own.term || (term == own.term && own.voted_for == candidate);
-        Ok(self.own_vote(is_free && rpc.last_log_id >= self.last_log_id()))
+        let reply = self.own_vote(is_free && rpc.last_log_id >= self.last_log_id());
+        Ok(Body::VoteReply(pb::VoteReply { lacks_leader: is_member, ..reply }))
     }
 
     async fn transfer(self: Arc<Self>, request: pb::TransferRequest) -> Result<Body, Refusal> {
@@ -418,10 +423,11 @@ fn vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Re
     })
 }
 
-fn vote_reply(vote: &Vote, last_log_id: Option<&LogId>, granted: bool) -> Body {
-    Body::VoteReply(pb::VoteReply {
+fn vote_reply(vote: &Vote, last_log_id: Option<&LogId>, granted: bool) -> pb::VoteReply {
+    pb::VoteReply {
         vote: Some(vote_to_pb(vote)),
         last_log_id: last_log_id.map(log_id_to_pb),
         granted,
-    })
+        lacks_leader: false,
+    }
 }

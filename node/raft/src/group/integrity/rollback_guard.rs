@@ -253,7 +253,7 @@ impl Group {
     }
 
     /// Votes for nobody in a later term, which also ends this replica's leadership.
-    async fn skip_terms(&self, terms: u64) -> io::Result<()> {
+    pub(in crate::group) async fn skip_terms(&self, terms: u64) -> io::Result<()> {
         let request = VoteRequest {
             vote: vote_from_pb(&pb::Vote { term: self.term() + terms, node_id: 0, committed: false }),
             last_log_id: Some(log_id_from_pb(&pb::LogId { term: u64::MAX, index: 0 })),

@@ -64,6 +64,20 @@ impl Contact {
         (metrics.current_leader == Some(self.node_id) && self.quorum.allows_lease(term)).then_some(term)
     }
 
+    /// Whether this replica has resigned, while openraft still takes it for the leader.
+    pub fn has_resigned(&self) -> bool {
+        self.quorum.resigned_term().is_some_and(|term| {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.current_leader == Some(self.node_id) && metrics.vote.leader_id.term == term
+        })
+    }
+
+    /// How long ago the replica was started.
+    pub fn age(&self) -> Duration {
+        self.began.elapsed()
+    }
+
     /// Whether the nodes of a majority, including this one, can be reached.
     pub fn reaches_quorum(&self) -> bool {
         if !self.peers.is_any_lost() {

@@ -14,6 +14,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
@@ -37,6 +38,8 @@ pub struct Search {
     /// The last vote of this replica, and when it was seen first. A recent vote means that an election is running, so
     /// the replica waits.
     last_vote: Mutex<Option<(Vote, Instant)>>,
+    /// When a majority last said that it has no leader either.
+    leaderless_at: Mutex<Option<Instant>>,
 }
 
 /// The order in which the nodes of a group try to lead it.
@@ -50,7 +53,8 @@ pub fn precedence(group: GroupId, node: NodeId) -> u64 {
 impl Group {
     /// Looks for a leader unless there is one.
     pub fn find_leader(&self) {
-        if self.has_leader() || self.0.search.is_running.swap(true, Ordering::SeqCst) {
+        let is_misled = planted::has(Mistake::VoteTakenForLeader) && self.leader().is_some();
+        if self.has_leader() || is_misled || self.0.search.is_running.swap(true, Ordering::SeqCst) {
             return;
         }
         tokio::spawn(search(std::sync::Arc::downgrade(&self.0)));
@@ -65,7 +69,7 @@ impl Group {
 
     /// The node is back after it was lost.
     pub fn node_returned(&self, node: NodeId) {
-        if self.0.raft.is_leader() && self.member_nodes().contains(&node) {
+        if self.is_leader() && self.member_nodes().contains(&node) {
             self.touch();
             // The replication waits longer and longer for a follower that cannot be reached.
             let (group, nodes) = (self.clone(), [node]);
@@ -98,12 +102,12 @@ impl Group {
 
     /// Call this whenever the vote, the leader or the members have changed.
     pub(in crate::group) fn note_roles(&self) {
-        let (vote, is_led) = {
+        let vote = {
             let metrics = self.0.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
             members.filter(|node| *node != self.node_id()).for_each(|node| drop(self.0.peers.watch(node)));
-            (metrics.vote, metrics.current_leader.is_some())
+            metrics.vote
         };
         self.0.peers.note_role();
         let mut last = self.0.search.last_vote.lock();
@@ -111,9 +115,19 @@ impl Group {
             *last = Some((vote, clock::now()));
         }
         drop(last);
-        // A vote from before the start may name a leader that is long gone.
-        if !is_led || self.0.leader_view.last().is_none() {
-            self.find_leader();
+        self.find_leader();
+    }
+
+    /// Whether a majority has said within this time that it has no leader either.
+    pub(in crate::group) fn was_group_leaderless(&self, within: Duration) -> bool {
+        self.0.search.leaderless_at.lock().is_some_and(|at| at.elapsed() < within)
+            && !planted::has(Mistake::LeaderlessTakenForRemoved)
+    }
+
+    /// Asks the other replicas for a leader that this one has not heard yet.
+    pub async fn ask_for_leader(self) {
+        if !self.has_leader() {
+            self.ask_for_votes().await;
         }
     }
 
@@ -126,7 +140,15 @@ impl Group {
 
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
+        // The election would wait for the disk, and then disturb whoever leads by that time.
+        if self.does_disk_hang() {
+            return;
+        }
         self.touch();
+        // openraft starts no election while it leads, even if this replica has given that up.
+        if self.0.raft.is_leader() && !self.has_leader() {
+            let _ = self.skip_terms(1).await;
+        }
         let elect = async {
             if self.may_campaign() {
                 let _ = self.raft().trigger().elect(false).await;
@@ -139,6 +161,14 @@ impl Group {
         self.0.raft.server_metrics().borrow_watched().membership_config.membership().clone()
     }
 
+    /// A voter stays one until its demotion is committed: until then the others may need its log.
+    fn is_committed_voter(&self) -> bool {
+        let metrics = self.0.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut committed = metrics.committed_membership_config.voter_ids();
+        committed.any(|node| node == self.node_id()) && !planted::has(Mistake::DemotedVoterRests)
+    }
+
     /// Asks the other voters whether they would vote for this replica. If one of them leads, it will be heard.
     async fn ask_for_votes(&self) -> bool {
         if !self.may_campaign() {
@@ -149,10 +179,9 @@ impl Group {
         // The second time, ask with the highest term that the voters reported.
         for _ in 0..2 {
             let (granted, highest) = self.ask_for_votes_after(term, &members).await;
-            let is_member = members.voter_ids().any(|node| node == self.node_id());
-            if is_member
-                && reached_by_quorum(&members, |node| granted.contains(&node).then_some(())).is_some()
-            {
+            let is_voter =
+                members.voter_ids().any(|node| node == self.node_id()) || self.is_committed_voter();
+            if is_voter && is_quorum(&members, &granted) {
                 return true;
             }
             if highest <= term {
@@ -180,13 +209,17 @@ impl Group {
         let ask = |node| async move { (node, self.ask_for_vote(node, term).await) };
         let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
         let (mut granted, mut highest) = (BTreeSet::from([self.node_id()]), term);
+        let mut leaderless = granted.clone();
         while let Some((node, answer)) = answers.next().await {
             let Some(reply) = answer else { continue };
             if reply.granted {
                 granted.insert(node);
             }
+            if reply.lacks_leader && leaderless.insert(node) && is_quorum(members, &leaderless) {
+                *self.0.search.leaderless_at.lock() = Some(clock::now());
+            }
             highest = highest.max(reply.vote.map_or(0, |vote| vote.term));
-            if reached_by_quorum(members, |node| granted.contains(&node).then_some(())).is_some() {
+            if is_quorum(members, &granted) {
                 break;
             }
         }
@@ -214,9 +247,10 @@ impl Group {
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
         let later =
             Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
-        self.0.vote_hold.until().max(voted.unwrap_or_else(clock::now)).max(clock::now())
-            + self.turn(attempt)
-            + later
+        // A leader that has given up has the longest log, so it would win again unless it left the others some time.
+        let offered = self.0.quorum.offered_at().filter(|_| self.0.raft.is_leader());
+        let earliest = [voted, offered.map(|at| at + self.0.options.silence_max())].into_iter().flatten();
+        earliest.fold(self.0.vote_hold.until().max(clock::now()), Instant::max) + self.turn(attempt) + later
     }
 
     fn last_vote(&self) -> Option<Vote> {
@@ -237,6 +271,10 @@ impl Group {
     fn is_stopped(&self) -> bool {
         self.fatal_error().is_some() || self.0.raft.metrics().borrow_watched().running_state.is_err()
     }
+}
+
+fn is_quorum(members: &Membership, nodes: &BTreeSet<NodeId>) -> bool {
+    reached_by_quorum(members, |node| nodes.contains(&node).then_some(())).is_some()
 }
 
 /// Holds the replica only while it works.

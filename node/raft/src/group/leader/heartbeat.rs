@@ -20,7 +20,7 @@ impl Group {
         let interval = Duration::from_millis(self.0.options.heartbeat_interval_ms);
         let mut state = self.0.heartbeat.0.lock();
         let (checked, untold) = &mut *state;
-        if !self.0.raft.is_leader() || checked.is_some_and(|last| now < last + interval) {
+        if !self.is_leader() || checked.is_some_and(|last| now < last + interval) {
             return;
         }
         *checked = Some(now);

@@ -203,7 +203,7 @@ mod tests {
         assert!(view.forget_leader(leader));
         view.note_leader(leader);
         assert_eq!(view.leader(), None);
-        peers.note_heard(leader);
+        peers.note_call(leader);
         view.note_leader(leader);
         assert_eq!(view.leader(), Some(leader));
     }

@@ -1,15 +1,32 @@
 //! What this node knows about the other nodes of its groups: when each was last heard, and whether it counts as lost.
 //! All groups share it, so the cost of watching a node does not grow with the number of groups.
+//!
+//! Calls use connections that the caller opens, so a node may keep calling although this one cannot reach it. Such a node
+//! is *mute*: it counts as lost until it answers again.
 
 use crate::group::leader::candidacy::Candidacy;
 use dtkv_node_base::clock;
-use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::RollCall;
+use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+
+/// A node is mute after this part of the longest silence. It is more than 1, because after a short cut, TCP resumes one
+/// connection later than another.
+const MUTE_AFTER: f64 = 1.33;
+
+/// Why a follower gets no entries from its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unfed {
+    /// It is a voter, and they do not reach it.
+    Starved,
+    /// It receives a snapshot, is a learner, or is no member any more.
+    LeftOut,
+}
 
 /// Another node.
 #[derive(Debug)]
@@ -17,7 +34,15 @@ pub struct Peer {
     began: Instant,
     /// Milliseconds from `began` to the time when the node was last heard, plus one. 0: never.
     heard_ms: AtomicU64,
+    /// Likewise, its last call ...
+    called_ms: AtomicU64,
+    /// ... and the first one since it last answered.
+    unanswered_ms: AtomicU64,
+    is_mute: AtomicBool,
     is_lost: AtomicBool,
+    disk_hangs: AtomicBool,
+    /// The groups that it leads, and in which the replica on this node gets no entries.
+    unfed: Mutex<FxHashMap<GroupId, Unfed>>,
     /// An earlier release, whose replicas start elections unless they get heartbeats.
     needs_heartbeats: AtomicBool,
     candidacy: Mutex<Option<Candidacy>>,
@@ -28,15 +53,40 @@ impl Peer {
         Peer {
             began: clock::now(),
             heard_ms: AtomicU64::new(0),
+            called_ms: AtomicU64::new(0),
+            unanswered_ms: AtomicU64::new(0),
+            is_mute: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
+            disk_hangs: AtomicBool::new(false),
+            unfed: Mutex::default(),
             needs_heartbeats: AtomicBool::new(false),
             candidacy: Mutex::new(None),
         }
     }
 
+    fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64 + 1
+    }
+
+    fn since(&self, time_ms: &AtomicU64) -> Option<Duration> {
+        let time = Duration::from_millis(time_ms.load(Ordering::Relaxed).checked_sub(1)?);
+        Some(self.began.elapsed().saturating_sub(time))
+    }
+
     fn silence(&self) -> Option<Duration> {
-        let last_heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed).checked_sub(1)?);
-        Some(self.began.elapsed().saturating_sub(last_heard))
+        self.since(&self.heard_ms)
+    }
+
+    /// Decides whether it is mute. A node that has stopped calling starts afresh when it returns.
+    fn judge_calls(&self, silence_max: Duration) -> bool {
+        if self.since(&self.called_ms).is_none_or(|silence| silence > silence_max) {
+            self.unanswered_ms.store(0, Ordering::Relaxed);
+        }
+        let is_mute =
+            self.since(&self.unanswered_ms).is_some_and(|time| time > silence_max.mul_f64(MUTE_AFTER))
+                && !planted::has(Mistake::CallsTakenForAnswers);
+        self.is_mute.store(is_mute, Ordering::Relaxed);
+        is_mute
     }
 }
 
@@ -85,10 +135,24 @@ impl PeerLiveness {
         });
     }
 
-    /// A message of the node has arrived. Returns whether it was lost until now.
-    pub fn note_heard(&self, node: NodeId) -> bool {
+    /// A call of the node has arrived. Returns whether that ends its loss.
+    pub fn note_call(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
-        let now_ms = peer.began.elapsed().as_millis() as u64 + 1;
+        let now_ms = peer.now_ms();
+        peer.called_ms.store(now_ms, Ordering::Relaxed);
+        let _ = peer.unanswered_ms.compare_exchange(0, now_ms, Ordering::Relaxed, Ordering::Relaxed);
+        !peer.is_mute.load(Ordering::Relaxed) && self.hear(&peer, now_ms)
+    }
+
+    /// The node has answered a call of this node. Returns whether it was lost until now.
+    pub fn note_answer(&self, node: NodeId) -> bool {
+        let Some(peer) = self.all.read().get(&node).cloned() else { return false };
+        peer.unanswered_ms.store(0, Ordering::Relaxed);
+        peer.is_mute.store(false, Ordering::Relaxed);
+        self.hear(&peer, peer.now_ms())
+    }
+
+    fn hear(&self, peer: &Peer, now_ms: u64) -> bool {
         peer.heard_ms.store(now_ms, Ordering::Relaxed);
         let is_back = peer.is_lost.load(Ordering::Relaxed) && peer.is_lost.swap(false, Ordering::AcqRel);
         if is_back {
@@ -119,6 +183,27 @@ impl PeerLiveness {
         *known = Some(Candidacy::after(known.as_ref(), roll, clock::now(), valid));
     }
 
+    /// Records whether the disk of the node hangs.
+    pub fn note_disk(&self, node: NodeId, hangs: bool) {
+        self.watch(node).disk_hangs.store(hangs, Ordering::Relaxed);
+    }
+
+    /// Whether the node can be reached and can store entries.
+    pub fn can_work(&self, node: NodeId) -> bool {
+        let hangs = |peer: &Arc<Peer>| peer.disk_hangs.load(Ordering::Relaxed);
+        !self.is_lost(node) && !self.all.read().get(&node).is_some_and(hangs)
+    }
+
+    /// Records in which of the groups that the node leads this node gets no entries.
+    pub fn note_unfed(&self, leader: NodeId, groups: FxHashMap<GroupId, Unfed>) {
+        *self.watch(leader).unfed.lock() = groups;
+    }
+
+    /// Why the replica on this node gets no entries from that leader; None if it does.
+    pub fn unfed(&self, leader: NodeId, group: GroupId) -> Option<Unfed> {
+        self.all.read().get(&leader)?.unfed.lock().get(&group).copied()
+    }
+
     /// The nodes that have been taking leaders for at least `calm`.
     pub fn takers(&self, calm: Duration) -> Vec<(NodeId, Candidacy)> {
         let all = self.all.read();
@@ -134,18 +219,26 @@ impl PeerLiveness {
 
     /// Restarts the silence timers of all nodes, because this process itself was paused.
     pub fn excuse(&self) {
-        for peer in self.all.read().values().filter(|peer| peer.heard_ms.load(Ordering::Relaxed) > 0) {
-            peer.heard_ms.store(peer.began.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);
+        let is_there = |peer: &&Arc<Peer>| peer.silence().is_some() && !peer.is_mute.load(Ordering::Relaxed);
+        for peer in self.all.read().values().filter(is_there) {
+            peer.heard_ms.store(peer.now_ms(), Ordering::Relaxed);
+            peer.unanswered_ms.store(0, Ordering::Relaxed);
         }
     }
 
-    /// Nodes that have been silent for longer than this and do not count as lost yet.
-    pub fn silent_for(&self, silence_max: Duration) -> Vec<NodeId> {
-        let is_silent = |peer: &Peer| {
+    /// Nodes that are mute, or have been silent for longer than this, and do not count as lost yet. To be called
+    /// regularly.
+    pub fn find_lost(&self, silence_max: Duration) -> Vec<NodeId> {
+        let is_new = |peer: &Peer| {
             let silence = peer.silence().unwrap_or_else(|| peer.began.elapsed());
-            silence > silence_max && !peer.is_lost.load(Ordering::Relaxed)
+            (peer.judge_calls(silence_max) || silence > silence_max) && !peer.is_lost.load(Ordering::Relaxed)
         };
-        self.all.read().iter().filter(|(_, peer)| is_silent(peer)).map(|(node, _)| *node).collect()
+        self.all.read().iter().filter(|(_, peer)| is_new(peer)).map(|(node, _)| *node).collect()
+    }
+
+    /// Whether the node keeps calling, but answers no calls of this node.
+    pub fn is_mute(&self, node: NodeId) -> bool {
+        self.all.read().get(&node).is_some_and(|peer| peer.is_mute.load(Ordering::Relaxed))
     }
 
     /// Time since the node was last heard; None if it never was.
@@ -179,14 +272,28 @@ mod tests {
     #[test]
     fn a_node_is_lost_once_and_back_once() {
         let peers = PeerLiveness::default();
-        assert!(!peers.note_heard(N2) && peers.silence(N2).is_none(), "nobody watches it");
+        assert!(!peers.note_call(N2) && peers.silence(N2).is_none(), "nobody watches it");
         peers.watch(N2);
         assert_eq!(peers.silence(N2), None, "it was never heard");
-        assert!(!peers.note_heard(N2) && peers.silence(N2).is_some());
+        assert!(!peers.note_call(N2) && peers.silence(N2).is_some());
         assert!(peers.note_lost(N2) && !peers.note_lost(N2));
         assert!(peers.is_lost(N2) && peers.is_any_lost());
-        assert!(peers.note_heard(N2) && !peers.note_heard(N2));
+        assert!(peers.note_call(N2) && !peers.note_call(N2));
         assert!(!peers.is_lost(N2) && !peers.is_any_lost());
+    }
+
+    #[test]
+    fn a_node_that_calls_and_never_answers_is_lost_until_it_answers() {
+        let (peers, silence_max) = (PeerLiveness::default(), Duration::from_secs(60));
+        let long_ago = clock::now() - Duration::from_secs(100);
+        let peer = Peer { began: long_ago, unanswered_ms: AtomicU64::new(1), ..Peer::new() };
+        peers.all.write().insert(N2, Arc::new(peer));
+        peers.note_call(N2);
+        assert_eq!(peers.find_lost(silence_max), [N2]);
+        assert!(peers.note_lost(N2) && peers.is_mute(N2));
+        assert!(!peers.note_call(N2) && peers.is_lost(N2), "calls do not bring it back");
+        assert!(peers.note_answer(N2) && !peers.is_mute(N2));
+        assert_eq!(peers.find_lost(silence_max), []);
     }
 
     #[test]
@@ -203,14 +310,14 @@ mod tests {
         let peers = PeerLiveness::default();
         peers.watch(N2);
         std::thread::sleep(Duration::from_millis(5));
-        assert_eq!(peers.silent_for(Duration::from_millis(2)), [N2]);
-        peers.note_heard(N2);
+        assert_eq!(peers.find_lost(Duration::from_millis(2)), [N2]);
+        peers.note_call(N2);
         std::thread::sleep(Duration::from_millis(5));
         let before = clock::now();
         peers.excuse();
         let silence = peers.silence(N2).expect("it was heard");
         assert!(silence <= before.elapsed() + Duration::from_millis(1));
         peers.note_lost(N2);
-        assert!(peers.silent_for(Duration::ZERO).is_empty(), "it is lost already");
+        assert!(peers.find_lost(Duration::ZERO).is_empty(), "it is lost already");
     }
 }

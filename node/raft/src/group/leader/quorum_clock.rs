@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// For each replica, the latest append request that it accepted.
 #[derive(Debug)]
@@ -22,6 +24,11 @@ pub struct QuorumClock {
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
     /// The last term in which this leader offered its leadership to another node.
     offered_term: AtomicU64,
+    /// When it last did.
+    offered_at: Mutex<Option<Instant>>,
+    /// The last term in which it resigned. openraft does not know that, because its core may be what hangs.
+    resigned_term: AtomicU64,
+    resignation: Notify,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +42,42 @@ struct Accepted {
 impl QuorumClock {
     /// The clock of the replica on node `me`. No replica has answered it yet.
     pub fn new(me: NodeId) -> QuorumClock {
-        QuorumClock { me, accepted: Mutex::default(), offered_term: AtomicU64::new(0) }
+        QuorumClock {
+            me,
+            accepted: Mutex::default(),
+            offered_term: AtomicU64::new(0),
+            offered_at: Mutex::default(),
+            resigned_term: AtomicU64::new(0),
+            resignation: Notify::new(),
+        }
     }
 
     /// Call this before the replica, as leader of `term`, offers its leadership to another node.
     pub fn note_offer(&self, term: u64) {
+        *self.offered_at.lock() = Some(clock::now());
         self.offered_term.fetch_max(term, Ordering::SeqCst);
+    }
+
+    /// When this replica last offered its leadership, or resigned.
+    pub fn offered_at(&self) -> Option<Instant> {
+        *self.offered_at.lock()
+    }
+
+    /// The leader of `term` leaves its leadership to whoever is elected.
+    pub fn note_resignation(&self, term: u64) {
+        self.note_offer(term);
+        self.resigned_term.fetch_max(term, Ordering::SeqCst);
+        self.resignation.notify_waiters();
+    }
+
+    /// The last term in which this replica resigned.
+    pub fn resigned_term(&self) -> Option<u64> {
+        Some(self.resigned_term.load(Ordering::SeqCst)).filter(|term| *term > 0)
+    }
+
+    /// Completes at the first resignation after this call.
+    pub fn next_resignation(&self) -> Notified<'_> {
+        self.resignation.notified()
     }
 
     /// Whether the leader of `term` may rely on a lease. Once it has offered its leadership, another node can

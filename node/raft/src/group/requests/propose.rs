@@ -208,6 +208,14 @@ impl Proposals {
         }
     }
 
+    /// Answers all open frames with this failure. Its outcome is unknown for those that were passed to Raft.
+    pub fn give_up(&self, failure: &Failure) {
+        let open = self.deadlines.drain();
+        let waiting = std::mem::take(&mut self.queue.lock().waiting);
+        waiting.into_iter().for_each(|frame| frame.reply.send(Err(failure.clone())));
+        open.into_iter().for_each(|reply| reply.send(Err(failure.clone().unknown())));
+    }
+
     /// Answers all open frames with an unknown outcome. To be called after openraft has stopped.
     pub fn abandon(&self) {
         for reply in self.deadlines.drain() {

@@ -192,11 +192,24 @@ impl Reads {
                 std::mem::take(&mut queue.waiting)
             };
             let deadline = waiting.iter().map(|(deadline, _)| *deadline).max().unwrap_or_else(clock::now);
-            let granted = self.round(deadline).await;
+            let granted = self.round_unless_resigned(deadline).await;
             for (_, grant) in waiting {
                 grant(granted.clone());
             }
         }
+    }
+
+    /// A leader may have resigned because openraft hangs, and then the round would never end.
+    async fn round_unless_resigned(&self, deadline: Instant) -> Result<(), Failure> {
+        let resignation = self.quorum.next_resignation();
+        if !self.contact.has_resigned() {
+            tokio::select! {
+                biased;
+                granted = self.round(deadline) => return granted,
+                () = resignation => {}
+            }
+        }
+        Err(Failure::not_leader(self.group, None))
     }
 
     async fn round(&self, deadline: Instant) -> Result<(), Failure> {

@@ -106,7 +106,9 @@ impl Source for Group {
     }
 
     fn lag(&self) -> Duration {
-        self.0.contact.silence().unwrap_or(Duration::MAX)
+        // That the leader's node answers says nothing about a replica that gets no entries from it.
+        let lag = if self.unfed().is_some() { self.0.contact.data_age() } else { self.0.contact.silence() };
+        lag.unwrap_or(Duration::MAX)
     }
 
     fn generation(&self) -> u64 {

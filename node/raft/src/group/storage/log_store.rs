@@ -215,6 +215,11 @@ impl LogStore {
         self.0.log.read().window.purgeable(upto, keep_bytes)
     }
 
+    /// The size of the entries after this index.
+    pub fn bytes_after(&self, index: u64) -> u64 {
+        self.0.log.read().window.bytes_after(index)
+    }
+
     /// Whether the replica has ever voted or followed a leader.
     pub fn has_vote(&self) -> bool {
         self.0.log.read().vote.is_some()

@@ -105,6 +105,7 @@ impl Group {
             .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)));
         let is_due = upto > self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
         self.0.upkeep.is_purge_due.store(is_due, Ordering::Relaxed);
+        self.0.catch_up.give_up(if is_due { upto } else { 0 });
         if is_due {
             // If openraft is busy, the next upkeep asks again.
             let _ = tokio::task::unconstrained(self.raft().trigger().purge_log(upto)).now_or_never();
@@ -125,6 +126,7 @@ impl Group {
         let followers = metrics.replication.as_ref();
         let catching_up =
             self.0.catch_up.index(now, |node| followers.and_then(|all| all.get(&node)).map_or(0, matched));
+        self.0.catch_up.drop_slow(self.0.options.log_bytes_max, |index| self.0.log.bytes_after(index));
         if self.0.log.has_outgrown(self.0.options.log_bytes_max) {
             return catching_up.filter(|_| self.0.log.has_disk_space()).unwrap_or(u64::MAX);
         }

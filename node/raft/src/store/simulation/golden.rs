@@ -400,8 +400,10 @@ fn a_replica_that_breaks_down_is_reported_and_comes_back_when_its_node_restarts(
         group.panic_in_raft().await;
         let why = store.broken_replica(Duration::ZERO).await;
         assert_eq!(why, "the replica of g1 stopped by itself: its Raft core panicked");
-        // Its leader keeps sending messages to it.
+        // Its leader keeps sending messages to it, and survives the answers.
         cluster.put_somewhere("key", b"after").await;
+        assert!(cluster.group(1).expect("it runs").fatal_error().is_none());
+        cluster.lead(1).await;
         let status = group.status_now();
         assert!(!store.is_ready() && !status.ready && !status.failure.is_empty(), "{status:?}");
         assert_eq!(status.role(), v1::Role::Shutdown);

@@ -27,6 +27,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const POLL: Duration = Duration::from_millis(2);
+const SLOW_DELAY: Duration = Duration::from_millis(150);
 
 /// What happens to everything that one node sends to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub enum Flow {
     Cut,
     /// It waits.
     Held,
+    /// It arrives late, and append requests one by one.
+    Slow,
 }
 
 /// What happens to messages at random.
@@ -245,6 +248,10 @@ impl Network {
                 Flow::Open => return true,
                 Flow::Cut => return false,
                 Flow::Held => sleep(POLL).await,
+                Flow::Slow => {
+                    sleep(SLOW_DELAY).await;
+                    return true;
+                }
             }
         }
     }

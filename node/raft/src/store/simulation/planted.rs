@@ -4,6 +4,7 @@
 mod disks;
 mod integrity;
 mod leases;
+mod progress;
 mod promises;
 mod snapshots;
 mod watches;

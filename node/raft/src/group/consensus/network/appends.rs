@@ -10,6 +10,7 @@ use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_net::transport::Session;
 use futures::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
+use openraft::error::NetworkError;
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use std::collections::VecDeque;
@@ -65,6 +66,8 @@ pub(super) struct AppendStream<'c, S> {
     /// Time of the last answer, or of the first request after an idle period.
     progress: Instant,
     alarm: Option<Pin<Box<Sleep>>>,
+    /// The follower needs entries that are to be purged.
+    is_given_up: bool,
     ended: bool,
 }
 
@@ -98,6 +101,7 @@ where
             patience,
             progress: clock::now(),
             alarm: None,
+            is_given_up: false,
             ended: false,
         })
     }
@@ -175,10 +179,18 @@ where
         if this.ended {
             return Poll::Ready(None);
         }
+        if this.is_given_up {
+            this.ended = true;
+            let why = "the follower is too slow for raft.log_bytes_max, and gets a snapshot";
+            return Poll::Ready(Some(Err(RpcError::Network(NetworkError::from_string(why)))));
+        }
         let answer = match this.send(cx) {
             Ok(()) => ready!(this.poll_answer(cx)),
             Err(failure) => Some(this.failed(&failure)),
         };
+        if let Some(Ok(Ok(Some(matched)))) = &answer {
+            this.is_given_up = this.client.network.catch_up.is_given_up(matched.index());
+        }
         this.ended = !matches!(answer, Some(Ok(Ok(_))));
         Poll::Ready(answer)
     }

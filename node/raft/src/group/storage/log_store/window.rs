@@ -126,15 +126,24 @@ impl Window {
     /// The highest index, at most `upto`, up to which the log can be purged if the newest `keep_bytes` stay.
     /// Looks only at purgeable entries and one more.
     pub(super) fn purgeable(&self, upto: u64, keep_bytes: u64) -> u64 {
-        let sizes = self.evicted.iter().map(|gone| gone.bytes).chain(self.entries.iter().map(|(_, b)| *b));
         let mut left = self.bytes();
         let goes = |bytes: &usize| {
             left = left.saturating_sub(*bytes as u64);
             left >= keep_bytes
         };
         let held_to = (upto + 1).saturating_sub(self.first) as usize;
-        let count = sizes.take(held_to).take_while(goes).count() as u64;
+        let count = self.sizes().take(held_to).take_while(goes).count() as u64;
         (self.first + count).saturating_sub(1)
+    }
+
+    /// The size of the entries after this index.
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        let before = (index + 1).saturating_sub(self.first) as usize;
+        self.bytes() - self.sizes().take(before).sum::<usize>() as u64
+    }
+
+    fn sizes(&self) -> impl Iterator<Item = usize> {
+        self.evicted.iter().map(|gone| gone.bytes).chain(self.entries.iter().map(|(_, bytes)| *bytes))
     }
 
     /// Removes all entries up to this one.

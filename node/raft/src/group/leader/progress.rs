@@ -1,0 +1,216 @@
+//! A leader counts as alive only while it commits. Followers see no more than that its node answers, so the leader checks
+//! itself, and resigns if it stands in the way of a majority that could work.
+//!
+//! The check runs outside openraft and touches no disk, because either may be what hangs. A leader that has resigned
+//! refuses requests and denies in roll calls that it leads, so its followers elect another.
+
+use crate::group::Group;
+use crate::group::consensus::types::{Membership, TypeConfig};
+use crate::group::leader::peer_liveness::Unfed;
+use crate::group::leader::quorum_clock::reached_by_quorum;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
+use futures::FutureExt;
+use openraft::RaftMetrics;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// What a leader saw at its last check.
+#[derive(Debug, Default)]
+pub struct Progress(Mutex<Option<Seen>>);
+
+#[derive(Debug)]
+struct Seen {
+    term: u64,
+    checked: Instant,
+    /// The index that a quorum has, and the applied index.
+    own: Standstill<(u64, u64)>,
+    /// The last check at which no other leader could have done better.
+    excused: Instant,
+    /// The index that each follower has.
+    followers: BTreeMap<NodeId, Standstill<u64>>,
+}
+
+/// Measures how long a value has stood still although it should move.
+#[derive(Debug)]
+struct Standstill<T>(Option<(T, Instant)>);
+
+impl<T: PartialEq> Standstill<T> {
+    /// `value` is None while it need not move.
+    fn measure(&mut self, value: Option<T>, now: Instant) -> Duration {
+        if self.0.as_ref().map(|(known, _)| known) != value.as_ref() {
+            self.0 = value.map(|value| (value, now));
+        }
+        self.until(now)
+    }
+
+    fn until(&self, now: Instant) -> Duration {
+        self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(*since))
+    }
+}
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub struct Review {
+    /// Whether the leader has resigned.
+    pub has_resigned: bool,
+    /// The followers that get no entries.
+    pub unfed: Vec<(NodeId, Unfed)>,
+}
+
+/// What a leader that does not commit has to do.
+enum Remedy {
+    None,
+    /// Send entries again at once. openraft pauses for seconds after a follower has refused them a few times.
+    Retry,
+    /// Answer the writes that wait, so that their callers try another node.
+    GiveUpWrites,
+    Resign(&'static str),
+}
+
+impl Group {
+    /// Checks whether this replica, as the leader, commits and feeds its followers. To be called regularly. No time
+    /// before `resumed` counts, because the process was paused then.
+    pub fn review_progress(&self, now: Instant, resumed: Instant) -> Review {
+        let Some(term) = self.leads() else { return Review::default() };
+        let (remedy, unfed) = {
+            // A copy, so that no lock is taken while openraft's is held.
+            let metrics = self.0.raft.metrics().borrow_watched().clone();
+            let mut seen = self.0.progress.0.lock();
+            seen.take_if(|seen| seen.term != term || seen.checked < resumed);
+            let seen = seen.get_or_insert_with(|| Seen {
+                term,
+                checked: now,
+                own: Standstill(None),
+                excused: resumed,
+                followers: BTreeMap::new(),
+            });
+            seen.checked = now;
+            (self.remedy(seen, &metrics, now), self.unfed_followers(seen, &metrics, now))
+        };
+        match remedy {
+            Remedy::None => {}
+            Remedy::Retry => self.retry_followers(),
+            Remedy::GiveUpWrites => self.0.proposals.give_up(&self.quorum_lost()),
+            Remedy::Resign(why) => {
+                self.resign(term, why);
+                return Review { has_resigned: true, unfed: Vec::new() };
+            }
+        }
+        Review { has_resigned: false, unfed }
+    }
+
+    /// How long entries of this leader have been waiting without progress, as of the last check.
+    pub(in crate::group) fn commit_wait(&self) -> Duration {
+        let seen = self.0.progress.0.lock().as_ref().map(|seen| (seen.term, seen.own.until(seen.checked)));
+        let current = seen.filter(|(term, _)| !self.is_parked() && self.leads() == Some(*term));
+        current.map_or(Duration::ZERO, |(_, wait)| wait)
+    }
+
+    /// Why this replica gets no entries from the leader that it follows; None if it does.
+    pub(in crate::group) fn unfed(&self) -> Option<Unfed> {
+        let leader = self.0.contact.leader().filter(|_| !planted::has(Mistake::StarvationIgnored))?;
+        self.0.peers.unfed(leader, self.id())
+    }
+
+    fn remedy(&self, seen: &mut Seen, metrics: &RaftMetrics<TypeConfig>, now: Instant) -> Remedy {
+        let (members, applied) = (metrics.membership_config.membership(), self.applied_index());
+        let in_quorum = reached_by_quorum(members, |node| Some(matched(metrics, node))).unwrap_or(0);
+        let has_work = self.0.log.last_index() > applied || self.0.proposals.in_flight() > 0;
+        let stalled = seen.own.measure(has_work.then_some((in_quorum, applied)), now);
+        let limit = self.0.options.stall_max();
+        if !self.0.contact.reaches_quorum() {
+            seen.excused = now;
+            // A leader that reaches nobody holds nobody back, and can go on when the others return.
+            let is_in_touch = |node| !self.0.peers.is_lost(node) || self.0.peers.is_mute(node);
+            return match members.voter_ids().any(|node| node != self.node_id() && is_in_touch(node)) {
+                true => Remedy::Resign("no quorum answers its calls"),
+                false if stalled > limit => Remedy::GiveUpWrites,
+                false => Remedy::None,
+            };
+        }
+        if !self.could_others_commit(members) {
+            seen.excused = now;
+        }
+        // If all disks hung, the others may just have recovered a moment earlier.
+        let is_to_blame = now.saturating_duration_since(seen.excused) > limit / 2;
+        let disk_hangs =
+            !self.is_parked() && self.does_disk_hang() && !planted::has(Mistake::HangingDiskIgnored);
+        // Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again.
+        let awaits_snapshot =
+            || members.voter_ids().any(|node| self.0.transport.is_sending_snapshot(node, self.id()));
+        if is_to_blame && disk_hangs {
+            Remedy::Resign("its disk hangs")
+        } else if is_to_blame
+            && stalled > limit
+            && !awaits_snapshot()
+            && !planted::has(Mistake::StalledLeaderStays)
+        {
+            Remedy::Resign("its entries are not committed")
+        } else if stalled > limit / 4 {
+            Remedy::Retry
+        } else {
+            Remedy::None
+        }
+    }
+
+    /// Whether the other voters are a working majority. If they need this replica, it would only be elected again,
+    /// because it has the longest log.
+    fn could_others_commit(&self, members: &Membership) -> bool {
+        let works = |node| (node != self.node_id() && self.0.peers.can_work(node)).then_some(());
+        reached_by_quorum(members, works).is_some() || planted::has(Mistake::ResignsInVain)
+    }
+
+    pub(in crate::group) fn does_disk_hang(&self) -> bool {
+        self.0.log.engine().disk_busy_for() > self.0.options.stall_max()
+    }
+
+    fn unfed_followers(
+        &self,
+        seen: &mut Seen,
+        metrics: &RaftMetrics<TypeConfig>,
+        now: Instant,
+    ) -> Vec<(NodeId, Unfed)> {
+        let (members, applied) = (metrics.membership_config.membership(), self.applied_index());
+        seen.followers.retain(|node, _| members.get_node(node).is_some());
+        let others = members.nodes().map(|(node, _)| *node).filter(|node| *node != self.node_id());
+        let unfed = others.filter_map(|node| {
+            let is_there = !self.is_parked() && !self.0.peers.is_lost(node);
+            let behind = Some(matched(metrics, node)).filter(|index| is_there && *index < applied);
+            let stalled = seen.followers.entry(node).or_insert(Standstill(None)).measure(behind, now);
+            (stalled > self.0.options.silence_max()).then(|| {
+                let is_voter = members.voter_ids().any(|voter| voter == node);
+                let is_starved = is_voter && !self.0.transport.is_sending_snapshot(node, self.id());
+                (node, if is_starved { Unfed::Starved } else { Unfed::LeftOut })
+            })
+        });
+        unfed.collect()
+    }
+
+    fn retry_followers(&self) {
+        let (raft, mut nodes) = (self.raft(), self.member_nodes());
+        nodes.retain(|node| *node != self.node_id() && !self.0.peers.is_lost(*node));
+        // If openraft is too busy to take it, the next check asks again.
+        let _ = tokio::task::unconstrained(raft.trigger().reset_backoff(nodes)).now_or_never();
+    }
+
+    fn resign(&self, term: u64, why: &str) {
+        tracing::warn!(group = %self.id(), term, "the leader resigns: {why}");
+        self.0.quorum.note_resignation(term);
+        self.0.peers.note_role();
+        self.0.metrics.resignations.inc();
+        let message = format!("{} has resigned as leader of {}: {why}", self.node_id(), self.id());
+        self.0.proposals.give_up(&Failure::new(Reason::NotLeader, message));
+        self.find_leader();
+    }
+}
+
+/// The index up to which the leader knows that a member has its log.
+fn matched(metrics: &RaftMetrics<TypeConfig>, node: NodeId) -> u64 {
+    let id = metrics.replication.as_ref().and_then(|all| *all.get(&node)?);
+    id.map_or(0, |id| id.index())
+}

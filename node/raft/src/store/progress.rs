@@ -1,0 +1,56 @@
+//! Checks regularly that the leaders on this node commit, and remembers what roll calls need to know of it.
+
+use crate::group::Group;
+use crate::group::leader::peer_liveness::Unfed;
+use crate::store::Store;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use rustc_hash::FxHashMap;
+use std::time::Instant;
+
+/// After a resignation, the node asks for no leaderships for this many times the longest stall: a minute by default. The
+/// cause may show only when it leads.
+const STALLS_OF_DISTRUST: u32 = 24;
+
+/// The results of the last check.
+#[derive(Debug, Default)]
+pub(super) struct Reviews {
+    pub unfed: FxHashMap<(NodeId, GroupId), Unfed>,
+    resigned_at: Option<Instant>,
+}
+
+impl Store {
+    /// `resumed` is the end of the last pause of this process.
+    pub(super) fn review_leaders(&self, resumed: Instant) {
+        let (now, is_any_lost) = (clock::now(), self.0.peers.is_any_lost());
+        let led = self.roles().led_groups();
+        let due: Vec<Group> = {
+            let groups = self.0.groups.read();
+            let led = led.iter().filter_map(|id| groups.get(id));
+            // A parked group has nothing to commit, so only the loss of its quorum concerns it.
+            led.filter(|group| is_any_lost || !group.is_parked()).cloned().collect()
+        };
+        let (mut unfed, mut has_resigned) = (FxHashMap::default(), false);
+        for group in due {
+            let review = group.review_progress(now, resumed);
+            has_resigned |= review.has_resigned;
+            unfed.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
+        }
+        let mut reviews = self.0.progress.lock();
+        reviews.unfed = unfed;
+        if has_resigned {
+            reviews.resigned_at = Some(now);
+        }
+    }
+
+    /// Whether a leader on this node has resigned recently.
+    pub(super) fn has_resigned_recently(&self) -> bool {
+        let distrust = self.0.options.group.stall_max() * STALLS_OF_DISTRUST;
+        self.0.progress.lock().resigned_at.is_some_and(|at| at.elapsed() < distrust)
+    }
+
+    /// Whether the disk has not responded for a while. Leaders hear of it well before they would resign.
+    pub(super) fn is_disk_late(&self) -> bool {
+        self.0.engine.disk_busy_for() > self.0.options.group.stall_max() / 2
+    }
+}

@@ -1,0 +1,240 @@
+//! A majority that can work serves, whatever else is broken, and a replica that cannot serve says so.
+
+use super::super::cluster::GROUP;
+use super::super::network::{Fate, Flow};
+use super::{Cluster, Play, Setup, finds, finds_with};
+use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::{self, failure::Reason};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::{self as pb, entry::Payload, message::Body};
+use dtkv_node_base::planted::Mistake;
+use dtkv_node_machine::watch::Source;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+fn entries(message: &pb::Message) -> &[pb::Entry] {
+    if let Some(Body::Append(append)) = &message.body { &append.entries } else { &[] }
+}
+
+fn lose_if(cluster: &Cluster, is_lost: impl Fn(u64, u64, &pb::Message) -> bool + Send + Sync + 'static) {
+    cluster
+        .network
+        .catch(move |from, to, message| if is_lost(from, to, message) { Fate::Lose } else { Fate::Pass });
+}
+
+fn hold_syncs(cluster: &Cluster, nodes: &[u64], are_held: bool) {
+    nodes.iter().for_each(|id| cluster.store(*id).expect("it runs").0.engine.hold_syncs(are_held));
+}
+
+async fn expect_writes(play: &Play, nodes: &[u64]) {
+    if timeout(play.patience(), play.cluster.put_among(nodes, "key", b"after")).await.is_err() {
+        play.violation(&format!("no write succeeds, although {nodes:?} can work together"));
+    }
+}
+
+/// n1 is cut off while n2 takes over. It learns of n2 only from n3, whose log is too short to be elected.
+#[test]
+fn a_deposed_leader_that_never_searches_is_found() {
+    finds(Mistake::VoteTakenForLeader, async |play: Play| {
+        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        lose_if(cluster, |_, to, message| to == 3 && !entries(message).is_empty());
+        cluster.put_somewhere("key", b"before").await;
+        cluster.lead(1).await;
+        network.set_all(1, &cluster.ids(), Flow::Cut);
+        let third = cluster.group(3).expect("it runs");
+        eventually("n3 follows n2", || async { third.follows().is_some_and(|(node, _)| node == NodeId(2)) })
+            .await;
+        cluster.crash(2).await;
+        play.plant();
+        network.caught();
+        network.repair();
+        expect_writes(&play, &[1, 3]).await;
+    });
+}
+
+#[test]
+fn a_leader_that_cannot_dial_and_stays_is_found() {
+    finds(Mistake::CallsTakenForAnswers, async |play: Play| {
+        play.plant();
+        lose_if(&play.cluster, |from, _, _| from == 1);
+        expect_writes(&play, &[2, 3]).await;
+        if play.mistake.is_none() {
+            let store = play.cluster.store(1).expect("it runs");
+            eventually("n1 is not ready", || async { !store.is_ready() }).await;
+            play.cluster.network.caught();
+            play.cluster.wait_equal(&[1, 2, 3]).await;
+        }
+    });
+}
+
+/// Small messages arrive, as when a path drops large packets.
+#[test]
+fn a_leader_whose_entries_are_lost_and_that_stays_is_found() {
+    finds(Mistake::StalledLeaderStays, async |play: Play| {
+        play.plant();
+        lose_if(&play.cluster, |from, _, message| from == 1 && !entries(message).is_empty());
+        let written = play.cluster.write(1, Op::new(Kind::Put, b"key", b"lost"), play.patience()).await;
+        if written.expect_err("nobody has it").reason == Reason::Timeout {
+            return play.violation("the write waited until its deadline");
+        }
+        expect_writes(&play, &[2, 3]).await;
+    });
+}
+
+/// The limit for stalled disks is off.
+#[test]
+fn a_leader_whose_disk_hangs_and_that_stays_is_found() {
+    finds(Mistake::HangingDiskIgnored, async |play: Play| {
+        play.plant();
+        hold_syncs(&play.cluster, &[1], true);
+        let _ = play.cluster.put(1, "key", "meanwhile").await;
+        expect_writes(&play, &[2, 3]).await;
+        hold_syncs(&play.cluster, &[1], false);
+        play.cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// The disks of both followers hang, so they could not elect anybody.
+#[test]
+fn a_resignation_that_helps_nobody_is_found() {
+    let mut setup = Setup::script();
+    setup.group.election_timeout_max_ms = 3_000;
+    let stall_max = setup.group.stall_max();
+    finds_with(&setup, Mistake::ResignsInVain, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        cluster.wait_equal(&[1, 2, 3]).await;
+        hold_syncs(cluster, &[2, 3], true);
+        let _ = cluster.write(1, Op::new(Kind::Put, b"key", b"waits"), stall_max.mul_f64(1.3)).await;
+        if cluster.store(1).expect("it runs").0.metrics.resignations.get() > 0 {
+            play.violation("n1 has resigned");
+        }
+        hold_syncs(cluster, &[2, 3], false);
+        expect_writes(&play, &[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn a_follower_that_gets_no_entries_and_looks_healthy_is_found() {
+    finds(Mistake::StarvationIgnored, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        let (store, group) = (cluster.store(3).expect("it runs"), cluster.group(3).expect("it runs"));
+        lose_if(cluster, |_, to, message| to == 3 && !entries(message).is_empty());
+        cluster.put_somewhere("key", b"unseen").await;
+        let written = clock::now();
+        let says_so = eventually("n3 says that it is starved", || async {
+            let age = written.elapsed();
+            group.status_now().starved && !store.is_ready() && group.lag() >= age
+        });
+        if timeout(play.patience(), says_so).await.is_err() {
+            play.violation("n3 gets no entries, and is ready or reports no lag");
+        }
+        cluster.network.caught();
+        eventually("n3 is ready again", || async { store.is_ready() }).await;
+    });
+}
+
+#[test]
+fn a_node_that_is_ready_although_its_group_has_no_leader_is_found() {
+    let patience = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
+    finds(Mistake::LeaderlessTakenForRemoved, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        lose_if(cluster, |_, _, message| matches!(message.body, Some(Body::Vote(_))));
+        cluster.crash(1).await;
+        sleep(patience + Duration::from_secs(1)).await;
+        let store = cluster.store(2).expect("it runs");
+        if timeout(play.patience() / 4, eventually("n2 is not ready", || async { !store.is_ready() }))
+            .await
+            .is_err()
+        {
+            play.violation("n2 is ready");
+        }
+    });
+}
+
+#[test]
+fn a_slow_follower_that_stops_all_purges_is_found() {
+    finds(Mistake::SlowFollowerPinsLog, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        cluster.wait_equal(&[1, 2, 3]).await;
+        cluster.network.set(1, 3, Flow::Slow);
+        let leader = cluster.group(1).expect("it runs");
+        let before = leader.status_now().last_index;
+        let write_until_purged = async {
+            while leader.status_now().purged_index < before + 20 {
+                cluster.put_somewhere("key", &[b'v'; 8 << 10]).await;
+            }
+        };
+        if timeout(play.patience(), write_until_purged).await.is_err() {
+            play.violation(&format!("n1 keeps {} bytes of log", leader.status_now().log_bytes));
+        }
+        cluster.network.repair();
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+/// n3 becomes a learner and n4 a voter. Only n3 gets the final configuration, and then n1 is lost. The others are still
+/// in the joint one, so they need the vote of n3, whose log is longer than theirs.
+#[test]
+fn a_demoted_voter_that_never_campaigns_is_found() {
+    finds(Mistake::DemotedVoterRests, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        let store = cluster.store(1).expect("it runs");
+        let add = v1::AddLearnerRequest {
+            group_id: GROUP.0,
+            node: Some(cluster.address(4)),
+            wait: true,
+            ..Default::default()
+        };
+        let expected_config_index =
+            eventually("n4 is a learner", || store.add_learner(add.clone())).await.config_index;
+        cluster.wait_equal(&[1, 2, 3, 4]).await;
+        let is_final = |entry: &pb::Entry| matches!(&entry.payload, Some(Payload::Membership(members)) if members.configs.len() == 1);
+        lose_if(cluster, move |from, to, message| {
+            from == 1 && to != 3 && entries(message).iter().any(is_final)
+        });
+        let (voters, learners) = (vec![1, 2, 4], vec![3]);
+        let change = v1::ChangeMembershipRequest {
+            group_id: GROUP.0,
+            expected_config_index,
+            voters,
+            learners,
+            ..Default::default()
+        };
+        tokio::spawn(async move { store.change_membership(change).await });
+        let third = cluster.group(3).expect("it runs");
+        eventually("n3 is a learner", || async { third.status_now().learners == [3] }).await;
+        cluster.crash(1).await;
+        expect_writes(&play, &[2, 3, 4]).await;
+    });
+}
+
+/// A replica that stops soon after its start does not end its node, because it would do so after every start.
+#[test]
+fn a_breakdown_after_a_wake_that_is_taken_for_one_at_the_start_is_found() {
+    let mut setup = Setup::script();
+    setup.group.park_after = Some(Duration::from_millis(20));
+    finds_with(&setup, Mistake::RunCountedFromWake, async |play: Play| {
+        let (cluster, began) = (&play.cluster, clock::now());
+        play.plant();
+        let group = cluster.group(3).expect("it runs");
+        eventually("n3 is parked", || async { group.is_parked() }).await;
+        let ran = began.elapsed() + Duration::from_millis(500);
+        sleep(Duration::from_millis(500)).await;
+        let fatal_error = eventually("n3 breaks down", || async {
+            group.touch();
+            group.panic_in_raft().await;
+            group.fatal_error().cloned()
+        })
+        .await;
+        if fatal_error.ran < ran {
+            play.violation(&format!("it has run for {ran:?}, and not for {:?}", fatal_error.ran));
+        }
+    });
+}
