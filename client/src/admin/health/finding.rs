@@ -86,7 +86,7 @@ pub enum FindingKind {
     ReplicaDamaged,
     /// A replica does not vote, because its disk went back in time.
     ReplicaWentBack,
-    /// A replica gets no entries, because its leader cannot reach it.
+    /// A voter hears its leader, but gets no entries from it.
     ReplicaStarved,
     /// A replica does not serve, although its group does.
     ReplicaNotReady,

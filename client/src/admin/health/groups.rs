@@ -177,6 +177,7 @@ impl Group<'_> {
                 (ReplicaDamaged, own.integrity_detail.clone())
             }
             (Some(own), _) if own.gone_back => (ReplicaWentBack, String::new()),
+            (Some(own), _) if own.starved => (ReplicaStarved, format!("n{}", own.leader_id)),
             _ if gets_snapshot => (ReplicaBehind, "receives a snapshot".to_owned()),
             _ if lag > LAG_ENTRIES_MAX => {
                 (ReplicaBehind, format!("is {} behind", count_of(lag, "entry", "entries")))

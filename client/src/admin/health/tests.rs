@@ -214,6 +214,13 @@ fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
 }
 
 #[test]
+fn a_starved_follower_is_a_finding_although_it_lacks_nothing_yet() {
+    let mut cluster = Cluster::new();
+    (cluster.replica(1, 3).starved, cluster.replica(1, 3).ready) = (true, false);
+    cluster.check(true, &[(ReplicaStarved, "n3 gets no entries of g1 from n1.")]);
+}
+
+#[test]
 fn replicas_that_went_back_make_no_quorum() {
     let mut cluster = Cluster::new();
     cluster.replica(1, 2).gone_back = true;

@@ -163,10 +163,10 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             .group(format!("{node} went back in time, and does not vote until it has caught up"))
         }
         ReplicaStarved => warning(
-            format!("{node} gets no entries of {groups}, because {detail} cannot reach it"),
-            "check the connections that the leader opens to this node",
+            format!("{node} gets no entries of {groups} from {detail}"),
+            "check its disk, and the connections that the leader opens to it",
         )
-        .group(format!("{node} gets no entries: {detail} cannot reach it")),
+        .group(format!("{node} gets no entries from {detail}")),
         ReplicaNotReady => warning(
             format!("{node} is not ready in {groups}"),
             "a node becomes ready by itself after a start. If this lasts, check its disk and network",

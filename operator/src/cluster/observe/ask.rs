@@ -47,6 +47,7 @@ pub async fn ask(
     let heard: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
     let mut answers = Answers::default();
     let mut claims: BTreeMap<GroupId, GroupStatus> = BTreeMap::new();
+    let mut starved: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
     for (node, answer) in heard {
         let Some(answer) = answer else {
             answers.stores.insert(node, Reach::Silent);
@@ -55,6 +56,7 @@ pub async fn ask(
         for status in &answer.groups {
             let group = answers.groups.entry(status.group_id).or_default();
             group.replicas.insert(node, replica(status));
+            starved.extend(status.starved.then_some((status.group_id, node)));
             let is_newer = claims.get(&status.group_id).is_none_or(|claim| claim.term < status.term);
             if status.role() == Role::Leader && is_newer {
                 claims.insert(status.group_id, status.clone());
@@ -63,8 +65,12 @@ pub async fn ask(
         answers.stores.insert(node, Reach::Answered(store(&answer)));
     }
     let nodes: BTreeMap<NodeId, NodeAdmin> = nodes.into_iter().collect();
-    for leader in leaders(stores, &nodes, claims, confirm).await {
-        answers.groups.entry(leader.0).or_default().leader = Some(leader.1);
+    for (group, mut leader) in leaders(stores, &nodes, claims, confirm).await {
+        // The leader still hears the node of a starved voter, but cannot commit with it.
+        for (_, peer) in leader.peers.iter_mut().filter(|(node, _)| starved.contains(&(group, **node))) {
+            peer.contact_ms = u64::MAX;
+        }
+        answers.groups.entry(group).or_default().leader = Some(leader);
     }
     answers
 }
