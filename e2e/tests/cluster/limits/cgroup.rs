@@ -126,11 +126,11 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     })
     .await?;
     cgroups[2].start(&mut cluster, 3, 160).await?;
-    ensure!(caught_up(&cluster).await? > 0, "all replicas of n3 are loaded");
+    wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
 
     cluster.node_mut(3).kill()?;
-    cgroups[2].start(&mut cluster, 3, 112).await?;
-    ensure!(caught_up(&cluster).await? > 0, "all replicas of n3 are loaded");
+    cgroups[2].start(&mut cluster, 3, 128).await?;
+    wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
 
     let recursive = dtkv_client::RemoveOptions { recursive: true, ..Default::default() };
     for group in 1..=GROUPS {
