@@ -35,6 +35,10 @@ pub enum Mistake {
     StalledLeaderStays,
     /// A leader stays although its disk hangs.
     HangingDiskIgnored,
+    /// A leader takes a node that it has lost for one that nobody reaches.
+    OwnLossTakenForAll,
+    /// A leader stays although no majority can open connections to it.
+    UnreachableLeaderStays,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.

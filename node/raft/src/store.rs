@@ -233,6 +233,7 @@ impl Store {
             operator_epoch: identity.operator_epoch,
             draining: identity.draining,
             evicting_leaders: self.is_evicting_leaders(),
+            resigned_recently: self.has_resigned_recently(),
             durability: self.0.options.durability.to_owned(),
             address: Some(self.0.options.address.clone()),
             uptime_ms: self.0.started.elapsed().as_millis() as u64,

@@ -107,6 +107,7 @@ impl<'a> Facts<'a> {
         let mut leaders = self.groups.values().filter_map(|group| group.leader);
         let gets_snapshot =
             leaders.any(|leader| leader.peers.get(&id).is_some_and(|peer| peer.gets_snapshot));
+        let has_resigned = store.is_some_and(|store| store.resigned);
         let zone = self.zone_of(id).unwrap_or_default();
         Site {
             priority: self.cluster.policy.priorities.of(id, &zone),
@@ -116,7 +117,7 @@ impl<'a> Facts<'a> {
             used: free.map_or(0, |free| capacity.saturating_sub(free)),
             keeps,
             open: keeps && takes && facts.serving && !facts.cordoned,
-            leads: keeps && facts.serving && !facts.cordoned && !evicting && !gets_snapshot,
+            leads: keeps && facts.serving && !facts.cordoned && !evicting && !gets_snapshot && !has_resigned,
         }
     }
 

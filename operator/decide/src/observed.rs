@@ -286,6 +286,8 @@ pub struct Store {
     pub draining: bool,
     /// It hands its leaderships over and takes none.
     pub evicting: bool,
+    /// One of its leaders could not commit a moment ago. The cause may show only when it leads.
+    pub resigned: bool,
     /// Replicas that it has, running or not.
     pub replicas: u32,
     /// Groups that it leads.

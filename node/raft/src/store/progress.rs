@@ -22,13 +22,14 @@ pub(super) struct Reviews {
 impl Store {
     /// `resumed` is the end of the last pause of this process.
     pub(super) fn review_leaders(&self, resumed: Instant) {
-        let (now, is_any_lost) = (clock::now(), self.0.peers.is_any_lost());
+        let now = clock::now();
+        let is_any_cut = self.0.peers.is_any_lost() || !self.0.peers.cut_off_callers().is_empty();
         let led = self.roles().led_groups();
         let due: Vec<Group> = {
             let groups = self.0.groups.read();
             let led = led.iter().filter_map(|id| groups.get(id));
-            // A parked group has nothing to commit, so only the loss of its quorum concerns it.
-            led.filter(|group| is_any_lost || !group.is_parked()).cloned().collect()
+            // A parked group has nothing to commit, so only broken links concern it.
+            led.filter(|group| is_any_cut || !group.is_parked()).cloned().collect()
         };
         let (mut unfed, mut has_resigned) = (FxHashMap::default(), false);
         for group in due {

@@ -6,7 +6,7 @@
 //! the node does not lead any more, because it has been restarted, has handed over or resigned, or its replica has
 //! stopped. The answer also names the groups in which the asker gets no entries.
 
-use crate::group::leader::peer_liveness::Unfed;
+use crate::group::leader::peer_liveness::{PeerView, Unfed};
 use crate::store::{Inner, Store};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
@@ -38,8 +38,8 @@ const FORGET_EVERY: Duration = Duration::from_secs(60);
 pub(super) struct Roles {
     changes: Option<u64>,
     read_at: Option<Instant>,
-    /// The groups that this node leads, with their terms and members.
-    led: FxHashMap<GroupId, (u64, BTreeSet<NodeId>)>,
+    /// The groups that this node leads, with their terms, their members and whether these vote.
+    led: FxHashMap<GroupId, (u64, BTreeMap<NodeId, bool>)>,
     /// For each leader of the others, the question whether it still leads.
     followed: BTreeMap<NodeId, pb::RollCall>,
 }
@@ -105,7 +105,7 @@ impl Store {
                 roll.groups.push(group.id().0);
                 roll.terms.push(term);
             } else if let Some(term) = group.leads() {
-                roles.led.insert(group.id(), (term, group.member_nodes()));
+                roles.led.insert(group.id(), (term, group.member_roles()));
             }
         }
         roles
@@ -143,7 +143,12 @@ impl Store {
         self.hear_answer(node);
         let starved = reply.starved.iter().map(|id| (GroupId(*id), Unfed::Starved));
         let left_out = reply.left_out.iter().map(|id| (GroupId(*id), Unfed::LeftOut));
-        self.0.peers.note_unfed(node, starved.chain(left_out).collect());
+        let view = PeerView {
+            unfed: starved.chain(left_out).collect(),
+            reached: reply.reached.iter().copied().map(NodeId).collect(),
+            finds_us_mute: reply.asker_is_mute,
+        };
+        self.0.peers.note_view(node, view);
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();
         for (id, term) in roll.groups.into_iter().zip(roll.terms) {
             if not_led.contains(&id)
@@ -164,13 +169,17 @@ impl Store {
     }
 
     fn reply_to(&self, from: NodeId, roll: &pb::RollCall) -> pb::RollCallReply {
-        let unreachable = self.0.peers.is_mute(from).then_some(Unfed::Starved);
+        let asker_is_mute = self.0.peers.is_mute(from);
+        let reached = self.0.peers.reached().into_iter().map(|node| node.0).collect();
         let (roles, reviews) = (self.roles(), self.0.progress.lock());
-        let mut reply = pb::RollCallReply::default();
+        let mut reply = pb::RollCallReply { reached, asker_is_mute, ..Default::default() };
         for (id, asked_term) in roll.groups.iter().zip(&roll.terms) {
             let unfed = match roles.led.get(&GroupId(*id)).filter(|(term, _)| term == asked_term) {
-                Some((_, members)) if !members.contains(&from) => Some(Unfed::LeftOut),
-                Some(_) => unreachable.or_else(|| reviews.unfed.get(&(from, GroupId(*id))).copied()),
+                Some((_, members)) => match members.get(&from) {
+                    Some(_) if !asker_is_mute => reviews.unfed.get(&(from, GroupId(*id))).copied(),
+                    Some(true) => Some(Unfed::Starved),
+                    Some(false) | None => Some(Unfed::LeftOut),
+                },
                 None if planted::has(Mistake::EveryLeaderConfirmed) => None,
                 None => {
                     reply.not_led.push(*id);

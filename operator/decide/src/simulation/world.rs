@@ -259,6 +259,7 @@ impl World {
                 epoch: disk.epoch,
                 draining: disk.draining,
                 evicting: self.evicting.contains_key(&id),
+                resigned: false,
                 replicas: disk.replicas.len() as u32,
                 leaders: self.groups.values().filter(|group| group.leader == Some(id)).count() as u32,
                 disk_free: self.volumes[&id].capacity.saturating_sub(self.used(disk)),

@@ -121,6 +121,7 @@ fn store(answer: &NodeAnswer) -> Store {
         epoch: identity.operator_epoch,
         draining: identity.draining,
         evicting: identity.evicting_leaders,
+        resigned: identity.resigned_recently,
         replicas: identity.groups.max(listed),
         leaders: identity.leaders,
         disk_free: identity.disk_free_bytes,

@@ -19,7 +19,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -95,6 +95,12 @@ impl Group {
         self.members().nodes().map(|(node, _)| *node).collect()
     }
 
+    /// The nodes of all members, and whether each is a voter.
+    pub fn member_roles(&self) -> BTreeMap<NodeId, bool> {
+        let members = self.members();
+        members.nodes().map(|(node, _)| (*node, members.voter_ids().any(|voter| voter == *node))).collect()
+    }
+
     /// Whether the replica leads or follows a leader.
     pub(in crate::group) fn has_leader(&self) -> bool {
         self.0.contact.leader().is_some()
@@ -150,7 +156,8 @@ impl Group {
             let _ = self.skip_terms(1).await;
         }
         let elect = async {
-            if self.may_campaign() {
+            // A leader's messages may have renewed the hold for a long time.
+            if self.may_campaign() && !self.has_leader() {
                 let _ = self.raft().trigger().elect(false).await;
             }
         };

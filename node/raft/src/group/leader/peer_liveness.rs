@@ -24,8 +24,19 @@ const MUTE_AFTER: f64 = 1.33;
 pub enum Unfed {
     /// It is a voter, and they do not reach it.
     Starved,
-    /// It receives a snapshot, is a learner, or is no member any more.
+    /// It needs a snapshot, is a learner, or is no member any more.
     LeftOut,
+}
+
+/// The last answer of a node to a roll call.
+#[derive(Debug, Default)]
+pub struct PeerView {
+    /// The groups that it leads, and in which the replica on this node gets no entries.
+    pub unfed: FxHashMap<GroupId, Unfed>,
+    /// The nodes that it reaches.
+    pub reached: Vec<NodeId>,
+    /// Whether this node is mute for it.
+    pub finds_us_mute: bool,
 }
 
 /// Another node.
@@ -41,8 +52,7 @@ pub struct Peer {
     is_mute: AtomicBool,
     is_lost: AtomicBool,
     disk_hangs: AtomicBool,
-    /// The groups that it leads, and in which the replica on this node gets no entries.
-    unfed: Mutex<FxHashMap<GroupId, Unfed>>,
+    view: Mutex<PeerView>,
     /// An earlier release, whose replicas start elections unless they get heartbeats.
     needs_heartbeats: AtomicBool,
     candidacy: Mutex<Option<Candidacy>>,
@@ -58,7 +68,7 @@ impl Peer {
             is_mute: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
             disk_hangs: AtomicBool::new(false),
-            unfed: Mutex::default(),
+            view: Mutex::default(),
             needs_heartbeats: AtomicBool::new(false),
             candidacy: Mutex::new(None),
         }
@@ -188,20 +198,42 @@ impl PeerLiveness {
         self.watch(node).disk_hangs.store(hangs, Ordering::Relaxed);
     }
 
-    /// Whether the node can be reached and can store entries.
+    /// Whether the node can store entries, and this node or one that it reaches can reach it.
     pub fn can_work(&self, node: NodeId) -> bool {
-        let hangs = |peer: &Arc<Peer>| peer.disk_hangs.load(Ordering::Relaxed);
-        !self.is_lost(node) && !self.all.read().get(&node).is_some_and(hangs)
+        let all = self.all.read();
+        let Some(peer) = all.get(&node) else { return true };
+        if !peer.is_lost.load(Ordering::Relaxed) {
+            return !peer.disk_hangs.load(Ordering::Relaxed);
+        }
+        let reaches = |other: &Arc<Peer>| {
+            !other.is_lost.load(Ordering::Relaxed) && other.view.lock().reached.contains(&node)
+        };
+        all.values().any(reaches) && !planted::has(Mistake::OwnLossTakenForAll)
     }
 
-    /// Records in which of the groups that the node leads this node gets no entries.
-    pub fn note_unfed(&self, leader: NodeId, groups: FxHashMap<GroupId, Unfed>) {
-        *self.watch(leader).unfed.lock() = groups;
+    /// Records the answer of a node to a roll call.
+    pub fn note_view(&self, node: NodeId, view: PeerView) {
+        *self.watch(node).view.lock() = view;
     }
 
     /// Why the replica on this node gets no entries from that leader; None if it does.
     pub fn unfed(&self, leader: NodeId, group: GroupId) -> Option<Unfed> {
-        self.all.read().get(&leader)?.unfed.lock().get(&group).copied()
+        self.all.read().get(&leader)?.view.lock().unfed.get(&group).copied()
+    }
+
+    /// The nodes that this node reaches, but that cannot open connections to it.
+    pub fn cut_off_callers(&self) -> Vec<NodeId> {
+        let all = self.all.read();
+        let is_cut_off =
+            |peer: &Peer| !peer.is_lost.load(Ordering::Relaxed) && peer.view.lock().finds_us_mute;
+        all.iter().filter(|(_, peer)| is_cut_off(peer)).map(|(node, _)| *node).collect()
+    }
+
+    /// The nodes that have been heard and are not lost.
+    pub fn reached(&self) -> Vec<NodeId> {
+        let all = self.all.read();
+        let is_reached = |peer: &Peer| peer.silence().is_some() && !peer.is_lost.load(Ordering::Relaxed);
+        all.iter().filter(|(_, peer)| is_reached(peer)).map(|(node, _)| *node).collect()
     }
 
     /// The nodes that have been taking leaders for at least `calm`.

@@ -133,23 +133,26 @@ impl Group {
                 false => Remedy::None,
             };
         }
-        if !self.could_others_commit(members) {
+        // Its entries would keep renewing the vote holds of followers that have given it up.
+        let callers = self.0.peers.cut_off_callers();
+        if reached_by_quorum(members, |node| callers.contains(&node).then_some(())).is_some()
+            && !planted::has(Mistake::UnreachableLeaderStays)
+        {
+            return Remedy::Resign("a majority cannot open connections to it");
+        }
+        if !self.could_others_commit(members, |_| true) {
             seen.excused = now;
         }
         // If all disks hung, the others may just have recovered a moment earlier.
         let is_to_blame = now.saturating_duration_since(seen.excused) > limit / 2;
         let disk_hangs =
             !self.is_parked() && self.does_disk_hang() && !planted::has(Mistake::HangingDiskIgnored);
+        let is_stalled = stalled > limit && !planted::has(Mistake::StalledLeaderStays);
         // Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again.
-        let awaits_snapshot =
-            || members.voter_ids().any(|node| self.0.transport.is_sending_snapshot(node, self.id()));
+        let has_state = |node| !self.0.transport.is_sending_snapshot(node, self.id());
         if is_to_blame && disk_hangs {
             Remedy::Resign("its disk hangs")
-        } else if is_to_blame
-            && stalled > limit
-            && !awaits_snapshot()
-            && !planted::has(Mistake::StalledLeaderStays)
-        {
+        } else if is_to_blame && is_stalled && self.could_others_commit(members, has_state) {
             Remedy::Resign("its entries are not committed")
         } else if stalled > limit / 4 {
             Remedy::Retry
@@ -158,10 +161,11 @@ impl Group {
         }
     }
 
-    /// Whether the other voters are a working majority. If they need this replica, it would only be elected again,
+    /// Whether the other voters that `count` are a working majority. If they need this replica, it would only be elected again,
     /// because it has the longest log.
-    fn could_others_commit(&self, members: &Membership) -> bool {
-        let works = |node| (node != self.node_id() && self.0.peers.can_work(node)).then_some(());
+    fn could_others_commit(&self, members: &Membership, count: impl Fn(NodeId) -> bool) -> bool {
+        let works =
+            |node| (node != self.node_id() && self.0.peers.can_work(node) && count(node)).then_some(());
         reached_by_quorum(members, works).is_some() || planted::has(Mistake::ResignsInVain)
     }
 
@@ -184,7 +188,10 @@ impl Group {
             let stalled = seen.followers.entry(node).or_insert(Standstill(None)).measure(behind, now);
             (stalled > self.0.options.silence_max()).then(|| {
                 let is_voter = members.voter_ids().any(|voter| voter == node);
-                let is_starved = is_voter && !self.0.transport.is_sending_snapshot(node, self.id());
+                // Also between two attempts, so that the readiness of its node does not flap.
+                let needs_snapshot = matched(metrics, node) < metrics.purged.map_or(0, |id| id.index())
+                    || self.0.transport.is_sending_snapshot(node, self.id());
+                let is_starved = is_voter && !needs_snapshot;
                 (node, if is_starved { Unfed::Starved } else { Unfed::LeftOut })
             })
         });

@@ -83,6 +83,41 @@ fn a_leader_whose_entries_are_lost_and_that_stays_is_found() {
     });
 }
 
+/// n1 has lost n3, which n2 still reaches.
+#[test]
+fn a_stalled_leader_that_judges_the_others_by_its_own_links_is_found() {
+    finds(Mistake::OwnLossTakenForAll, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        cluster.wait_equal(&[1, 2, 3]).await;
+        cluster.network.set_both(1, 3, Flow::Cut);
+        let store = cluster.store(1).expect("it runs");
+        eventually("n1 loses n3", || async { store.0.peers.is_lost(NodeId(3)) }).await;
+        lose_if(cluster, |from, _, message| from == 1 && !entries(message).is_empty());
+        let _ = cluster.put(1, "key", "lost").await;
+        expect_writes(&play, &[2, 3]).await;
+    });
+}
+
+/// n1 keeps writing, so its followers never vote.
+#[test]
+fn a_leader_that_cannot_be_dialled_and_stays_is_found() {
+    finds(Mistake::UnreachableLeaderStays, async |play: Play| {
+        play.plant();
+        lose_if(&play.cluster, |_, to, _| to == 1);
+        let write = async {
+            loop {
+                let _ = play.cluster.put(1, "busy", "value").await;
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = expect_writes(&play, &[2, 3]) => {}
+            () = write => {}
+        }
+    });
+}
+
 /// The limit for stalled disks is off.
 #[test]
 fn a_leader_whose_disk_hangs_and_that_stays_is_found() {
