@@ -231,7 +231,6 @@ mod error;
 mod group;
 #[doc(hidden)]
 pub mod input;
-mod keep_alive;
 mod list;
 mod lock;
 pub mod placement;
@@ -259,8 +258,8 @@ pub use client::links::HttpLink;
 pub use client::{Client, ClientBuilder};
 pub use error::{Error, ErrorKind, explain};
 pub use group::Group;
-pub use keep_alive::{KeepAlive, KeepAliveStatus};
 pub use lock::{AutoRenewalLock, Leadership, Lock, LockState};
+pub use temp::keep_alive::{KeepAlive, KeepAliveStatus};
 pub use token::LockToken;
 pub use txn::{Compare, Relation, Txn, TxnDone, TxnOp};
 pub use v1::Consistency;

@@ -1,5 +1,7 @@
 //! Temporary nodes: values and directories that expire unless their owner renews them.
 
+pub(crate) mod keep_alive;
+
 use crate::answer::{ListOptions, Made, MkdirOptions, OpAnswer, Owned, Page, PutOptions, Renewed, Written};
 use crate::error::Error;
 use crate::group::Group;

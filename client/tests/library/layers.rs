@@ -16,7 +16,7 @@ const LAYERS: Layers<'static> = Layers(&[
     &["unary"],
     &["batch", "list"],
     &["admin", "temp", "watch"],
-    &["keep_alive", "lock", "txn"],
+    &["lock", "txn"],
     &["client"],
     &["lib"],
 ]);

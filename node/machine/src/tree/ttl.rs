@@ -1,6 +1,8 @@
 //! TTLs of temporary nodes and lock entries, and the indexes that find them. The indexes are derived from
 //! the nodes and never stored.
 
+pub(super) mod owner;
+
 use super::slab::Slot;
 use super::walk::Walk;
 use super::{ApplyContext, Tree};

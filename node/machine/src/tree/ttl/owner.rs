@@ -1,8 +1,8 @@
 //! Operations on everything that one client owns: renew, drop and list.
 
-use super::list::{ListPage, PageToken, fill_page};
-use super::slab::Slot;
-use super::{ApplyContext, ClientId, Tree};
+use crate::tree::list::{ListPage, PageToken, fill_page};
+use crate::tree::slab::Slot;
+use crate::tree::{ApplyContext, ClientId, Tree};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::v1::Code;
 use std::ops::Bound;
@@ -39,7 +39,11 @@ impl Tree {
 
     /// Restarts the TTLs of the client's temporary nodes and held locks, and returns their number.
     /// Entries that wait for a lock keep their original time limit.
-    pub(super) fn keep_alive(&mut self, at: ApplyContext, caller: Option<ClientId>) -> Result<u32, Code> {
+    pub(in crate::tree) fn keep_alive(
+        &mut self,
+        at: ApplyContext,
+        caller: Option<ClientId>,
+    ) -> Result<u32, Code> {
         let owner = caller.ok_or(Code::ClientReqError)?;
         // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
         // is set after the first one begins with this entry anyway.
@@ -53,7 +57,11 @@ impl Tree {
 
     /// Removes everything that the client owns, in key order, and returns the number of nodes. A
     /// temporary directory counts as one node, whatever it contains.
-    pub(super) fn drop_owner(&mut self, at: ApplyContext, caller: Option<ClientId>) -> Result<u32, Code> {
+    pub(in crate::tree) fn drop_owner(
+        &mut self,
+        at: ApplyContext,
+        caller: Option<ClientId>,
+    ) -> Result<u32, Code> {
         let owned = self.owned_slots(caller)?;
         owned.iter().for_each(|slot| self.remove_expired(at, *slot));
         Ok(owned.len() as u32)
