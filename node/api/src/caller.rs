@@ -37,6 +37,8 @@ pub(crate) type Once = Option<[u8; 16]>;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Caller {
     pub forwarding: Forwarding,
+    /// It has asked for forwarding, which then applies to the frames of a pipe too.
+    pub forwards_frames: bool,
     pub details: DetailsFormat,
     /// When the work must end, if the caller has set a deadline.
     pub deadline: Option<Instant>,
@@ -65,7 +67,11 @@ impl Caller {
         let (now, timeout) = (clock::now(), timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX)));
         let deadline = timeout.map(|timeout| now + timeout - margin(timeout));
         let cutoff = timeout.map(|timeout| now + timeout - margin(timeout) / 2);
-        (Caller { forwarding, details, deadline, cutoff, once: None }, forwards.and(is_standard).err())
+        let forwards_frames = forwarding == Forwarding::On && headers.contains_key(FORWARD);
+        (
+            Caller { forwarding, forwards_frames, details, deadline, cutoff, once: None },
+            forwards.and(is_standard).err(),
+        )
     }
 
     /// The caller that the gate has attached to a request.
@@ -158,6 +164,7 @@ mod tests {
             let set = all.filter(|(_, value)| !value.is_empty());
             let headers = set.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
             let (caller, invalid) = Caller::read(&headers);
+            assert_eq!(caller.forwards_frames, forward == "on", "{headers:?}");
             assert_eq!(
                 (caller.forwarding, caller.details, invalid),
                 (forwarding, details, None),

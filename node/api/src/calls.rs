@@ -6,6 +6,7 @@
 
 mod dispatch;
 pub(crate) mod forward;
+pub(crate) mod frame;
 mod request;
 pub(crate) mod rights;
 pub(crate) mod scan;

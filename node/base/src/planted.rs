@@ -121,6 +121,18 @@ pub enum Mistake {
     ClockNotSetBack,
     /// A new leader does not look at the deadlines.
     ExpiryNotTakenOver,
+    /// Time without a quorum counts against TTLs under the next leader.
+    OutageCounted,
+    /// Time without a quorum counts against TTLs if the leader stays.
+    ShortOutageCounted,
+    /// The clock is set back after an outage even within a term, so that the clocks of followers are ahead.
+    ClockSetBackInTerm,
+    /// A lane for forwarded calls is kept although nothing comes back on it.
+    StalledLaneKept,
+    /// A write is forwarded on a lane that has not shown recently that it works.
+    LaneNotProbed,
+    /// A relay passes a call on without the identity of its caller.
+    RelayDropsCaller,
     /// A repeated frame is applied again.
     SessionIgnored,
     /// A frame is applied although it may have been applied before.

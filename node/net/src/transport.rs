@@ -22,7 +22,7 @@ mod tests;
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
 pub use disks::{Disks, begin_run};
-pub use forward::ForwardHandler;
+pub use forward::{ForwardHandler, PROBE};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;

@@ -66,6 +66,7 @@ impl Service {
                         identity,
                         group,
                         once: caller.once,
+                        is_write: needs == Needs::Write,
                         timeout: left - margin(left),
                         deadline,
                     };
@@ -92,7 +93,7 @@ impl Service {
     }
 }
 
-fn late((group, needs): (GroupId, Needs)) -> Failure {
+pub(super) fn late((group, needs): (GroupId, Needs)) -> Failure {
     let (what, advice) = match needs {
         Needs::Write => {
             ("commit the write", "retry it with its sequence or idempotency key, or read before you retry")

@@ -1,8 +1,9 @@
 //! Takes a call to the node that can answer it. `route` chooses the node and decides about retries, `directory` finds
-//! groups on other nodes, and `port::peers` answers there. Only the node that the client has called forwards, so a call
-//! never travels in circles.
+//! groups on other nodes, `relay` leads around broken links, and `port::peers` answers at the end. Only the node that the
+//! client has called chooses a way and retries, so a call never travels in circles.
 
 mod directory;
+pub(crate) mod relay;
 mod route;
 
 pub(crate) use directory::Directory;
@@ -29,10 +30,20 @@ pub(crate) struct Hop<'a> {
     pub identity: &'a str,
     pub group: GroupId,
     pub once: Once,
+    /// A write cannot be sent twice, so the lane is checked first.
+    pub is_write: bool,
     /// How long the peer may take.
     pub timeout: Duration,
     /// When this node stops waiting.
     pub deadline: Instant,
+}
+
+impl Hop<'_> {
+    /// A question of this node, rather than of a client.
+    fn own(to: NodeId, method: &'static str, group: GroupId, timeout: Duration) -> Hop<'static> {
+        let deadline = clock::now() + timeout;
+        Hop { to, method, identity: "", group, once: None, is_write: false, timeout, deadline }
+    }
 }
 
 impl Service {
@@ -43,23 +54,49 @@ impl Service {
         request: &impl Message,
     ) -> Result<A, Failure> {
         let _hold = self.0.budget.take(request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
-        self.send(hop, request).await
+        let relays = self.relays_to(hop.to);
+        self.send(hop, &relays, request).await
     }
 
-    async fn send<A: Message + Default>(&self, hop: Hop<'_>, request: &impl Message) -> Result<A, Failure> {
+    async fn send<A: Message + Default>(
+        &self,
+        hop: Hop<'_>,
+        relays: &[NodeId],
+        request: &impl Message,
+    ) -> Result<A, Failure> {
+        let mut way = relays.iter().copied().chain([hop.to]);
+        let next = way.next().unwrap_or(hop.to);
         let call = pb::ForwardedCall {
             method: hop.method.to_owned(),
             request: request.encode_to_vec().into(),
             identity: hop.identity.to_owned(),
             once: hop.once.into_iter().flatten().collect(),
             timeout_us: hop.timeout.as_micros() as u64,
+            onward: way.map(|node| node.0).collect(),
         };
-        let answer = self.ask_peer(hop.to, hop.group, Body::Forwarded(call), hop.deadline).await;
+        let answer = self.pass_on(next, hop.group, call, hop.is_write, hop.deadline).await;
         self.0.metrics.forwarded(hop.method, &answer);
         match answer? {
             Body::ForwardedResponse(response) => A::decode(response).map_err(|_| garbled(hop.to)),
             _ => Err(garbled(hop.to)),
         }
+    }
+
+    /// Sends a call to the next node on its way.
+    async fn pass_on(
+        &self,
+        next: NodeId,
+        group: GroupId,
+        mut call: pb::ForwardedCall,
+        checks_lane: bool,
+        deadline: Instant,
+    ) -> Result<Body, Failure> {
+        if checks_lane {
+            let began = clock::now();
+            self.0.transport.check_lane(next, call.encoded_len(), deadline).await?;
+            call.timeout_us = call.timeout_us.saturating_sub(began.elapsed().as_micros() as u64);
+        }
+        self.ask_peer(next, group, Body::Forwarded(call), deadline).await
     }
 
     /// Asks another node about itself, even while this one is overloaded.
@@ -69,9 +106,7 @@ impl Service {
         method: &'static str,
     ) -> Result<A, Failure> {
         let timeout = 2 * self.0.transport.options().connect_timeout;
-        let deadline = clock::now() + timeout;
-        self.send(Hop { to, method, identity: "", group: GroupId(0), once: None, timeout, deadline }, &())
-            .await
+        self.send(Hop::own(to, method, GroupId(0), timeout), &[], &()).await
     }
 
     /// The nodes of the cluster, sorted by id.

@@ -27,6 +27,8 @@ pub(crate) struct Submission {
     pub generation: u64,
     /// The only operation names another client than its scope, which frames must not do; see `caller::Once`.
     pub has_other_owner: bool,
+    /// For a forwarded frame: the operations that the rules of the node where it entered forbid. That node audits it.
+    pub forbidden_at_entry: Option<Vec<usize>>,
 }
 
 impl Service {
@@ -67,9 +69,13 @@ impl Service {
         // Check rights first: a refusal because of cost reveals something about the values that the request names.
         if let Some(pass) = pass {
             let (scope, covered) = scope::take(ops, count)?;
-            let forbidden;
+            let mut forbidden;
             (writes, forbidden) =
                 pass.check_frame(submission.group.0, scope, covered, count, access == Access::Read)?;
+            if let Some(at_entry) = &submission.forbidden_at_entry {
+                std::mem::take(&mut writes).discard();
+                forbidden.extend(at_entry);
+            }
             if !forbidden.is_empty() {
                 checked = Checked::Partly(admission::split(covered, scope, access, &forbidden));
             }
@@ -117,9 +123,13 @@ impl Service {
     }
 
     /// Like `submit`, for callers that wait.
-    pub(super) async fn ask(&self, submission: Submission) -> Result<(FrameResult, Option<Hold>), Failure> {
+    pub(super) async fn ask(
+        &self,
+        submission: Submission,
+        pass: Option<&Pass>,
+    ) -> Result<(FrameResult, Option<Hold>), Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
-        self.submit(submission, None, move |answer, hold| {
+        self.submit(submission, pass, move |answer, hold| {
             // The caller may be gone.
             let _ = send.send(answer.map(|answer| (answer, hold)));
         });

@@ -150,7 +150,7 @@ impl Service {
         deadline: Instant,
         write: &Write<'_>,
     ) -> Result<HeldResult, Failure> {
-        self.ask(Submission {
+        let submission = Submission {
             group: GroupId(group_id),
             ops: write.pack().into(),
             count: 1,
@@ -159,8 +159,9 @@ impl Service {
             deadline,
             generation: write.generation,
             has_other_owner: write.has_other_owner(),
-        })
-        .await
+            forbidden_at_entry: None,
+        };
+        self.ask(submission, None).await
     }
 
     pub(crate) async fn read(
@@ -176,7 +177,7 @@ impl Service {
             // A key that is too long for the layout stays too long when it is cut, so it is refused later.
             Op::new(Kind::Get, &key[..key.len().min(u16::MAX.into())], b"").pack(&mut ops);
         }
-        self.ask(Submission {
+        let submission = Submission {
             group: GroupId(group_id),
             ops: ops.into(),
             count: keys.len() as u32,
@@ -185,8 +186,9 @@ impl Service {
             deadline,
             generation: 0,
             has_other_owner: false,
-        })
-        .await
+            forbidden_at_entry: None,
+        };
+        self.ask(submission, None).await
     }
 
     pub(crate) async fn read_batch(

@@ -2,25 +2,26 @@
 //! reply goes directly from the place where the answer becomes known into the stream's queue. This queue
 //! needs no limit of its own: until the connection takes a reply, the reply keeps its frame's place among the
 //! frames in flight, and its bytes in the node's budget.
+//!
+//! A client that cannot reach a leader opens a stream on which frames are forwarded. There, each frame has a task.
 
 use crate::access::Pass;
-use crate::admission::scope;
-use crate::admission::{self, Access, Hold};
+use crate::admission::{Access, Hold};
 use crate::caller::Caller;
-use crate::calls::submit::{Submission, unknown_consistency};
 use crate::metrics::Gauged;
-use crate::service::Service;
-use dtkv_contract::v1::{Consistency, Frame, FrameReply};
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::reply::FrameResult;
+use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::JoinHandle;
 use tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
@@ -30,6 +31,9 @@ struct QueuedReply {
     _hold: Option<Hold>,
     _place: OwnedSemaphorePermit,
 }
+
+/// For each group, the task that forwards its last frame of writes.
+type LastWrites = HashMap<u32, JoinHandle<()>>;
 
 /// The replies of one stream.
 pub struct FrameReplies {
@@ -58,7 +62,7 @@ impl Service {
         let (send, queue) = unbounded_channel();
         let (service, (report, error)) = (self.clone(), oneshot::channel());
         tokio::spawn(async move {
-            if let Err(failure) = service.read_frames(pass, frames, &send).await {
+            if let Err(failure) = service.read_frames(caller, pass, frames, &send).await {
                 // The client may be gone.
                 let _ = report.send(service.status(caller, failure));
             }
@@ -68,11 +72,13 @@ impl Service {
 
     async fn read_frames(
         &self,
+        caller: Caller,
         mut pass: Pass,
         mut frames: Streaming<Frame>,
         replies: &UnboundedSender<QueuedReply>,
     ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
+        let mut last_writes = LastWrites::new();
         loop {
             // Backpressure: stop reading while the client has too many frames in flight.
             let next = async {
@@ -88,7 +94,18 @@ impl Service {
             };
             let Some((place, frame)) = next else { return Ok(()) };
             let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
-            self.take_frame(frame, renewed.clone().map(|_| &pass), place, replies.clone());
+            if caller.forwards_frames && renewed.is_ok() {
+                self.take_frame_to_forward(
+                    caller,
+                    frame,
+                    pass.clone(),
+                    place,
+                    replies.clone(),
+                    &mut last_writes,
+                );
+            } else {
+                self.take_frame(frame, renewed.clone().map(|_| &pass), place, replies.clone());
+            }
             renewed?;
         }
     }
@@ -100,26 +117,14 @@ impl Service {
         place: OwnedSemaphorePermit,
         replies: UnboundedSender<QueuedReply>,
     ) {
-        let (id, count, access) = (frame.id, frame.count, Access::of(frame.read));
+        let (head, count, access) = (self.head_of(&frame), frame.count, Access::of(frame.read));
         let (service, started) = (self.clone(), clock::now());
-        let generation = self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.generation());
-        let (group_id, scope) =
-            (frame.group_id, scope::take(&frame.ops, count).ok().and_then(|(scope, _)| scope));
         let answer = move |answer: Result<FrameResult, Failure>, hold: Option<Hold>| {
             service.0.metrics.frame(access, count, started, answer.as_ref().err());
             let reply = match answer {
-                Ok(answer) => FrameReply {
-                    id,
-                    index: answer.index,
-                    lowest_sequence: service.lowest_sequence(group_id, scope, &answer.results),
-                    results: answer.results,
-                    failure: None,
-                    lag_ms: answer.lag_ms,
-                    generation,
-                },
+                Ok(answer) => service.frame_reply(head, answer),
                 Err(failure) => {
-                    let failure = Some(service.failure(failure));
-                    FrameReply { id, failure, generation, ..FrameReply::default() }
+                    FrameReply { generation: head.generation, ..service.failed_frame(head.id, failure) }
                 }
             };
             // If the client is gone, the reply is dropped and releases what it occupies.
@@ -131,20 +136,47 @@ impl Service {
         }
     }
 
-    fn read_frame(&self, frame: Frame) -> Result<Submission, Failure> {
-        admission::check_count(frame.count)?;
-        let consistency = Consistency::try_from(frame.consistency);
-        let consistency = consistency.map_err(|_| unknown_consistency(frame.consistency))?;
-        let timeout = (frame.timeout_ms > 0).then(|| Duration::from_millis(frame.timeout_ms.into()));
-        Ok(Submission {
-            group: GroupId(frame.group_id),
-            ops: frame.ops,
-            count: frame.count,
-            access: Access::of(frame.read),
-            consistency,
-            deadline: self.deadline(timeout),
-            generation: frame.generation,
-            has_other_owner: false,
-        })
+    /// Forwarded calls can overtake each other, so a frame of writes waits for the previous one of its group.
+    fn take_frame_to_forward(
+        &self,
+        caller: Caller,
+        frame: Frame,
+        pass: Pass,
+        place: OwnedSemaphorePermit,
+        replies: UnboundedSender<QueuedReply>,
+        last_writes: &mut LastWrites,
+    ) {
+        let (id, group, count, is_read) = (frame.id, frame.group_id, frame.count, frame.read);
+        let (service, started, deadline) = (self.clone(), clock::now(), self.frame_deadline(&frame));
+        last_writes.retain(|_, task| !task.is_finished());
+        let mut previous = if is_read { None } else { last_writes.remove(&group) };
+        let task = tokio::spawn(async move {
+            let forward = async {
+                if let Some(previous) = &mut previous {
+                    let _hold = service.0.budget.take(frame.ops.len() + REQUEST_OVERHEAD_BYTES)?;
+                    let message = "earlier writes were still being forwarded at the deadline; try again";
+                    let waited = tokio::time::timeout_at(deadline.into(), previous).await;
+                    drop(waited.map_err(|_| Failure::new(Reason::GroupNotReady, message))?);
+                }
+                service.forward_frame(caller, &pass, frame, deadline).await
+            };
+            let result = forward.await;
+            service.0.metrics.frame(Access::of(is_read), count, started, result.as_ref().err());
+            let reply = result.unwrap_or_else(|failure| service.failed_frame(id, failure));
+            let hold = service.0.budget.force(reply.results.len() + REQUEST_OVERHEAD_BYTES);
+            // The client may be gone.
+            let _ = replies.send(QueuedReply { reply, _hold: Some(hold), _place: place });
+            // The next frame must not overtake the previous one, even if this one has failed early.
+            if let Some(previous) = previous.filter(|task| !task.is_finished()) {
+                drop(previous.await);
+            }
+        });
+        if !is_read {
+            last_writes.insert(group, task);
+        }
+    }
+
+    fn failed_frame(&self, id: u64, failure: Failure) -> FrameReply {
+        FrameReply { id, failure: Some(self.failure(failure)), ..FrameReply::default() }
     }
 }

@@ -1,7 +1,8 @@
 //! Answers the calls that peers forward to this node.
 
 use crate::caller::audience::Audience;
-use crate::calls;
+use crate::calls::forward::relay::LOCATE;
+use crate::calls::{self, frame};
 use crate::errors;
 use crate::monitoring::load;
 use crate::monitoring::overview;
@@ -12,7 +13,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
-use dtkv_node_net::transport::ReplySender;
+use dtkv_node_net::transport::{PROBE, ReplySender};
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,11 +30,11 @@ impl Service {
     }
 
     async fn answer_peer(self, message: pb::Message, reply: ReplySender) {
+        let group = GroupId(message.group_id);
         let answer = match message.body {
-            Some(Body::ReplicaQuery(_)) => {
-                self.replica_state(GroupId(message.group_id)).map(Body::ReplicaState)
-            }
-            Some(Body::Forwarded(call)) => self.answer_call(call).await,
+            Some(Body::ReplicaQuery(_)) => self.replica_state(group).map(Body::ReplicaState),
+            Some(Body::Forwarded(call)) if call.onward.is_empty() => self.answer_call(group, call).await,
+            Some(Body::Forwarded(call)) => self.relay(group, call).await,
             _ => Ok(Body::Refused("this node does not know the request".to_owned())),
         };
         // The peer adds the address of the leader that its client can reach.
@@ -47,13 +48,16 @@ impl Service {
         let _ = tokio::time::timeout(self.0.transport.options().call_timeout, sent).await;
     }
 
-    async fn answer_call(&self, call: pb::ForwardedCall) -> Result<Body, Failure> {
+    async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
         let response = match call.method.as_str() {
             StateWatch::METHOD => self.watch_once::<StateWatch>(&call.identity, request, timeout).await,
             WatchEventsRequest::METHOD => {
                 self.watch_once::<WatchEventsRequest>(&call.identity, request, timeout).await
             }
+            frame::METHOD => self.answer_peers_frame(&call.identity, request, timeout).await,
+            LOCATE => self.offer_way(group, request).await,
+            PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),
             method => {

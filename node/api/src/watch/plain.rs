@@ -201,6 +201,7 @@ impl<W: Plain> Watcher<W> {
                     identity: &self.identity,
                     group: self.request.group(),
                     once: None,
+                    is_write: false,
                     timeout: wait,
                     deadline,
                 };

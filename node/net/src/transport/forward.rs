@@ -1,5 +1,9 @@
 //! The lane for forwarded calls of clients. Like every lane it has its own connection and queue, so large requests and
 //! answers neither delay Raft nor close its streams. It is opened on first use.
+//!
+//! This one connection can turn into a black hole while the peer is heard on all others, for example if a firewall or a
+//! wrong MTU drops only some packets. So the lane is probed while calls wait, and before a write if it has been idle: a
+//! write that was never sent can take another way.
 
 use super::call::unreachable;
 use super::peer_stream::Link;
@@ -8,12 +12,24 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
+use prost::Message;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How often a call checks whether a new peer has sent its hello.
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a lane that has stalled is used only if there is no other way.
+const AVOIDED_FOR: Duration = Duration::from_secs(30);
+/// A message of this size may need a larger packet than the network carries ...
+const LARGE_BYTES_MIN: usize = 1_000;
+/// ... so it is preceded by a probe that fills even a jumbo frame.
+const LARGE_PROBE_BYTES: usize = 10_000;
+
+/// The method of a call that only tests the lane. Any answer will do, even the refusal of an earlier release.
+pub const PROBE: &str = "Probe";
 
 /// Receives the messages of the lane. It must not block.
 pub type ForwardHandler = Arc<dyn Fn(pb::Message, ReplySender) + Send + Sync>;
@@ -24,6 +40,20 @@ pub(super) struct ForwardLane {
     /// Whether the peer offered it in its last hello. None before the first one.
     is_offered: Mutex<Option<bool>>,
     link: OnceLock<Arc<Link>>,
+    health: Mutex<LaneHealth>,
+    /// Locked during a probe, so that the writes that wait share it.
+    probing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct LaneHealth {
+    /// When the last call that got an answer was sent, and the last large one.
+    passed: Option<Instant>,
+    large_passed: Option<Instant>,
+    /// Ping intervals since a call has been waiting without anything coming back. They are counted rather than timed,
+    /// so that a pause of this process is no silence.
+    silent_pings: u32,
+    stalled_at: Option<Instant>,
 }
 
 impl ForwardLane {
@@ -34,15 +64,54 @@ impl ForwardLane {
         }
     }
 
+    /// The whole peer is lost, which says nothing against this lane.
     pub fn cut(&self) {
+        *self.health.lock() = LaneHealth::default();
         if let Some(link) = self.link.get() {
             link.cut();
         }
     }
 
-    /// The link, if it cannot be opened. An open one gets no pings, so its silence means nothing.
+    /// The link, if it cannot be opened. An open one gets no pings while it is idle, so its silence means nothing.
     pub fn failed_link(&self) -> Option<&Arc<Link>> {
         self.link.get().filter(|link| self.is_offered() == Some(true) && link.failure().is_some())
+    }
+
+    /// To be called at every ping interval. Closes a connection on which nothing comes back.
+    pub fn look(&self, silent_pings_max: u32) {
+        let Some(link) = self.link.get() else { return };
+        // A lane that is used although it has stalled is the only way, and may just be slow.
+        let is_excused = link.take_answered() || !link.is_connected() || self.has_stalled();
+        let mut health = self.health.lock();
+        if is_excused || health.silent_pings == 0 && !link.has_calls() {
+            health.silent_pings = 0;
+        } else if health.silent_pings < silent_pings_max {
+            health.silent_pings += 1;
+            // The calls may be waiting for a commit or an event. A full queue does not matter here.
+            drop(link.send(probe(0)));
+        } else if !planted::has(Mistake::StalledLaneKept) {
+            tracing::warn!(peer = %link.peer, "the lane for forwarded calls has stalled; calls take other ways");
+            *health = LaneHealth { stalled_at: Some(clock::now()), ..LaneHealth::default() };
+            link.cut();
+        }
+    }
+
+    fn has_stalled(&self) -> bool {
+        self.health.lock().stalled_at.is_some_and(|at| at.elapsed() < AVOIDED_FOR)
+    }
+
+    fn note_passed(&self, bytes: usize, sent: Instant) {
+        let mut health = self.health.lock();
+        health.passed = health.passed.max(Some(sent));
+        if bytes >= LARGE_BYTES_MIN {
+            health.large_passed = health.large_passed.max(Some(sent));
+        }
+    }
+
+    /// When the last message like one of this size was sent that is known to have arrived.
+    fn passed(&self, bytes: usize) -> Option<Instant> {
+        let health = self.health.lock();
+        if bytes >= LARGE_BYTES_MIN { health.large_passed } else { health.passed }
     }
 
     fn is_offered(&self) -> Option<bool> {
@@ -61,6 +130,42 @@ impl Transport {
         self.0.predates_forwarding(peer)
     }
 
+    /// False if calls to this peer should take another way: it is lost, cannot be dialled, or its lane has stalled.
+    pub fn can_forward(&self, peer: NodeId) -> bool {
+        self.0.peer(peer).is_none_or(|peer| {
+            let is_down = peer.forward.failed_link().is_some();
+            !peer.contact.is_lost() && !is_down && !peer.forward.has_stalled()
+        })
+    }
+
+    /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
+    ///
+    /// # Errors
+    /// When it does not. The failure is definite.
+    pub async fn check_lane(&self, to: NodeId, bytes: usize, deadline: Instant) -> Result<(), Failure> {
+        let (peer, options, began) = (self.0.watch(to), self.options(), clock::now());
+        let lane = &peer.forward;
+        let works = || lane.passed(bytes).is_some_and(|sent| sent + options.ping_interval >= began);
+        if works() || planted::has(Mistake::LaneNotProbed) {
+            return Ok(());
+        }
+        let patience = options.connect_timeout + options.ping_interval * (options.silent_pings_max + 2);
+        let (deadline, had_stalled) = (deadline.min(began + patience), lane.has_stalled());
+        let check = async {
+            let _turn = lane.probing.lock().await;
+            if !works() && lane.has_stalled() == had_stalled {
+                let padding = if bytes >= LARGE_BYTES_MIN { LARGE_PROBE_BYTES } else { 0 };
+                return self.forward(to, probe(padding), deadline).await.map(drop);
+            }
+            if works() { Ok(()) } else { Err(unreachable(to, "its lane for forwarded calls has stalled")) }
+        };
+        match tokio::time::timeout_at(deadline.into(), check).await {
+            Ok(Err(failure)) if !failure.outcome_unknown => Err(failure),
+            Ok(Ok(())) => Ok(()),
+            _ => Err(unreachable(to, "it did not answer a probe")),
+        }
+    }
+
     /// Sends a request on the lane for forwarded calls, and waits for the answer.
     ///
     /// # Errors
@@ -76,9 +181,17 @@ impl Transport {
         while peer.forward.is_offered().is_none() && !peer.contact.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
-        self.call_within(deadline.saturating_duration_since(clock::now()), to, pb::Lane::Forward, message)
-            .await
+        let (bytes, sent) = (message.encoded_len(), clock::now());
+        let answer =
+            self.call_within(deadline.saturating_duration_since(sent), to, pb::Lane::Forward, message);
+        answer.await.inspect(|_| peer.forward.note_passed(bytes, sent))
     }
+}
+
+fn probe(padding: usize) -> pb::Message {
+    let request = vec![0; padding].into();
+    let call = pb::ForwardedCall { method: PROBE.to_owned(), request, ..pb::ForwardedCall::default() };
+    pb::Message { body: Some(Body::Forwarded(call)), ..pb::Message::default() }
 }
 
 impl Shared {

@@ -95,6 +95,7 @@ fn look(shared: &Shared, stalled: bool) {
         if peer.append.is_connected() && peer.append.silence() > APPEND_QUIET_MAX {
             drop(peer.append.send(ping(nonce)));
         }
+        peer.forward.look(shared.options.silent_pings_max);
         if stalled {
             peer.contact.excuse();
             peer.control.excuse();

@@ -51,6 +51,8 @@ struct LinkState {
     next_call: u64,
     /// When the last answer arrived; at first, when the link was made.
     answered: Instant,
+    /// Whether anything has arrived since [`Link::take_answered`].
+    is_answered: bool,
     /// Cancelled to close the stream.
     cut: CancellationToken,
 }
@@ -92,6 +94,7 @@ impl Link {
             pending: FxHashMap::default(),
             next_call: 1,
             answered: clock::now(),
+            is_answered: false,
             cut: CancellationToken::new(),
         };
         Arc::new(Link {
@@ -126,6 +129,16 @@ impl Link {
     /// Counts the silence from now on, although nothing has arrived.
     pub fn excuse(&self) {
         self.state.lock().answered = clock::now();
+    }
+
+    /// Whether a call waits for its answer.
+    pub fn has_calls(&self) -> bool {
+        !self.state.lock().pending.is_empty()
+    }
+
+    /// Whether anything has arrived since the last time that this was asked.
+    pub fn take_answered(&self) -> bool {
+        std::mem::take(&mut self.state.lock().is_answered)
     }
 
     /// Reserves a call id. Answers with this id go to `pending`.
@@ -343,6 +356,7 @@ impl Link {
         self.metrics.received.batch(messages.len(), bytes);
         let mut state = self.state.lock();
         state.answered = clock::now();
+        state.is_answered = true;
         for message in messages {
             match state.pending.get(&message.call) {
                 Some(Pending::Session(inbox)) => inbox.push(message.body),

@@ -17,13 +17,24 @@ use std::time::Instant;
 
 /// Clients choose the group ids, so the cache is bounded: it is cleared when it reaches this size.
 const GROUPS_MAX: usize = 16_384;
+/// If no replica can be reached, this many other nodes are asked for a way. Each of them asks all its peers.
+const OTHERS_ASKED_MAX: usize = 3;
 
 /// Where a group is.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct GroupLocation {
     pub leader: Option<NodeId>,
     /// A replica that has answered; a ready one if there is any.
     pub replica: NodeId,
+    /// Relays, and then the leader, if it has answered through them; only the leader if it has answered directly.
+    pub way: Option<Vec<NodeId>>,
+}
+
+impl GroupLocation {
+    fn along(way: Vec<NodeId>) -> Option<GroupLocation> {
+        let leader = *way.last()?;
+        Some(GroupLocation { leader: Some(leader), replica: leader, way: Some(way) })
+    }
 }
 
 struct Lookup {
@@ -34,13 +45,18 @@ struct Lookup {
 /// Locked during a lookup, so that the calls that wait for a group share it.
 type SharedLookup = Arc<tokio::sync::Mutex<Option<Lookup>>>;
 
-/// The last lookup of each group.
+/// What lookups have found.
 #[derive(Default)]
-pub struct Directory(Mutex<HashMap<GroupId, SharedLookup>>);
+pub struct Directory {
+    /// The last lookup of each group.
+    groups: Mutex<HashMap<GroupId, SharedLookup>>,
+    /// For nodes that this one cannot reach, the relays that can. All groups of such a node share them.
+    relays: Mutex<HashMap<NodeId, Vec<NodeId>>>,
+}
 
 impl Directory {
     fn entry(&self, group: GroupId) -> SharedLookup {
-        let mut groups = self.0.lock();
+        let mut groups = self.groups.lock();
         if groups.len() >= GROUPS_MAX {
             groups.clear();
         }
@@ -48,7 +64,18 @@ impl Directory {
     }
 
     pub fn forget(&self, group: GroupId) {
-        self.0.lock().remove(&group);
+        self.groups.lock().remove(&group);
+    }
+
+    pub(super) fn relays(&self, to: NodeId) -> Vec<NodeId> {
+        self.relays.lock().get(&to).cloned().unwrap_or_default()
+    }
+
+    /// Keeps the relays to the leader, or forgets them if the lookup has found none.
+    fn note_relays(&self, location: &GroupLocation) {
+        let Some(leader) = location.leader else { return };
+        let relays = location.way.iter().flatten().copied().filter(|node| *node != leader);
+        self.relays.lock().insert(leader, relays.collect());
     }
 }
 
@@ -61,15 +88,20 @@ impl Service {
         deadline: Instant,
     ) -> Result<GroupLocation, Failure> {
         let (entry, asked) = (self.0.directory.entry(group), clock::now());
-        // A group that was not found may have been created since.
-        let counts =
-            |last: &&Lookup| last.began >= since.unwrap_or(asked) || since.is_none() && last.location.is_ok();
+        // A group that was not found may have been created since, and a link may have broken.
+        let is_usable = |found: &GroupLocation| self.has_way_to(found.leader.unwrap_or(found.replica));
+        let counts = |last: &&Lookup| {
+            last.began >= since.unwrap_or(asked)
+                || since.is_none() && last.location.as_ref().is_ok_and(is_usable)
+        };
         let locate = async {
             let mut last = entry.lock().await;
             if let Some(last) = last.as_ref().filter(counts) {
                 return last.location.clone();
             }
-            last.insert(Lookup { began: clock::now(), location: self.look_up(group).await }).location.clone()
+            let (began, location) = (clock::now(), self.look_up(group, &[]).await);
+            location.iter().for_each(|location| self.0.directory.note_relays(location));
+            last.insert(Lookup { began, location }).location.clone()
         };
         tokio::time::timeout_at(deadline.into(), locate).await.unwrap_or_else(|_| {
             let message = format!("no leader of {group} was found before the deadline; try again");
@@ -77,25 +109,42 @@ impl Service {
         })
     }
 
-    async fn look_up(&self, group: GroupId) -> Result<GroupLocation, Failure> {
-        let mut answers = self.survey(group);
-        let (mut replicas, mut obstacle) = (Vec::new(), None);
+    /// Asks the peers for a group and, if some cannot be reached, for a way around. `askers` have asked this node for one.
+    pub(super) async fn look_up(&self, group: GroupId, askers: &[NodeId]) -> Result<GroupLocation, Failure> {
+        let mut answers = self.survey_without(group, askers);
+        let (mut replicas, mut others, mut obstacle, mut last_resort) = (Vec::new(), Vec::new(), None, None);
         while let Some((node, answer)) = answers.next().await {
             match answer {
                 Ok(state) if state.ready && state.leader_id == node.0 => {
-                    return Ok(GroupLocation { leader: Some(node), replica: node });
+                    let found = GroupLocation { leader: Some(node), replica: node, way: Some(vec![node]) };
+                    if self.0.transport.can_forward(node) {
+                        return Ok(found);
+                    }
+                    last_resort = Some(found);
                 }
                 Ok(state) => replicas.push((node, state)),
-                Err(failure) if failure.reason == Reason::GroupNotFound => {}
+                Err(failure) if failure.reason == Reason::GroupNotFound => others.push(node),
                 Err(_) if self.0.transport.predates_forwarding(node) => {}
                 Err(failure) => obstacle = Some(failure.message),
             }
         }
+        if obstacle.is_some() || last_resort.is_some() {
+            let me = self.0.store.node_id();
+            let with_replica: Vec<_> =
+                replicas.iter().map(|(node, _)| *node).filter(|node| *node != me).collect();
+            others.retain(|node| *node != me);
+            others.truncate(OTHERS_ASKED_MAX);
+            let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
+            let way = self.ask_for_way(group, candidates, askers).await;
+            if let Some(found) = way.and_then(GroupLocation::along).or(last_resort) {
+                return Ok(found);
+            }
+        }
         match (replicas.into_iter().max_by_key(|(_, state)| (state.ready, state.leader_id != 0)), obstacle) {
-            (Some((replica, state)), _) => Ok(GroupLocation {
-                leader: (state.leader_id != 0).then_some(NodeId(state.leader_id)),
-                replica,
-            }),
+            (Some((replica, state)), _) => {
+                let leader = (state.leader_id != 0).then_some(NodeId(state.leader_id));
+                Ok(GroupLocation { leader, replica, way: None })
+            }
             (None, Some(obstacle)) => {
                 let message = format!("no node that responds has a replica of {group}, and {obstacle}");
                 Err(Failure::new(Reason::GroupNotReady, message))
@@ -114,6 +163,14 @@ impl Service {
         &self,
         group: GroupId,
     ) -> impl Stream<Item = (NodeId, Result<pb::ReplicaState, Failure>)> + Unpin {
+        self.survey_without(group, &[])
+    }
+
+    fn survey_without<'a>(
+        &'a self,
+        group: GroupId,
+        askers: &[NodeId],
+    ) -> impl Stream<Item = (NodeId, Result<pb::ReplicaState, Failure>)> + Unpin + use<'a> {
         self.0.metrics.lookups.inc();
         // Peers answer at once, so most of the time goes into connecting.
         let deadline = clock::now() + self.0.transport.options().connect_timeout;
@@ -130,6 +187,7 @@ impl Service {
         };
         let peers =
             self.0.transport.book().list().into_iter().filter(|peer| !peer.tombstone && peer.node != me);
+        let peers = peers.filter(|peer| !askers.contains(&peer.node));
         let peers: FuturesUnordered<_> = peers.map(|peer| ask(peer.node)).collect();
         futures::stream::iter([(me, self.replica_state(group))]).chain(peers)
     }
@@ -151,6 +209,6 @@ mod tests {
     fn the_directory_is_bounded() {
         let directory = Directory::default();
         (0..3 * GROUPS_MAX as u32).for_each(|id| drop(directory.entry(GroupId(id))));
-        assert!(directory.0.lock().len() <= GROUPS_MAX);
+        assert!(directory.groups.lock().len() <= GROUPS_MAX);
     }
 }

@@ -32,6 +32,7 @@ pub(crate) struct Route<'a> {
     /// Size of the request, which counts against the node's budget while it waits.
     bytes: usize,
     pause: Duration,
+    waits: bool,
 }
 
 /// Whether another attempt is both safe and promising. Overload is left to the client, which must slow down.
@@ -53,7 +54,12 @@ impl<'a> Route<'a> {
         deadline: Instant,
         bytes: usize,
     ) -> Route<'a> {
-        Route { service, caller, group, needs, deadline, bytes, pause: Duration::ZERO }
+        Route { service, caller, group, needs, deadline, bytes, pause: Duration::ZERO, waits: true }
+    }
+
+    /// Retries once, but does not wait for a leader: for callers that would rather try another node.
+    pub fn without_waiting(self) -> Route<'a> {
+        Route { waits: false, ..self }
     }
 
     /// The target of the first attempt.
@@ -65,7 +71,7 @@ impl<'a> Route<'a> {
             Needs::AnyReplica => (!replica.is_orphaned() && !replica.is_damaged()).then(|| replica.node_id()),
             Needs::Write | Needs::FreshRead => replica.leader(),
         });
-        match known {
+        match known.filter(|node| self.service.has_way_to(*node)) {
             Some(node) => Ok(self.service.target(node)),
             // Boxed, so that calls that need no search do not carry its state.
             None => Box::pin(self.search(None)).await,
@@ -119,7 +125,8 @@ impl<'a> Route<'a> {
         if self.service.0.stop.is_cancelled() {
             return Err(Failure::stopping("this node"));
         }
-        if clock::now() + self.pause + ATTEMPT_TIME_MIN >= self.deadline {
+        let is_late = clock::now() + self.pause + ATTEMPT_TIME_MIN >= self.deadline;
+        if is_late || !self.waits && !self.pause.is_zero() {
             return Err(for_caller(failure));
         }
         tokio::time::sleep(self.pause).await;

@@ -1,6 +1,8 @@
 //! The lane for forwarded calls.
 
 use super::*;
+use dtkv_node_base::planted::Mistake;
+use prost::Message;
 
 /// Two nodes, and the calls that the second one has received.
 async fn forwarding() -> (Node, Node, mpsc::UnboundedReceiver<(pb::Message, ReplySender)>) {
@@ -54,4 +56,71 @@ async fn a_forwarded_call_to_a_lost_peer_is_unknown_only_if_it_was_sent() {
         (sent.reason, sent.outcome_unknown, later.outcome_unknown),
         (Reason::GroupNotReady, true, false)
     );
+}
+
+/// Two nodes that hear each other. The second one answers on the lane until it gets a large message, as if the network
+/// dropped that and held up everything behind it. Returns whether a large write finds this out before it is sent.
+async fn notices_black_hole() -> bool {
+    const INTERVAL: Duration = Duration::from_millis(10);
+    let (a, b, mut received) = forwarding().await;
+    let peer = a.transport.0.watch(NodeId(2));
+    let answer = async {
+        while let Some((call, reply)) = received.recv().await.filter(|(call, _)| call.encoded_len() < 1_400) {
+            reply.send(pb::Message { body: None, ..call });
+        }
+        // Far more intervals than the lane may be silent for.
+        for _ in 0..20 {
+            peer.forward.look(3);
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    let write = async {
+        let check = |bytes| a.transport.check_lane(NodeId(2), bytes, clock::now() + PATIENCE);
+        check(100).await.unwrap();
+        assert!(a.transport.can_forward(NodeId(2)));
+        check(2_000).await
+    };
+    let checked = tokio::select! {
+        biased;
+        checked = write => checked,
+        () = answer => Ok(()),
+    };
+    drop(b);
+    checked.is_err_and(|failure| !failure.outcome_unknown) && !a.transport.can_forward(NodeId(2))
+}
+
+#[tokio::test]
+async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
+    assert!(notices_black_hole().await);
+    for mistake in [Mistake::StalledLaneKept, Mistake::LaneNotProbed] {
+        let _planted = mistake.plant();
+        assert!(!notices_black_hole().await, "{mistake:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_lane_on_which_a_call_waits_for_long_is_kept_while_it_answers_probes() {
+    let (a, _b, mut received) = forwarding().await;
+    let peer = a.transport.0.watch(NodeId(2));
+    let answer_late = async {
+        let (call, reply) = received.recv().await.unwrap();
+        for _ in 0..10 {
+            peer.forward.look(3);
+            peer.forward.look(3);
+            let (probe, _) = received.recv().await.unwrap();
+            reply.send(pb::Message { body: None, ..probe });
+            // Its answer follows that to the probe.
+            let (_, ()) = tokio::join!(forward(&a), async {
+                loop {
+                    let (next, _) = received.recv().await.unwrap();
+                    if next.call != 0 {
+                        return reply.send(next);
+                    }
+                }
+            });
+        }
+        reply.send(call);
+    };
+    let (answer, ()) = tokio::join!(forward(&a), answer_late);
+    assert!(answer.is_ok() && a.transport.can_forward(NodeId(2)));
 }

@@ -1,0 +1,137 @@
+//! Leads forwarded calls around broken links.
+//!
+//! A node that cannot reach the leader asks others for a way there, and they may ask once more. Two relays are enough:
+//! a client's node reaches one voter of a majority that works, and one voter of that majority is in the leader's quorum.
+//!
+//! Only the question searches. A call names all nodes of a way that has just worked, and each relay removes itself and
+//! sends it on once. So it cannot circle or multiply, and a relay's failure is as definite as that of a direct call.
+
+use super::Hop;
+use crate::calls::decode;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
+use bytes::Bytes;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::planted::{self, Mistake};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use prost::Message;
+use std::time::Duration;
+
+/// The method of the question for a way.
+pub(crate) const LOCATE: &str = "Locate";
+
+const RELAYS_MAX: usize = 2;
+
+/// In a question: the nodes that have asked so far. In its answer: the nodes after the one that answers, up to the leader.
+#[derive(Message)]
+struct Nodes {
+    #[prost(uint64, repeated, tag = "1")]
+    ids: Vec<u64>,
+}
+
+impl Nodes {
+    fn of(nodes: &[NodeId]) -> Nodes {
+        Nodes { ids: nodes.iter().map(|node| node.0).collect() }
+    }
+}
+
+impl Service {
+    /// The relays through which calls go to this node; none while its own link works.
+    pub(super) fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
+        if self.0.transport.can_forward(node) { Vec::new() } else { self.0.directory.relays(node) }
+    }
+
+    /// Whether this node knows a promising way to that one.
+    pub(super) fn has_way_to(&self, node: NodeId) -> bool {
+        self.0.transport.can_forward(node) || !self.0.directory.relays(node).is_empty()
+    }
+
+    /// Asks the `candidates` for a way to the leader. Returns the first one: its relays, and then the leader.
+    /// `askers` have asked this node.
+    pub(super) async fn ask_for_way(
+        &self,
+        group: GroupId,
+        mut candidates: Vec<NodeId>,
+        askers: &[NodeId],
+    ) -> Option<Vec<NodeId>> {
+        let relays_left = RELAYS_MAX.checked_sub(askers.len()).filter(|left| *left > 0)?;
+        let askers = [askers, &[self.0.store.node_id()]].concat();
+        candidates.retain(|node| !askers.contains(node) && self.0.transport.can_forward(*node));
+        // Each relay may have to wait for a peer that does not answer.
+        let timeout = self.0.transport.options().connect_timeout * (relays_left as u32 + 1);
+        let question = &Nodes::of(&askers);
+        let ask = |node| async move {
+            let rest: Nodes = self.send(Hop::own(node, LOCATE, group, timeout), &[], question).await.ok()?;
+            Some([node].into_iter().chain(rest.ids.into_iter().map(NodeId)).collect())
+        };
+        let answers: FuturesUnordered<_> = candidates.into_iter().map(ask).collect();
+        answers.filter_map(std::future::ready).next().await
+    }
+
+    /// Answers the question of a peer for a way to the leader.
+    pub(crate) async fn offer_way(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
+        let _hold = self.0.budget.take(question.len() + REQUEST_OVERHEAD_BYTES)?;
+        let askers: Vec<NodeId> = decode::<Nodes>(question)?.ids.into_iter().map(NodeId).collect();
+        let mut way = self.look_up(group, &askers).await?.way.ok_or_else(|| {
+            Failure::new(Reason::GroupNotReady, format!("this node reaches no leader of {group}"))
+        })?;
+        way.retain(|node| *node != self.0.store.node_id());
+        Ok(Nodes::of(&way).encode_to_vec())
+    }
+
+    /// Sends a peer's call to the next node on its way. The node where it entered checks, audits and retries it.
+    pub(crate) async fn relay(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
+        let _hold = self.0.budget.take(call.request.len() + REQUEST_OVERHEAD_BYTES)?;
+        // A watch may take longer than its timeout, which only says how long it waits for changes.
+        let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
+        let deadline = clock::now() + timeout + self.0.options.request_timeout;
+        let (next, call) = next_step(call)?;
+        self.pass_on(next, group, call, true, deadline).await
+    }
+}
+
+/// The node after this relay, and the call as that node gets it.
+fn next_step(mut call: pb::ForwardedCall) -> Result<(NodeId, pb::ForwardedCall), Failure> {
+    if !(1..=RELAYS_MAX).contains(&call.onward.len()) {
+        let message = format!("a call would pass {} relays, the limit is {RELAYS_MAX}", call.onward.len());
+        return Err(Failure::internal(message));
+    }
+    if planted::has(Mistake::RelayDropsCaller) {
+        call.identity.clear();
+    }
+    Ok((NodeId(call.onward.remove(0)), call))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call(onward: &[u64]) -> pb::ForwardedCall {
+        pb::ForwardedCall {
+            method: "Put".into(),
+            request: "request".into(),
+            timeout_us: 7,
+            identity: "token:shop".into(),
+            once: vec![1; 16].into(),
+            onward: onward.to_vec(),
+        }
+    }
+
+    #[test]
+    fn a_relay_only_shortens_the_way_of_a_call() {
+        let is_kept = || next_step(call(&[4, 1])) == Ok((NodeId(4), call(&[1])));
+        assert!(is_kept());
+        let _planted = Mistake::RelayDropsCaller.plant();
+        assert!(!is_kept());
+    }
+
+    #[test]
+    fn a_way_that_is_too_long_is_refused_definitely() {
+        assert!(!next_step(call(&[2, 3, 2])).unwrap_err().outcome_unknown);
+    }
+}

@@ -1,0 +1,179 @@
+//! The frames of a pipe, and how they are forwarded for a client that cannot reach the leader.
+
+use super::dispatch::late;
+use super::forward::{Hop, Route, Target};
+use super::submit::{Submission, unknown_consistency};
+use super::{Needs, decode};
+use crate::access::Pass;
+use crate::admission::{self, Access, scope};
+use crate::caller::{Caller, margin};
+use crate::service::Service;
+use bytes::Bytes;
+use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{Consistency, Frame, FrameReply};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::reply::FrameResult;
+use prost::Message;
+use std::time::{Duration, Instant};
+
+/// The method of a forwarded frame.
+pub(crate) const METHOD: &str = "Frame";
+/// The call in which clients send frames, for rules and the audit.
+const CALL: &str = "Pipe";
+
+/// A frame as nodes forward it.
+#[derive(Message)]
+struct ForwardedFrame {
+    #[prost(message, required, tag = "1")]
+    frame: Frame,
+    /// See [`Submission::forbidden_at_entry`].
+    #[prost(uint32, repeated, tag = "2")]
+    forbidden: Vec<u32>,
+}
+
+/// What the reply to a frame needs besides its results.
+#[derive(Clone, Copy)]
+pub(crate) struct FrameHead {
+    pub id: u64,
+    group_id: u32,
+    /// That of this node's replica when the frame arrived.
+    pub generation: u64,
+    scope: Option<Scope>,
+}
+
+impl Service {
+    pub(crate) fn head_of(&self, frame: &Frame) -> FrameHead {
+        let generation = self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.generation());
+        let scope = scope::take(&frame.ops, frame.count).ok().and_then(|(scope, _)| scope);
+        FrameHead { id: frame.id, group_id: frame.group_id, generation, scope }
+    }
+
+    pub(crate) fn frame_reply(&self, head: FrameHead, answer: FrameResult) -> FrameReply {
+        FrameReply {
+            id: head.id,
+            index: answer.index,
+            lowest_sequence: self.lowest_sequence(head.group_id, head.scope, &answer.results),
+            results: answer.results,
+            failure: None,
+            lag_ms: answer.lag_ms,
+            generation: head.generation,
+        }
+    }
+
+    pub(crate) fn frame_deadline(&self, frame: &Frame) -> Instant {
+        self.deadline((frame.timeout_ms > 0).then(|| Duration::from_millis(frame.timeout_ms.into())))
+    }
+
+    pub(crate) fn read_frame(&self, frame: Frame) -> Result<Submission, Failure> {
+        admission::check_count(frame.count)?;
+        let consistency = Consistency::try_from(frame.consistency);
+        let consistency = consistency.map_err(|_| unknown_consistency(frame.consistency))?;
+        Ok(Submission {
+            group: GroupId(frame.group_id),
+            deadline: self.frame_deadline(&frame),
+            ops: frame.ops,
+            count: frame.count,
+            access: Access::of(frame.read),
+            consistency,
+            generation: frame.generation,
+            has_other_owner: false,
+            forbidden_at_entry: None,
+        })
+    }
+
+    /// Answers a frame here or through a peer. As for unary calls, the rules of both nodes apply, and this one audits it.
+    pub(crate) async fn forward_frame(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        frame: Frame,
+        deadline: Instant,
+    ) -> Result<FrameReply, Failure> {
+        admission::check_count(frame.count)?;
+        admission::check(&frame.ops, frame.count, Access::of(frame.read))?;
+        let (scope, ops) = scope::take(&frame.ops, frame.count)?;
+        let (writes, forbidden) = pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)?;
+        let request =
+            ForwardedFrame { frame, forbidden: forbidden.into_iter().map(|at| at as u32).collect() };
+        let result = self.route_frame(caller, pass, &request, deadline).await;
+        let codes =
+            || result.iter().flat_map(|reply| admission::codes(&request.frame.ops, &reply.results)).collect();
+        writes.record(result.as_ref().map(|reply| reply.index), codes);
+        result
+    }
+
+    async fn route_frame(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        request: &ForwardedFrame,
+        deadline: Instant,
+    ) -> Result<FrameReply, Failure> {
+        let (group, needs) = request.destination();
+        let mut route =
+            Route::new(self, caller, group, needs, deadline, request.encoded_len()).without_waiting();
+        let mut target = route.first().await?;
+        loop {
+            let result = match target {
+                Target::Here => self.answer_frame(pass, request, deadline).await,
+                Target::Peer(to) => {
+                    let left = deadline.saturating_duration_since(clock::now());
+                    let (identity, is_write) = (pass.identity(), needs == Needs::Write);
+                    let timeout = left - margin(left);
+                    let hop =
+                        Hop { to, method: METHOD, identity, group, once: None, is_write, timeout, deadline };
+                    match self.forward(hop, request).await {
+                        // The peer's release takes frames only from clients.
+                        Err(failure)
+                            if failure.reason == Reason::Precondition && !failure.outcome_unknown =>
+                        {
+                            return Err(Failure::not_leader(group, Some(to)));
+                        }
+                        result => result,
+                    }
+                }
+            };
+            match result {
+                Ok(reply) => return Ok(reply),
+                Err(failure) => target = route.after(target, failure).await?,
+            }
+        }
+    }
+
+    /// Answers a frame that a peer has forwarded for this identity.
+    pub(crate) async fn answer_peers_frame(
+        &self,
+        identity: &str,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, Failure> {
+        let pass = self.0.access.vouched(CALL, identity);
+        Ok(self.answer_frame(&pass, &decode(request)?, self.deadline(Some(timeout))).await?.encode_to_vec())
+    }
+
+    /// Answers a frame from this node's replica.
+    async fn answer_frame(
+        &self,
+        pass: &Pass,
+        request: &ForwardedFrame,
+        deadline: Instant,
+    ) -> Result<FrameReply, Failure> {
+        let head = self.head_of(&request.frame);
+        let forbidden_at_entry = Some(request.forbidden.iter().map(|at| *at as usize).collect());
+        let submission =
+            Submission { deadline, forbidden_at_entry, ..self.read_frame(request.frame.clone())? };
+        let answer = tokio::time::timeout_at(deadline.into(), self.ask(submission, Some(pass))).await;
+        let (answer, _hold) = answer.map_err(|_| late(request.destination()))??;
+        Ok(self.frame_reply(head, answer))
+    }
+}
+
+impl ForwardedFrame {
+    fn destination(&self) -> (GroupId, Needs) {
+        let needs = if self.frame.read { Needs::read(self.frame.consistency()) } else { Needs::Write };
+        (GroupId(self.frame.group_id), needs)
+    }
+}
