@@ -3,3 +3,4 @@
 pub(super) mod expiry;
 pub(super) mod expiry_pace;
 pub mod group_clock;
+pub mod outage;

@@ -22,6 +22,7 @@ use crate::group::storage::snapshot::{Records, SnapshotHandle};
 use crate::group::storage::stored_state::{Database, Loaded, StoredState, WrongRecords};
 use crate::group::ttl::expiry_pace::ExpiryPace;
 use crate::group::ttl::group_clock::GroupClock;
+use crate::group::ttl::outage::{Outages, Quorum};
 use checkpoint::Frozen;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -134,6 +135,7 @@ pub struct Replica {
     /// Whether openraft has loaded the replica. Before that, it asks for snapshots only to learn their log ids.
     is_loaded: AtomicBool,
     clock: GroupClock,
+    outages: Outages,
     expiry_pace: ExpiryPace,
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
@@ -228,6 +230,7 @@ impl Replica {
             metrics,
             is_loaded: AtomicBool::new(false),
             clock,
+            outages: Outages::default(),
             expiry_pace: ExpiryPace::default(),
             earlier_deadline: Arc::default(),
         };
@@ -322,6 +325,16 @@ impl Replica {
         self.clock.at(clock::now())
     }
 
+    /// The TTLs whose deadline is before this reading of the group clock are to be removed.
+    pub fn expired_ms(&self) -> u64 {
+        self.clock_ms().saturating_sub(self.outages.delay(clock::now()).as_millis() as u64)
+    }
+
+    /// See [`Outages::note`].
+    pub fn note_quorum(&self, quorum: Option<Quorum>) {
+        self.outages.note(quorum, &self.clock, clock::now());
+    }
+
     /// The format that the entries of this replica name when it leads.
     pub fn entry_format(&self) -> u32 {
         disk_format::named_format(self.engine.format())
@@ -341,7 +354,8 @@ impl Replica {
     /// Time until the next node expires; None if no node has a TTL.
     pub fn until_deadline(&self) -> Option<Duration> {
         let deadline_ms = self.state().ok()?.machine.tree.next_deadline()?;
-        Some(self.clock.until(deadline_ms.saturating_add(1), clock::now()))
+        let delay_ms = self.outages.delay(clock::now()).as_millis() as u64;
+        Some(self.clock.until(deadline_ms.saturating_add(1 + delay_ms), clock::now()))
     }
 
     /// Time until no entry with the group clock has been applied for `idle`.
@@ -377,6 +391,9 @@ impl Replica {
             !(is_sound && state.is_dropped),
             "openraft applies no entry during an installation, or after one that failed"
         );
+        if term_of(Some(entry.log_id)) > term_of(state.applied) {
+            self.outages.begin_term(&self.clock, state.machine.tree.counters().clock_ms, began);
+        }
         if let Some(commands) = commands {
             self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
             self.written_index.store(index, Ordering::Relaxed);

@@ -7,8 +7,9 @@
 //! The group clock decides what has expired. A new leader knows it once it has applied the first entry of its
 //! term; until then it proposes nothing, and clients' frames wait.
 //!
-//! Nothing is polled. The scheduler of a replica sleeps until the next deadline, and an earlier deadline or a
-//! change of leadership wakes it. It also runs in a parked group and wakes the group when a node expires.
+//! The scheduler of a replica sleeps until the next deadline, and an earlier deadline or a change of leadership wakes
+//! it. It also runs in a parked group and wakes the group when a node expires. While there are TTLs, it checks from time
+//! to time whether the group has a quorum; see `outage`.
 //!
 //! If many nodes expire at once, each entry removes as many as replicas apply in about a millisecond (see
 //! `expiry_pace`), and the next entry is on its way while the previous one is replicated. The writes of clients
@@ -17,6 +18,7 @@
 use crate::group::consensus::types::TypeConfig;
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::reply::FrameResult;
+use crate::group::ttl::outage::{CHECK_INTERVAL_MAX, Quorum};
 use crate::group::{Group, Inner};
 use bytes::Bytes;
 use dtkv_contract::packed::expiry::Expired;
@@ -26,12 +28,13 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_machine::tree::Due;
+use futures::TryFutureExt;
 use futures::channel::oneshot;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// Maximum entries that are on their way at the same time.
@@ -43,6 +46,11 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A group with TTLs proposes something at least this often, because a restart loses the part of the group
 /// clock that is not in the log.
 const TICK_AFTER: Duration = Duration::from_secs(30);
+/// A leader that inherits TTLs begins with this interval and doubles it. Otherwise they would never expire while
+/// restarted nodes take turns as leaders.
+const FIRST_TICK_AFTER: Duration = Duration::from_millis(500);
+/// Shortest time between two checks of the quorum.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// How long a leader that hands over waits for its clock to be in the log.
 const LAST_TICK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Nothing to do until something changes.
@@ -50,6 +58,9 @@ const NEVER: Duration = Duration::from_secs(3600);
 
 /// Reports changes of leadership.
 type Roles = WatchReceiverOf<TypeConfig, openraft::metrics::RaftServerMetrics<TypeConfig>>;
+
+/// The last term that a replica has led, and when it began if there were TTLs then.
+type Reign = (u64, Option<Instant>);
 
 /// The scheduler of a replica; dropping it ends its task.
 pub(in crate::group) struct Scheduler(tokio::task::JoinHandle<()>);
@@ -70,6 +81,7 @@ impl Scheduler {
 }
 
 async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
+    let mut reign = (0, None);
     loop {
         let Some(inner) = group.upgrade() else { return };
         // Read from the same receiver that wakes this task. openraft updates its other metrics a little
@@ -78,10 +90,7 @@ async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
             let role = roles.borrow_watched();
             role.state.is_leader().then_some(role.vote.leader_id.term)
         };
-        let wait = match led_term {
-            Some(term) => Group(inner).lead(term).await,
-            None => NEVER,
-        };
+        let wait = Group(inner).take_turn(led_term, &mut reign).await;
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             () = earlier.notified() => {}
@@ -95,8 +104,43 @@ async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
 }
 
 impl Group {
+    /// Does what the replica has to do now; returns when to look again.
+    async fn take_turn(&self, led_term: Option<u64>, reign: &mut Reign) -> Duration {
+        let next_check = self.note_quorum();
+        let Some(term) = led_term else { return next_check };
+        let keep_checking = async {
+            loop {
+                tokio::time::sleep(CHECK_INTERVAL_MIN).await;
+                self.note_quorum();
+            }
+        };
+        tokio::select! {
+            biased;
+            wait = self.lead(term, reign) => wait.min(self.note_quorum()),
+            never = keep_checking => never,
+        }
+    }
+
+    /// Notes whether the group works; returns when to check again. An outage that ends in between is too short to matter
+    /// for the next deadline.
+    fn note_quorum(&self) -> Duration {
+        let Some(left) = self.0.replica.until_deadline() else {
+            self.0.replica.note_quorum(None);
+            return NEVER;
+        };
+        let contact = &self.0.contact;
+        let is_led = self.has_leader() && self.0.replica.applied_term() == self.term();
+        let (quorum, next) = match contact.silence() {
+            _ if !contact.reaches_quorum() => (Quorum::Lost, left / 4),
+            Some(silence) if is_led => (Quorum::Heard(silence), left / 4),
+            _ => (Quorum::Electing, Duration::ZERO),
+        };
+        self.0.replica.note_quorum(Some(quorum));
+        next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+    }
+
     /// Expires nodes as the leader; returns when to look again.
-    async fn lead(&self, term: u64) -> Duration {
+    async fn lead(&self, term: u64, reign: &mut Reign) -> Duration {
         if self.0.replica.applied_term() < term {
             self.0.proposals.pause();
             // This waits for the first entry of the term. If it fails, the frames are refused with their own
@@ -104,7 +148,11 @@ impl Group {
             let _ = self.0.reads.permit(Consistency::Linearizable, clock::now() + PROPOSAL_TIMEOUT).await;
             self.0.proposals.resume();
         }
-        self.expire().await
+        if reign.0 != term {
+            *reign = (term, self.0.replica.until_deadline().map(|_| clock::now()));
+        }
+        let tick_after = reign.1.map_or(TICK_AFTER, |began| began.elapsed() / 2);
+        self.expire(tick_after.clamp(FIRST_TICK_AFTER, TICK_AFTER)).await
     }
 
     /// Writes the group clock to the log if there are TTLs. It gives up after a short time. The next leader
@@ -116,13 +164,13 @@ impl Group {
     }
 
     /// Does what is due; returns when to look again.
-    async fn expire(&self) -> Duration {
+    async fn expire(&self, tick_after: Duration) -> Duration {
         let Some(wait) = self.0.replica.until_deadline() else { return NEVER };
-        let tick = self.0.replica.until_idle_for(TICK_AFTER);
+        let tick = self.0.replica.until_idle_for(tick_after);
         let done = if wait.is_zero() {
             self.remove_expired().await
         } else if tick.is_zero() {
-            self.record_clock().await
+            self.await_quorum().and_then(|()| self.record_clock()).await
         } else {
             return wait.min(tick);
         };
@@ -135,13 +183,26 @@ impl Group {
         }
     }
 
+    /// A leader may have lost its quorum without knowing it yet. What it proposes then is committed after the outage,
+    /// with a clock that has kept running, and before the renewals that the outage has held up.
+    async fn await_quorum(&self) -> Result<(), Failure> {
+        self.check_quorum()?;
+        if self.0.contact.data_age().is_none_or(|age| age > CHECK_INTERVAL_MIN) {
+            self.touch();
+            self.0.reads.permit(Consistency::Linearizable, clock::now() + PROPOSAL_TIMEOUT).await?;
+            self.note_quorum();
+        }
+        Ok(())
+    }
+
     async fn record_clock(&self) -> Result<(), Failure> {
         self.confirm(self.propose_expiry(Vec::new())).await
     }
 
     /// Removes everything that has expired by now. What an entry fails to remove is due again the next time.
     async fn remove_expired(&self) -> Result<(), Failure> {
-        let clock_ms = self.0.replica.clock_ms();
+        self.await_quorum().await?;
+        let clock_ms = self.0.replica.expired_ms();
         let (mut on_their_way, mut last) = (VecDeque::new(), None);
         loop {
             while on_their_way.len() < ON_THEIR_WAY_MAX {

@@ -52,6 +52,13 @@ impl GroupClock {
         self.base_ms.fetch_max(self.base_for(clock_ms, now), Ordering::AcqRel);
     }
 
+    /// Takes back time that has passed, but not below `floor_ms`. Allowed only before the first
+    /// operations of a term, whose entry sets the clocks of the other replicas.
+    pub fn set_back(&self, by: Duration, floor_ms: u64, now: Instant) {
+        let by_ms = self.at(now).saturating_sub(floor_ms).min(by.as_millis() as u64);
+        self.base_ms.fetch_sub(by_ms as i64, Ordering::AcqRel);
+    }
+
     fn base_for(&self, clock_ms: u64, now: Instant) -> i64 {
         // A started millisecond counts in full here and not at all in `at`, so that rounding never makes the
         // clock run ahead.
@@ -75,6 +82,7 @@ impl GroupClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::group::ttl::outage::{Outages, Quorum};
     use dtkv_checker::planted::assert_found;
     use proptest::prelude::*;
     use proptest::test_runner::TestCaseResult;
@@ -115,6 +123,8 @@ mod tests {
         Restart(usize),
         /// The leader has the whole log, and applies it first.
         Lead(usize),
+        /// A replica finds that the group has had no quorum for some ms.
+        Outage(usize, u64),
     }
 
     fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
@@ -123,6 +133,7 @@ mod tests {
             2 => (0..3usize).prop_map(Step::CatchUp),
             1 => (0..3usize).prop_map(Step::Restart),
             1 => (0..3usize).prop_map(Step::Lead),
+            2 => (0..3usize, 0..20_000u64).prop_map(|(who, ms)| Step::Outage(who, ms)),
         ];
         prop::collection::vec((0..20_000u64, step), 1..60)
     }
@@ -156,7 +167,7 @@ mod tests {
         let now = dtkv_node_base::clock::now();
         let replicas = std::array::from_fn(|_| (GroupClock::new(0, now), 0));
         let mut all = Replicas { now, term: 1, log: Vec::new(), replicas };
-        let mut leader = Some(0);
+        let (mut leader, outages) = (Some(0), [(); 3].map(|()| Outages::default()));
         for (waited_ms, step) in steps {
             all.now += Duration::from_millis(waited_ms);
             match (step, leader) {
@@ -170,6 +181,15 @@ mod tests {
                     all.catch_up(who);
                 }
                 (Step::Propose, None) => {}
+                (Step::Outage(who, ms), _) => {
+                    let (clock, silence) = (&all.replicas[who].0, Duration::from_millis(ms.min(waited_ms)));
+                    outages[who].note(Some(Quorum::Heard(silence)), clock, all.now);
+                    outages[who].note(Some(Quorum::Lost), clock, all.now);
+                    // Half of them end within the term.
+                    if ms % 2 == 0 {
+                        outages[who].note(Some(Quorum::Heard(Duration::ZERO)), clock, all.now);
+                    }
+                }
                 (Step::CatchUp(who), _) => all.catch_up(who),
                 (Step::Restart(who), _) => {
                     all.restart(who);
@@ -178,6 +198,8 @@ mod tests {
                 (Step::Lead(who), _) => {
                     all.catch_up(who);
                     all.term += 1;
+                    let floor_ms = all.log.last().map_or(0, |(_, ms, _)| *ms);
+                    outages[who].begin_term(&all.replicas[who].0, floor_ms, all.now);
                     leader = Some(who);
                 }
             }
@@ -188,6 +210,11 @@ mod tests {
     #[test]
     fn a_clock_that_is_not_set_back_is_found() {
         assert_found(|| Mistake::ClockNotSetBack.plant(), &steps(), no_ttl_expires_early);
+    }
+
+    #[test]
+    fn a_clock_that_is_set_back_within_a_term_is_found() {
+        assert_found(|| Mistake::ClockSetBackInTerm.plant(), &steps(), no_ttl_expires_early);
     }
 
     proptest! {

@@ -2,7 +2,7 @@
 
 use super::harness::{Cluster, Options};
 use crate::group::reply::FrameResult;
-use dtkv_checker::wait::eventually;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::expiry::Expired;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
@@ -231,6 +231,32 @@ async fn an_expiry_that_cannot_be_written_is_tried_again() {
     }
     is_gone(&cluster, leader, "t").await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ttl_expires_while_restarted_nodes_take_turns_as_leaders() {
+    let mut cluster = Cluster::start(3, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.lead(1).await;
+    let (before, ttl) = (clock::now(), Duration::from_secs(2));
+    write(&cluster, 1, Kind::Put, "t", ttl).await;
+    // A restart of all nodes loses what is not in the log, and no term lasts as long as the TTL.
+    loop {
+        let leader = cluster.leader(1).await;
+        tokio::time::sleep(ttl * 3 / 4).await;
+        if left(&cluster, leader, "t").await.is_none() {
+            break;
+        }
+        assert!(before.elapsed() < PATIENCE, "it never expires");
+        for node in 1..=3 {
+            cluster.kill(node).await;
+        }
+        for node in 1..=3 {
+            cluster.revive(node).await;
+        }
+    }
+    assert!(before.elapsed() >= ttl);
     cluster.stop().await;
 }
 

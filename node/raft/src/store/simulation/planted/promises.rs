@@ -158,6 +158,34 @@ fn a_clock_that_makes_ttls_expire_early_is_found() {
     });
 }
 
+/// The quorum is away for longer than a TTL, and comes back without the old leader. The owner then needs a moment.
+#[test]
+fn a_ttl_that_runs_out_without_a_quorum_is_found() {
+    finds(Mistake::OutageCounted, async |play: Play| {
+        let (cluster, ttl) = (&play.cluster, Duration::from_secs(4));
+        play.plant();
+        cluster.lead(1).await;
+        let sent = write_temporary(cluster, Kind::Put, ttl).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        cluster.crash(1).await;
+        cluster.crash(3).await;
+        let used = sent.elapsed();
+        // Only n2 can be elected, because a restart stops the clock anyway.
+        cluster.network.catch(|from, _, message| match &message.body {
+            Some(Body::PreVote(_)) if from == 3 => Fate::Lose,
+            _ => Fate::Pass,
+        });
+        sleep(ttl).await;
+        let back = Instant::now();
+        play.restart(3).await;
+        until_gone(cluster).await;
+        let (lived, leader) = (used + back.elapsed(), cluster.leader().await);
+        if lived < ttl {
+            play.violation(&format!("it lived {lived:?} with a quorum and not {ttl:?}, under n{leader}"));
+        }
+    });
+}
+
 #[test]
 fn a_new_leader_that_expires_nothing_is_found() {
     finds(Mistake::ExpiryNotTakenOver, async |play: Play| {
