@@ -25,6 +25,7 @@ use crate::channel::{Address, call_error};
 use crate::connection::Connection;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
+use crate::route::Wanted;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::{self, GroupStatus, NodeAddress, Role};
@@ -227,10 +228,10 @@ impl Admin {
         let deadline = Instant::now() + if is_read { self.timeout } else { self.change_timeout };
         let mut attempt = 0;
         loop {
-            let address = shared.find_target(group, false, deadline).await?;
+            let way = shared.find_way(group, Wanted::Leader, deadline).await?;
             let outcome = tokio::select! {
-                outcome = self.call_once(&address, request.clone(), deadline, &call) => outcome,
-                () = shared.served_elsewhere(group, false, &address), if is_read => continue,
+                outcome = self.call_once(&way.address, request.clone(), deadline, &call) => outcome,
+                () = shared.served_elsewhere(group, Wanted::Leader, &way.address), if is_read => continue,
             };
             let error = match outcome {
                 Ok(answer) => return Ok(answer),
@@ -238,7 +239,7 @@ impl Admin {
                 Err(error) => error,
             };
             attempt += 1;
-            match shared.after_failure(group, &address, &error, is_read, attempt) {
+            match shared.after_failure(group, &way, &error, is_read, attempt) {
                 Some(pause) if Instant::now() + pause < deadline => tokio::time::sleep(pause).await,
                 _ => return Err(error),
             }

@@ -71,8 +71,8 @@ impl Service<Request<Body>> for Connection {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        // This client finds leaders itself. It says so, because a proxy may replace its user agent.
-        request.headers_mut().insert(FORWARD, HeaderValue::from_static(FORWARD_OFF));
+        // This client finds leaders itself, except on a detour. It says so, because a proxy may replace its user agent.
+        request.headers_mut().entry(FORWARD).or_insert(HeaderValue::from_static(FORWARD_OFF));
         request.headers_mut().insert(ERRORS, HeaderValue::from_static(ERRORS_STATUS));
         if let Some(token) = self.keyring.current().authorization() {
             request.headers_mut().insert(http::header::AUTHORIZATION, token.clone());

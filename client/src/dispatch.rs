@@ -2,6 +2,7 @@
 //!
 //! A lane packs the operations of one group into frames. A pipe is the stream of frames to one node.
 
+mod detours;
 pub(crate) mod frame;
 pub(crate) mod lane;
 mod limiter;
@@ -14,11 +15,11 @@ mod target;
 pub(crate) use shared::{Handle, Options, Shared};
 
 use crate::answer::OpResult;
-use crate::channel::Address;
 use crate::error::{Error, ErrorKind};
 use crate::limits::FRAME_BYTES_TARGET;
 use crate::packed::{self, Kind, Op};
 use crate::retry::{self, Next};
+use crate::route::{Wanted, Way};
 use crate::v1::failure::Reason;
 use crate::v1::{Consistency, FrameReply};
 use bytes::Bytes;
@@ -64,7 +65,7 @@ impl Lanes {
 #[derive(Default)]
 pub(crate) struct Dispatch {
     lanes: Mutex<FxHashMap<u32, Arc<Lanes>>>,
-    pipes: Mutex<FxHashMap<Address, Arc<Pipe>>>,
+    pipes: Mutex<FxHashMap<Way, Arc<Pipe>>>,
     /// Lanes with operations to send, but without a known node.
     unrouted: Mutex<Vec<Arc<Lane>>>,
     router: Notify,
@@ -203,7 +204,7 @@ impl Shared {
         }
         match reply.failure {
             Some(failure) => {
-                let error = Error::from(failure).context(&pipe.address);
+                let error = Error::from(failure).context(&pipe.way.address);
                 self.frame_failed(pipe, lane, frame, error);
             }
             None if frame.is_session_expired(&reply) => {
@@ -261,9 +262,9 @@ impl Shared {
                 pause
             }
             Next::Redirect(leader, pause) => {
-                match self.router.redirect(lane.group, &leader) {
-                    Some(address) => lane.set_route(self.pipe(&address)),
-                    None => self.leave(pipe, lane),
+                match self.redirect(lane.group, &pipe.way, &leader) {
+                    Some(way) => lane.set_route(self.pipe(&way)),
+                    None => lane.leave(pipe),
                 }
                 pause
             }
@@ -290,7 +291,7 @@ impl Shared {
     }
 
     fn leave(&self, pipe: &Arc<Pipe>, lane: &Arc<Lane>) {
-        self.router.forget(lane.group, &pipe.address);
+        self.router.forget(lane.group, &pipe.way);
         lane.leave(pipe);
     }
 
@@ -307,11 +308,11 @@ impl Shared {
         self.finish(lane, frame, |_, frame| frame.fail(&error));
     }
 
-    /// The pipe to an address. A new one starts its task.
-    fn pipe(self: &Arc<Self>, address: &Address) -> Arc<Pipe> {
+    /// The pipe for a way. A new one starts its task.
+    fn pipe(self: &Arc<Self>, way: &Way) -> Arc<Pipe> {
         let mut pipes = self.dispatch.pipes.lock();
-        let made = pipes.entry(address.clone()).or_insert_with(|| {
-            let pipe = Arc::new(Pipe::new(address.clone()));
+        let made = pipes.entry(way.clone()).or_insert_with(|| {
+            let pipe = Arc::new(Pipe::new(way.clone()));
             self.runtime.spawn(pipe::drive(self.clone(), pipe.clone()));
             pipe
         });
@@ -325,6 +326,7 @@ impl Shared {
     pub fn start(self: &Arc<Self>) {
         self.runtime.spawn(find_routes(self.clone()));
         self.runtime.spawn(silence::leave_silent_nodes(self.clone()));
+        self.runtime.spawn(detours::review_detours(self.clone()));
         self.runtime.spawn(keep_time(self.clone()));
     }
 
@@ -333,6 +335,7 @@ impl Shared {
         self.dispatch.is_closed.store(true, Ordering::SeqCst);
         self.dispatch.router.notify_one();
         self.dispatch.silence.notify_one();
+        self.router.troubled.notify_one();
         self.dispatch.ticker.notify_one();
         for pipe in self.dispatch.pipes.lock().values() {
             pipe.close();
@@ -358,8 +361,8 @@ impl Shared {
     fn try_route(self: &Arc<Self>, lane: &Arc<Lane>) -> bool {
         let pipe = match lane.route() {
             Some(pipe) => pipe,
-            None => match self.router.target(lane.group, lane.kind.any_replica()) {
-                Some(address) => self.pipe(&address),
+            None => match self.router.way(lane.group, Wanted::of(lane.kind.any_replica())) {
+                Some(way) => self.pipe(&way),
                 None => return false,
             },
         };
@@ -412,7 +415,7 @@ impl Shared {
                 self.dispatch.silence.notify_one();
             }
             for (lane, frame) in pipe.take_expired(now) {
-                let error = frame.expired_unanswered(lane.kind, &pipe.address);
+                let error = frame.expired_unanswered(lane.kind, &pipe.way.address);
                 self.leave(&pipe, &lane);
                 self.finish(&lane, frame, |_, frame| frame.fail(&error));
             }

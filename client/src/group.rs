@@ -232,8 +232,8 @@ impl Group {
     ///
     /// Operations in flight have no guaranteed order, not even writes of one key. Writes are sent in the order of their
     /// submission, but later ones can overtake a write that has to be sent again: after `Overloaded`, a change of leader
-    /// or a lost connection. A get can overtake any write. If the order matters, wait for the result before you submit
-    /// the next operation, or use a batch or a transaction.
+    /// or a lost connection, or one that another node is still forwarding. A get can overtake any write. If the order
+    /// matters, wait for the result before you submit the next operation, or use a batch or a transaction.
     ///
     /// If too many operations are in flight, the result is a failure with the reason `Overloaded`. Wait with
     /// [`Group::ready`] before you submit more.

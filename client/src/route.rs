@@ -1,19 +1,23 @@
 //! The known nodes, groups and leaders, merged from the answers of all nodes.
 
+mod detours;
 mod others;
 
+pub(crate) use detours::{Wanted, Way};
 pub(crate) use others::is_hung;
 
 use crate::channel::{Address, Channels, call_error, parse_address};
 use crate::error::Error;
 use crate::v1::failure::Reason;
 use crate::v1::{GroupStatus, ListGroupsRequest, ListNodesRequest, NodeAddress, NodeStatus, Role};
+use detours::Trouble;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Timeout for one node.
@@ -36,12 +40,16 @@ struct GroupRoute {
     leader: Option<Claim>,
     replicas: Vec<u64>,
     turn: usize,
+    trouble: Trouble,
+    /// While the client cannot reach the leader: the nodes that may forward requests. The first one does.
+    relays: Vec<Address>,
 }
 
 impl Default for GroupRoute {
     /// Starts at a random replica, to distribute the reads of many clients.
     fn default() -> GroupRoute {
-        GroupRoute { leader: None, replicas: Vec::new(), turn: rand::random_range(0..1024) }
+        let (turn, trouble) = (rand::random_range(0..1024), Trouble::default());
+        GroupRoute { leader: None, replicas: Vec::new(), turn, trouble, relays: Vec::new() }
     }
 }
 
@@ -214,6 +222,8 @@ pub(crate) struct Router {
     asking: tokio::sync::Mutex<()>,
     /// When the client last asked about nodes that do not answer. Locked while it asks.
     asked_others: tokio::sync::Mutex<Option<Instant>>,
+    /// A group needs a [review](Router::review).
+    pub troubled: Notify,
 }
 
 impl Router {
@@ -223,6 +233,7 @@ impl Router {
             topology: Mutex::new(topology),
             asking: tokio::sync::Mutex::default(),
             asked_others: tokio::sync::Mutex::default(),
+            troubled: Notify::new(),
         }
     }
 
@@ -244,11 +255,6 @@ impl Router {
 
     pub fn leader(&self, group: u32) -> Option<Address> {
         self.topology.lock().leader(group).map(|claim| claim.address.clone())
-    }
-
-    /// A node that can serve a request: any replica if `any`, otherwise the leader.
-    pub fn target(&self, group: u32, any: bool) -> Option<Address> {
-        if any { self.topology.lock().replica(group) } else { self.leader(group) }
     }
 
     /// All known replicas, and whether each one leads.
@@ -275,11 +281,6 @@ impl Router {
     /// Records the leader that a node has named. `None` if its address is unknown.
     pub fn redirect(&self, group: u32, leader: &NodeAddress) -> Option<Address> {
         self.topology.lock().redirect(group, leader)
-    }
-
-    /// Forgets the leader of a group if it is this node.
-    pub fn forget(&self, group: u32, address: &Address) {
-        self.topology.lock().forget_leader(group, address);
     }
 
     /// Asks the nodes until the leader of each wanted group has answered, or all nodes have. A concurrent caller waits

@@ -5,6 +5,7 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::group::Group;
 use crate::retry;
+use crate::route::{Wanted, Way};
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use crate::v1::{self, Code, Consistency};
@@ -13,12 +14,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+/// A relay waits for a leader until the timeout of the call, although another relay may reach one.
+const RELAYED_ATTEMPT_MAX: Duration = Duration::from_secs(2);
+
 /// The gRPC stub for a unary call.
 pub(crate) type Kv = KvClient<Connection>;
 
 /// The data of one attempt for its request.
 #[derive(Clone)]
 pub(crate) struct Attempt {
+    way: Way,
     left: Duration,
     /// Writes: the client, and the number if writes are numbered.
     pub session: Option<v1::Session>,
@@ -27,7 +32,7 @@ pub(crate) struct Attempt {
 impl Attempt {
     /// Creates a request with the remaining time as its timeout.
     pub fn wrap<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
+        let mut request = self.way.request(message);
         request.set_timeout(self.left);
         request
     }
@@ -139,7 +144,7 @@ impl Group {
                         return Err(with_first(Error::session_expired(), unknown));
                     }
                     number.refused(answer.lowest_sequence());
-                    Tried { address: None, error: Error::number_refused() }
+                    Tried { way: None, error: Error::number_refused() }
                 }
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(tried)) => tried,
@@ -149,7 +154,7 @@ impl Group {
                 unknown.get_or_insert_with(|| tried.error.clone());
             }
             attempt += 1;
-            let is_refused = tried.address.is_none();
+            let is_refused = tried.way.is_none();
             if let Err(error) = self.pause_after(tried, is_numbered, attempt, deadline).await {
                 return Err(with_first(error, unknown));
             }
@@ -172,21 +177,24 @@ impl Group {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let shared = self.handle.shared();
-        let address = shared.find_target(self.id, any_replica, deadline).await?;
+        let wanted = Wanted::of(any_replica);
+        let way = shared.find_way(self.id, wanted, deadline).await?;
         let begun = Instant::now();
-        let left = deadline.saturating_duration_since(begun);
-        let kv = shared.channels.kv(&address)?;
+        let (address, kv) = (&way.address, shared.channels.kv(&way.address)?);
         let is_repeatable = session.as_ref().is_none_or(|session| session.sequence > 0);
+        let left_max = if way.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
+        let left = deadline.saturating_duration_since(begun).min(left_max);
+        let attempt = Attempt { way: way.clone(), left, session };
         let outcome = tokio::select! {
-            outcome = tokio::time::timeout_at(deadline, call(kv, Attempt { left, session })) => outcome.ok(),
-            () = shared.served_elsewhere(self.id, any_replica, &address), if is_repeatable => None,
+            outcome = tokio::time::timeout_at(deadline, call(kv, attempt)) => outcome.ok(),
+            () = shared.served_elsewhere(self.id, wanted, address), if is_repeatable => None,
         };
         let error = match outcome {
             Some(Ok(response)) => return Ok(Ok(response.into_inner())),
-            Some(Err(status)) => call_error(&address, &status),
-            None => no_answer(&address, begun.elapsed()),
+            Some(Err(status)) => call_error(address, &status),
+            None => no_answer(address, begun.elapsed()),
         };
-        Ok(Err(Tried { address: Some(address), error }))
+        Ok(Err(Tried { way: Some(way), error }))
     }
 
     /// Updates the route after a failure, and waits before the next attempt. Returns the error if there must be none.
@@ -197,11 +205,9 @@ impl Group {
         attempt: u32,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let Tried { address, error } = tried;
-        let pause = match &address {
-            Some(address) => {
-                self.handle.shared().after_failure(self.id, address, &error, is_repeatable, attempt)
-            }
+        let Tried { way, error } = tried;
+        let pause = match &way {
+            Some(way) => self.handle.shared().after_failure(self.id, way, &error, is_repeatable, attempt),
             None => Some(retry::delay(attempt)),
         };
         match pause {
@@ -225,7 +231,7 @@ fn with_first(error: Error, first: Option<Error>) -> Error {
 /// A failed attempt.
 struct Tried {
     /// `None` if the store refused the number of the write.
-    address: Option<Address>,
+    way: Option<Way>,
     error: Error,
 }
 

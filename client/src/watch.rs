@@ -9,6 +9,7 @@ mod inbox;
 mod links;
 mod order;
 mod registration;
+mod relayed;
 mod resync;
 mod search;
 mod task;

@@ -27,6 +27,7 @@ mod cluster {
     }
     /// Nodes that are killed, paused, stopped or cut off while clients write.
     mod faults {
+        mod broken_link;
         mod false_alarm;
         mod graceful_stop;
         mod hanging_leader;

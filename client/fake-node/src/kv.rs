@@ -3,6 +3,7 @@
 use crate::node::Service;
 use crate::watch::serve_watches;
 use crate::{Rpc, sessions, status};
+use dtkv_contract::metadata::{FORWARD, FORWARD_ON};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::kv_server::Kv;
 use dtkv_contract::v1::*;
@@ -64,10 +65,13 @@ impl Kv for Service {
     ) -> Rpc<BoxStream<'static, Result<FrameReply, Status>>> {
         let (out, replies) = mpsc::channel(1024);
         let node = self.0.clone();
+        let is_relayed = request.metadata().get(FORWARD).is_some_and(|value| value == FORWARD_ON);
         let mut frames = request.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(frame)) = frames.message().await {
-                if !node.answer(frame, &out).await {
+                if is_relayed {
+                    let _ = out.send(Ok(node.relay(&frame).await)).await;
+                } else if !node.answer(frame, &out).await {
                     let _ = out.send(Err(Status::unavailable("scripted end of the stream"))).await;
                     return;
                 }

@@ -25,6 +25,8 @@ pub enum Act {
     Serve,
     /// Applies the frame, and ends the stream without an answer.
     ServeAndBreak,
+    /// Applies the frame, and never answers.
+    ServeSilently,
     /// Applies the frame, and returns a failure.
     ServeAndFail(Failure),
     Delay(Duration),
@@ -66,6 +68,8 @@ pub struct Settings {
     /// Maximum number of nodes in a page of a listing.
     pub page_max: Option<usize>,
     pub external: Vec<ExternalAddress>,
+    /// It forwards frames if it is asked to. Releases up to 0.10.0 name the leader instead.
+    pub forwards_frames: bool,
 }
 
 #[derive(Default)]
@@ -81,6 +85,8 @@ pub struct Node {
     pub lost_answers: AtomicUsize,
     /// Number of requests for the list of groups.
     pub questions: AtomicUsize,
+    /// Number of frames that it was asked to forward. They pass no script.
+    relayed: AtomicUsize,
     /// Without one, the node serves every frame.
     script: Mutex<Option<Script>>,
     seen: Mutex<Vec<Seen>>,
@@ -168,6 +174,11 @@ impl FakeNode {
         self.node.seen.lock().clone()
     }
 
+    /// Number of frames that the node was asked to forward; [`FakeNode::seen`] has the others.
+    pub fn relayed(&self) -> usize {
+        self.node.relayed.load(Ordering::SeqCst)
+    }
+
     /// Number of operations that the node has not answered.
     pub fn pending(&self) -> usize {
         self.node.pending.load(Ordering::SeqCst)
@@ -189,6 +200,12 @@ impl FakeNode {
     pub fn hang(&self) {
         self.script(|_| Act::Swallow);
         self.node.is_deaf.store(true, Ordering::SeqCst);
+    }
+
+    /// Answers new calls again after [`FakeNode::hang`].
+    pub fn resume(&self) {
+        self.serve();
+        self.node.is_deaf.store(false, Ordering::SeqCst);
     }
 
     /// How often the node was asked for its groups.
@@ -256,13 +273,26 @@ impl Node {
         }
     }
 
+    /// Answers a frame that the client wants to have forwarded.
+    pub async fn relay(&self, frame: &Frame) -> FrameReply {
+        self.relayed.fetch_add(1, Ordering::SeqCst);
+        self.listen().await;
+        let forwards =
+            self.settings.lock().forwards_frames && self.world.leaders.lock().contains_key(&frame.group_id);
+        if forwards { self.apply(frame) } else { self.serve(frame) }
+    }
+
     fn serve(&self, frame: &Frame) -> FrameReply {
-        let mut reply = FrameReply { id: frame.id, ..FrameReply::default() };
-        let stale = frame.read && frame.consistency() == Consistency::Stale;
-        if let (Err(failure), false) = (self.leads(frame.group_id), stale) {
-            reply.failure = Some(failure);
-            return reply;
+        match self.leads(frame.group_id) {
+            Err(failure) if !is_stale(frame) => {
+                FrameReply { id: frame.id, failure: Some(failure), ..Default::default() }
+            }
+            _ => self.apply(frame),
         }
+    }
+
+    fn apply(&self, frame: &Frame) -> FrameReply {
+        let mut reply = FrameReply { id: frame.id, ..FrameReply::default() };
         let mut results = Vec::new();
         reply.generation = self.world.sessions.lock().generation;
         if self.world.sessions.lock().is_of_another(frame.generation) {
@@ -274,7 +304,7 @@ impl Node {
             reply.lowest_sequence = self.world.sessions.lock().lowest_sequence(frame.group_id, &frame.ops);
         }
         reply.results = results.into();
-        reply.lag_ms = stale.then_some(self.id);
+        reply.lag_ms = is_stale(frame).then_some(self.id);
         reply
     }
 
@@ -304,6 +334,10 @@ impl Node {
                 self.serve(&frame);
                 return false;
             }
+            Act::ServeSilently => {
+                self.serve(&frame);
+                return true;
+            }
             Act::ServeAndFail(failure) => {
                 self.serve(&frame);
                 FrameReply { id: frame.id, failure: Some(failure), ..Default::default() }
@@ -325,4 +359,8 @@ impl Node {
         self.pending.fetch_sub(frame.count as usize, Ordering::SeqCst);
         out.send(Ok(reply)).await.is_ok()
     }
+}
+
+fn is_stale(frame: &Frame) -> bool {
+    frame.read && frame.consistency() == Consistency::Stale
 }

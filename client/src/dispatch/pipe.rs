@@ -1,11 +1,12 @@
 //! The stream of frames to one node, which is opened when there are frames to send, and again after a failure.
 
-use crate::channel::{Address, call_error};
+use crate::channel::call_error;
 use crate::dispatch::Shared;
 use crate::dispatch::frame::Frame;
 use crate::dispatch::lane::{Cut, Lane, LaneKind};
 use crate::error::Error;
 use crate::retry;
+use crate::route::Way;
 use crate::v1;
 use crate::v1::failure::Reason;
 use futures::Stream;
@@ -35,7 +36,7 @@ const HANDOVER_MAX: Duration = Duration::from_millis(250);
 
 /// The stream of frames to one node.
 pub(crate) struct Pipe {
-    pub address: Address,
+    pub way: Way,
     state: Mutex<State>,
     sent_frames: AtomicUsize,
     /// Wakes the sending half of the stream.
@@ -69,7 +70,7 @@ struct Sent {
 }
 
 impl Pipe {
-    pub fn new(address: Address) -> Pipe {
+    pub fn new(way: Way) -> Pipe {
         let state = State {
             ready: VecDeque::new(),
             sent: FxHashMap::default(),
@@ -83,7 +84,7 @@ impl Pipe {
             stuck: (Instant::now(), 0),
         };
         Pipe {
-            address,
+            way,
             state: Mutex::new(state),
             sent_frames: AtomicUsize::new(0),
             sender: AtomicWaker::new(),
@@ -296,7 +297,7 @@ pub(crate) async fn drive(shared: Arc<Shared>, pipe: Arc<Pipe>) {
                 failure
             }
         };
-        tracing::debug!(node = %pipe.address, %failure, "stream of frames failed; opening another");
+        tracing::debug!(node = %pipe.way.address, %failure, "stream of frames failed; opening another");
         let (sent, ready) = pipe.end_stream();
         for Sent { lane, frame, .. } in sent {
             shared.frame_failed(&pipe, &lane, frame, failure.clone());
@@ -324,16 +325,16 @@ async fn open(
 ) -> Result<(Streaming<v1::FrameReply>, CancellationToken), Error> {
     let stream = pipe.begin_stream();
     let outgoing = Outgoing { shared: shared.clone(), pipe: pipe.clone(), stream };
-    let replaced = shared.channels.get(&pipe.address)?.replaced;
-    let mut kv = shared.channels.kv(&pipe.address)?;
-    let accepted = tokio::time::timeout(shared.options.connect_timeout, kv.pipe(outgoing));
+    let replaced = shared.channels.get(&pipe.way.address)?.replaced;
+    let mut kv = shared.channels.kv(&pipe.way.address)?;
+    let accepted = tokio::time::timeout(shared.options.connect_timeout, kv.pipe(pipe.way.request(outgoing)));
     let definite = |error: Error| Error::did_not_happen(error.reason(), error.message());
     match accepted.await {
         Ok(Ok(response)) => Ok((response.into_inner(), replaced)),
-        Ok(Err(status)) => Err(definite(call_error(&pipe.address, &status))),
+        Ok(Err(status)) => Err(definite(call_error(&pipe.way.address, &status))),
         Err(_) => {
             let waited = shared.options.connect_timeout.as_millis();
-            let message = format!("{} did not accept a stream within {waited} ms", pipe.address);
+            let message = format!("{} did not accept a stream within {waited} ms", pipe.way.address);
             Err(Error::did_not_happen(Reason::Unspecified, message))
         }
     }
@@ -385,7 +386,7 @@ async fn hand_over(shared: &Arc<Shared>, pipe: &Arc<Pipe>, mut replies: Streamin
 
 /// The failure of frames that were unanswered when their stream ended.
 fn lost(pipe: &Pipe, why: &str) -> Error {
-    let message = format!("the connection to {} was lost: {why}", pipe.address);
+    let message = format!("the connection to {} was lost: {why}", pipe.way.address);
     Error::outcome_unknown(Reason::Unspecified, message)
 }
 

@@ -1,14 +1,15 @@
 //! Requests leave a node that does not answer as soon as another one leads their group.
 //!
 //! The client asks the other nodes for the leader, with backoff. As long as they name the silent node, or no
-//! leader, the requests stay there, so a slow leader gets none of them twice.
+//! leader, the requests stay there, so a slow leader gets none of them twice. But if the node does not answer questions
+//! either, they take a detour.
 
 use super::Shared;
 use super::lane::Lane;
 use super::pipe::{Pipe, SILENCE_MAX};
 use crate::channel::Address;
 use crate::error::Error;
-use crate::route::is_hung;
+use crate::route::{Wanted, is_hung};
 use crate::v1::failure::Reason;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
@@ -58,7 +59,7 @@ impl Shared {
         if silent.is_empty() {
             return;
         }
-        let addresses = silent.iter().map(|(pipe, _)| pipe.address.clone()).collect();
+        let addresses = silent.iter().map(|(pipe, _)| pipe.way.address.clone()).collect();
         self.router.ask_others(&self.channels, &addresses, SILENCE_MAX + since.elapsed()).await;
         let groups = self.every_group();
         for (pipe, lanes) in silent {
@@ -74,7 +75,8 @@ impl Shared {
     async fn leave_hung_replicas(self: &Arc<Self>, silent: &[Silent]) {
         for (pipe, lanes) in silent {
             let lanes: Vec<&Arc<Lane>> = lanes.iter().filter(|lane| !needs_leader(lane)).collect();
-            if !lanes.is_empty() && is_hung(&self.channels, &pipe.address).await {
+            if !lanes.is_empty() && is_hung(&self.channels, &pipe.way.address).await {
+                self.router.note_silence(&pipe.way.address);
                 lanes.into_iter().for_each(|lane| self.leave_silent(pipe, lane));
             }
         }
@@ -82,15 +84,14 @@ impl Shared {
 
     /// Moves a lane with its requests from a node that does not answer, if another one can serve it.
     fn leave_silent(self: &Arc<Self>, pipe: &Arc<Pipe>, lane: &Arc<Lane>) {
-        let Some(next) = self.router.target_elsewhere(lane.group, lane.kind.any_replica(), &pipe.address)
-        else {
-            return;
-        };
+        let wanted = Wanted::of(lane.kind.any_replica());
+        let Some(next) = self.router.way_elsewhere(lane.group, wanted, &pipe.way.address) else { return };
         let next = self.pipe(&next);
         lane.move_route(pipe, &next);
         let (frames, was_queued) = pipe.release(lane);
         for mut frame in frames {
-            let message = format!("{} did not answer before {} took over", pipe.address, next.address);
+            let message =
+                format!("{} did not answer before {} took over", pipe.way.address, next.way.address);
             frame.note(Error::outcome_unknown(Reason::Timeout, message));
             self.give_back(lane, frame, Duration::ZERO);
         }
@@ -100,18 +101,19 @@ impl Shared {
     }
 
     /// Resolves when another node can serve a unary call that `asked` does not answer.
-    pub async fn served_elsewhere(&self, group: u32, any: bool, asked: &Address) {
+    pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, asked: &Address) {
         let (begun, silent) = (Instant::now(), FxHashSet::from_iter([asked.clone()]));
         sleep(SILENCE_MAX).await;
         loop {
-            if any {
+            if wanted == Wanted::AnyReplica {
                 while !is_hung(&self.channels, asked).await {
                     sleep(SILENCE_MAX).await;
                 }
+                self.router.note_silence(asked);
             } else {
                 self.router.ask_others(&self.channels, &silent, begun.elapsed()).await;
             }
-            if self.router.target_elsewhere(group, any, asked).is_some() {
+            if self.router.way_elsewhere(group, wanted, asked).is_some() {
                 return;
             }
             sleep(CHECK_INTERVAL).await;

@@ -1,6 +1,6 @@
 //! Looks for the next leader while a node does not answer. The node keeps its groups until another one leads them.
 
-use super::{Router, Topology, ask, ask_node};
+use super::{Router, Topology, Wanted, Way, ask, ask_node};
 use crate::channel::{Address, Channels};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -51,13 +51,14 @@ impl Router {
             }
         }
         self.topology.lock().follow(topology, silent);
+        silent.iter().for_each(|address| self.note_silence(address));
     }
 
-    /// A node other than `here` that can serve a request, see [`Router::target`].
-    pub fn target_elsewhere(&self, group: u32, any: bool, here: &Address) -> Option<Address> {
+    /// A way for a request to another node than `here`.
+    pub fn way_elsewhere(&self, group: u32, wanted: Wanted, here: &Address) -> Option<Way> {
         // Replicas take turns, so the second one differs.
-        let mut targets = (0..2).filter_map(|_| self.target(group, any));
-        targets.find(|address| address != here)
+        let mut ways = (0..2).filter_map(|_| self.way(group, wanted));
+        ways.find(|way| way.address != *here)
     }
 }
 

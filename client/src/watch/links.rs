@@ -1,8 +1,10 @@
 //! The streams of watches: one to each node with watches, and more if a node limits the watches on a stream.
 
+use super::relayed;
 use crate::channel::{Address, call_error};
 use crate::dispatch::Shared;
 use crate::error::Error;
+use crate::route::Way;
 use crate::v1::failure::Reason;
 use crate::v1::{WatchCreate, WatchRequest, WatchResponse};
 use futures::stream::{AbortHandle, BoxStream, SelectAll, abortable, unfold};
@@ -14,7 +16,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
+use tonic::Status;
 
 /// Maximum number of watches in one request.
 const CREATES_AT_ONCE: usize = 512;
@@ -26,6 +28,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 pub(super) const FAILURE_AGE_MAX: Duration = Duration::from_secs(45);
 /// Maximum number of watches on a stream until its node has sent its limit.
 const WATCHES_FIRST: usize = 10_000;
+/// Maximum number of watches through relays. Each takes one of the 1,000 streams that a connection has by default.
+const RELAYED_MAX: usize = 500;
 /// The client acknowledges after this fraction (1/4) of the window.
 const ACKNOWLEDGED_PART: u64 = 4;
 
@@ -44,10 +48,12 @@ pub(super) struct Accepted {
 }
 
 /// The responses on a stream, and the signal that its connection has been replaced.
-type Responses = (Streaming<WatchResponse>, CancellationToken);
+type Responses = (BoxStream<'static, Result<WatchResponse, Status>>, CancellationToken);
 
 pub(super) struct Link {
     address: Address,
+    /// The stream serves one watch; see [`relayed`].
+    is_relayed: bool,
     /// Number of watches on the stream, and their limit.
     watches: usize,
     watches_max: usize,
@@ -102,16 +108,23 @@ impl Links {
     }
 
     /// A stream to a node with room for another watch. The caller has to open a new one.
-    pub fn with_room(&mut self, address: &Address) -> (u64, Option<Opening>) {
-        let there = || self.open.iter().filter(|(_, link)| link.address == *address);
-        if let Some((stream, _)) = there().find(|(_, link)| link.watches < link.watches_max) {
+    pub fn with_room(&mut self, way: &Way) -> (u64, Option<Opening>) {
+        let there = || self.open.iter().filter(|(_, link)| link.address == way.address && !link.is_relayed);
+        if let Some((stream, _)) =
+            there().find(|(_, link)| !way.is_relayed && link.watches < link.watches_max)
+        {
             return (*stream, None);
         }
         let watches_max = there().map(|(_, link)| link.watches_max).min().unwrap_or(WATCHES_FIRST);
         self.last_stream += 1;
         let (requests, outgoing) = unbounded_channel();
-        self.open.insert(self.last_stream, Link::new(address.clone(), watches_max, requests));
-        (self.last_stream, Some(Opening { address: address.clone(), stream: self.last_stream, outgoing }))
+        self.open.insert(self.last_stream, Link::new(way.clone(), watches_max, requests));
+        (self.last_stream, Some(Opening { way: way.clone(), stream: self.last_stream, outgoing }))
+    }
+
+    /// How many more watches can go through relays.
+    pub fn room_at_relays(&self) -> usize {
+        RELAYED_MAX.saturating_sub(self.open.values().filter(|link| link.is_relayed).count())
     }
 
     /// Starts to read a stream, unless it was closed meanwhile.
@@ -150,15 +163,17 @@ impl Links {
 
     /// Sends the collected requests.
     pub fn flush(&mut self) {
+        self.open.retain(|_, link| !link.is_relayed || link.watches > 0);
         self.open.values_mut().for_each(Link::flush);
     }
 }
 
 impl Link {
-    fn new(address: Address, watches_max: usize, requests: UnboundedSender<WatchRequest>) -> Link {
+    fn new(way: Way, watches_max: usize, requests: UnboundedSender<WatchRequest>) -> Link {
         let now = Instant::now();
         Link {
-            address,
+            address: way.address,
+            is_relayed: way.is_relayed,
             watches: 0,
             watches_max,
             requests,
@@ -240,13 +255,13 @@ impl Drop for Link {
 fn read(
     address: Address,
     stream: u64,
-    responses: Streaming<WatchResponse>,
+    responses: BoxStream<'static, Result<WatchResponse, Status>>,
 ) -> impl futures::Stream<Item = Incoming> {
     unfold(Some(responses), move |responses| {
         let address = address.clone();
         async move {
             let mut responses = responses?;
-            let (response, rest) = match responses.message().await {
+            let (response, rest) = match responses.next().await.transpose() {
                 Ok(Some(response)) => (Ok(response), Some(responses)),
                 Ok(None) => (Err(lost(&address, "the node closed it")), None),
                 Err(status) => (Err(lost(&address, status.message())), None),
@@ -262,20 +277,26 @@ fn lost(address: &Address, why: &str) -> Error {
 
 /// A stream that has to be opened.
 pub(super) struct Opening {
-    address: Address,
+    way: Way,
     stream: u64,
     outgoing: UnboundedReceiver<WatchRequest>,
 }
 
 impl Opening {
     pub async fn run(self, shared: Arc<Shared>) -> Accepted {
-        let Opening { address, stream, outgoing } = self;
+        let Opening { way, stream, mut outgoing } = self;
+        let address = way.address.clone();
         let timeout = shared.options.connect_timeout;
         let opened = async {
             let replaced = shared.channels.get(&address)?.replaced;
             let mut kv = shared.channels.kv(&address)?;
+            if way.is_relayed {
+                let create = outgoing.recv().await.and_then(|mut request| request.create.pop());
+                let create = create.ok_or_else(|| lost(&address, "its watch has ended"))?;
+                return Ok((relayed::open(kv, way, create), replaced));
+            }
             let call = kv.watch(UnboundedReceiverStream::new(outgoing));
-            Ok((call.map_err(|status| call_error(&address, &status)).await?.into_inner(), replaced))
+            Ok((call.map_err(|status| call_error(&address, &status)).await?.into_inner().boxed(), replaced))
         };
         let responses = match tokio::time::timeout(timeout, opened).await {
             Ok(opened) => opened,

@@ -481,6 +481,7 @@ impl Task {
         for stream in self.links.take_replaced() {
             self.on_stream(stream).into_iter().for_each(|id| self.leave(id));
         }
+        self.leave_relays();
         self.settle_all();
         self.bring_back(now);
     }

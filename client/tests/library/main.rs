@@ -4,6 +4,7 @@
 mod admin;
 mod calls;
 mod clusters;
+mod detours;
 mod faults;
 mod layers;
 mod load;

@@ -2,6 +2,7 @@ use super::*;
 use crate::answer::OpResult;
 use crate::dispatch::limiter::units;
 use crate::packed::{Op, ops};
+use crate::route::Way;
 use crate::v1::failure::Reason;
 use crate::v1::{Code, FrameReply};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ fn lane_and_pipe(small_frames_max: usize) -> (Arc<Lane>, Arc<Pipe>) {
 fn lane_of(small_frames_max: usize, identity: Option<Identity>) -> (Arc<Lane>, Arc<Pipe>) {
     let options = LaneOptions { frame_ops_max: 4, small_frames_max, identity };
     let lane = Arc::new(Lane::new(1, LaneKind::Write, options));
-    let pipe = Arc::new(Pipe::new("n1:9332".into()));
+    let pipe = Arc::new(Pipe::new(Way::direct("n1:9332".into())));
     lane.set_route(pipe.clone());
     (lane, pipe)
 }
@@ -138,7 +139,7 @@ fn unsent_operations_expire_definitely() {
 fn old_pipe_passes_a_moved_lane_on() {
     let (lane, old) = lane_and_pipe(4);
     let _answer = put(&lane, TIMEOUT);
-    let new = Arc::new(Pipe::new("n2:9332".into()));
+    let new = Arc::new(Pipe::new(Way::direct("n2:9332".into())));
     lane.set_route(new.clone());
     lane.leave(&old);
     assert!(matches!(lane.cut(&old, Instant::now()), Cut::Elsewhere(Some(to)) if Arc::ptr_eq(&to, &new)));

@@ -18,7 +18,9 @@ impl Task {
         let replicas: Vec<Address> = replicas.into_iter().map(|(replica, _)| replica).collect();
         let now = Instant::now();
         let search = registration.search.get_or_insert_with(|| Search::new(now));
-        if search.rule_out(address, &replicas, now) {
+        // A relay has asked all replicas.
+        let is_relayed = self.homes.get(&registration.spec.group).is_some_and(|home| home.is_relayed);
+        if is_relayed || search.rule_out(address, &replicas, now) {
             self.resync(id, Duration::ZERO);
         } else {
             self.displace(id, address, SHORT_HISTORY_PAUSE);

@@ -4,7 +4,7 @@
 use super::{Job, Location, Task};
 use crate::channel::Address;
 use crate::retry;
-use crate::route::Discovery;
+use crate::route::{Discovery, Way};
 use crate::watch::order::Order;
 use crate::watch::registration::Registration;
 use rustc_hash::FxHashSet;
@@ -15,6 +15,8 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub(super) struct Home {
     pub(super) address: Option<Address>,
+    /// That node forwards the watches, because no replica has served them.
+    pub(super) is_relayed: bool,
     /// Determined by the first choice.
     pub(super) order: Option<Order>,
     /// When the watches last had to leave a node.
@@ -39,30 +41,43 @@ impl Task {
         if home.waiting.is_empty() || home.retry_at.is_some_and(|at| at > Instant::now()) {
             return;
         }
-        let waiting: Vec<u64> = home.waiting.iter().copied().collect();
-        let address = match &home.address {
-            Some(address) => address.clone(),
-            None => match self.choose(group) {
-                Some(address) => address,
-                None => return self.look(group),
-            },
-        };
-        if let Some(home) = self.homes.get_mut(&group) {
-            home.address = Some(address.clone());
-            home.retry_at = None;
-        }
-        waiting.into_iter().for_each(|id| self.register(id, &address));
+        let current = home.address.clone().map(|address| Way { address, is_relayed: home.is_relayed });
+        let Some(way) = current.or_else(|| self.choose(group)) else { return self.look(group) };
+        let Some(home) = self.homes.get_mut(&group) else { return };
+        (home.address, home.is_relayed, home.retry_at) = (Some(way.address.clone()), way.is_relayed, None);
+        let room = if way.is_relayed { self.links.room_at_relays() } else { usize::MAX };
+        let waiting: Vec<u64> = home.waiting.iter().copied().take(room).collect();
+        waiting.into_iter().for_each(|id| self.register(id, &way));
     }
 
-    pub(super) fn register(&mut self, id: u64, address: &Address) {
+    /// Takes watches away from their relay when the detour of their group has ended.
+    pub(super) fn leave_relays(&mut self) {
+        let mut leaving = Vec::new();
+        for (group, home) in self.homes.iter_mut().filter(|(_, home)| home.is_relayed) {
+            if self.shared.router.detour(*group).is_none() {
+                (home.address, home.is_relayed, home.attempt) = (None, false, 0);
+                leaving.extend(&home.registrations);
+            }
+        }
+        for id in leaving {
+            if self.registrations.get(&id).is_some_and(|found| found.location != Location::Resyncing) {
+                self.leave(id);
+            }
+        }
+    }
+
+    pub(super) fn register(&mut self, id: u64, way: &Way) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
         self.next_watch_id = self.next_watch_id.wrapping_add(1);
         let watch_id = self.next_watch_id;
-        let (stream, opening) = self.links.with_room(address);
+        let (stream, opening) = self.links.with_room(way);
         if let Some(link) = self.links.get(stream) {
             link.create(registration.create(watch_id));
         }
-        self.set_location(id, Location::At { address: address.clone(), stream, watch_id, is_created: false });
+        self.set_location(
+            id,
+            Location::At { address: way.address.clone(), stream, watch_id, is_created: false },
+        );
         self.by_watch_id.insert(watch_id, id);
         if let Some(opening) = opening {
             let shared = self.shared.clone();
@@ -71,17 +86,22 @@ impl Task {
     }
 
     /// Chooses the first replica in the order of the group, and one that failed recently only if there is no other.
-    pub(super) fn choose(&mut self, group: u32) -> Option<Address> {
+    /// After as many failures as there are replicas, it takes the detour of the group if there is one.
+    pub(super) fn choose(&mut self, group: u32) -> Option<Way> {
         let now = Instant::now();
         self.avoided.retain(|_, until| *until > now);
         let mut replicas = self.shared.router.replicas(group);
+        let (detour, attempt) = (self.shared.router.detour(group), self.homes.get(&group)?.attempt);
+        if let Some(way) = detour.filter(|_| attempt as usize >= replicas.len()) {
+            return (!self.avoided.contains_key(&(group, way.address.clone()))).then_some(way);
+        }
         if replicas.is_empty() {
             return None;
         }
         let order = self.homes.get_mut(&group)?.order.get_or_insert_with(|| Order::new(&replicas));
         replicas.retain(|(address, _)| !self.avoided.contains_key(&(group, address.clone())));
         let rank = |address: &Address| (self.links.failed_recently(address, now), order.rank(address));
-        replicas.into_iter().map(|(address, _)| address).min_by_key(rank)
+        replicas.into_iter().map(|(address, _)| address).min_by_key(rank).map(Way::direct)
     }
 
     /// Asks the nodes for the replicas of a group.
@@ -118,6 +138,10 @@ impl Task {
         };
         let Some(home) = self.homes.get_mut(&group) else { return };
         if home.address.as_ref() == Some(address) {
+            match home.is_relayed {
+                true => self.shared.router.forget(group, &Way { address: address.clone(), is_relayed: true }),
+                false => self.shared.router.note_failure(group),
+            }
             home.address = None;
             home.left_at = Some(Instant::now());
             home.attempt += 1;

@@ -6,6 +6,7 @@
 use super::homes::Home;
 use super::{Job, LAG_MAX_MS, Task};
 use crate::channel::Address;
+use crate::route::Way;
 use crate::v1::GroupStatus;
 use crate::watch::links::FAILURE_AGE_MAX;
 use crate::watch::registration::Location;
@@ -109,7 +110,7 @@ impl Task {
             // Its current node has the history, even if the next one does not.
             registration.search = None;
             self.leave(id);
-            self.register(id, address);
+            self.register(id, &Way::direct(address.clone()));
         }
     }
 }
@@ -119,7 +120,7 @@ impl Home {
     fn may_return_to(&self, address: &Address, now: Instant) -> bool {
         let (Some(order), Some(here)) = (&self.order, &self.address) else { return false };
         let is_steady = self.left_at.is_none_or(|at| at + FAILURE_AGE_MAX <= now);
-        is_steady && order.rank(address) < order.rank(here)
+        is_steady && !self.is_relayed && order.rank(address) < order.rank(here)
     }
 }
 

@@ -1,0 +1,251 @@
+//! Detours: while the client cannot reach a group's leader, it sends its requests to a node that forwards them.
+//!
+//! Requests only report trouble. A review asks all nodes, and begins or ends detours.
+
+use super::{GroupRoute, Router, Topology, ask};
+use crate::channel::{Address, Channels};
+use crate::v1::{GroupStatus, Role};
+use dtkv_contract::metadata::{FORWARD, FORWARD_ON};
+use rand::seq::SliceRandom;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+
+/// Failures for this long are more than a change of leader ...
+const FAILING_MIN: Duration = Duration::from_secs(1);
+/// ... unless they are this far apart.
+const FAILURE_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// Which node a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// The leader itself, for calls that nodes do not forward.
+    Leader,
+    /// The leader, or a node that forwards to it.
+    LeaderOrRelay,
+    /// Any replica, or a node that forwards to one.
+    AnyReplica,
+}
+
+impl Wanted {
+    /// For a call on keys.
+    pub fn of(any_replica: bool) -> Wanted {
+        if any_replica { Wanted::AnyReplica } else { Wanted::LeaderOrRelay }
+    }
+}
+
+/// Where a request goes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Way {
+    pub address: Address,
+    /// The node is asked to forward it.
+    pub is_relayed: bool,
+}
+
+impl Way {
+    pub fn direct(address: Address) -> Way {
+        Way { address, is_relayed: false }
+    }
+
+    /// A request with the metadata for this way.
+    pub fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if self.is_relayed {
+            request.metadata_mut().insert(FORWARD, MetadataValue::from_static(FORWARD_ON));
+        }
+        request
+    }
+}
+
+/// The recent failures of a group.
+#[derive(Default)]
+pub(super) struct Trouble {
+    /// The first and the last one.
+    failing: Option<(Instant, Instant)>,
+    /// The leader that has failed last. It may answer questions and still be unable to commit.
+    leader: Option<Address>,
+    needs_review: bool,
+}
+
+impl Trouble {
+    /// Returns whether the group needs a review.
+    fn note_failure(&mut self, now: Instant) -> bool {
+        let since =
+            self.failing.filter(|(_, last)| now < *last + FAILURE_GAP_MAX).map_or(now, |(since, _)| since);
+        self.failing = Some((since, now));
+        self.needs_review |= since + FAILING_MIN <= now;
+        self.needs_review
+    }
+}
+
+/// The nodes that have answered, with their replicas.
+type Answers = [(Address, Vec<GroupStatus>)];
+
+impl GroupRoute {
+    /// Begins, keeps or ends the detour. If all nodes have answered, no other way would help.
+    fn review(&mut self, group: u32, answers: &Answers, is_complete: bool) {
+        let failed = self.trouble.leader.take().filter(|_| self.trouble.needs_review);
+        self.trouble.needs_review = false;
+        let replica = |statuses: &[GroupStatus]| {
+            let status = statuses.iter().find(|status| status.group_id == group)?;
+            Some((status.ready, status.role() == Role::Leader))
+        };
+        let leader =
+            self.leader.as_ref().map(|claim| &claim.address).filter(|at| Some(*at) != failed.as_ref());
+        let leads =
+            |(at, statuses): &(_, Vec<_>)| Some(at) == leader && replica(statuses) == Some((true, true));
+        if is_complete || answers.iter().any(leads) {
+            return self.relays.clear();
+        }
+        // The current relay stays. Next come ready replicas, which are in contact with the leader.
+        let mut relays: Vec<_> = answers.iter().collect();
+        relays.shuffle(&mut rand::rng());
+        relays.sort_by_cached_key(|(at, statuses)| {
+            std::cmp::Reverse((self.relays.first() == Some(at), replica(statuses).map(|(ready, _)| ready)))
+        });
+        self.relays = relays.into_iter().map(|(address, _)| address.clone()).collect();
+    }
+}
+
+impl Topology {
+    fn way(&mut self, group: u32, wanted: Wanted) -> Option<Way> {
+        match (wanted, self.groups.get(&group)?.relays.first()) {
+            (Wanted::Leader, _) | (Wanted::LeaderOrRelay, None) => {
+                self.leader(group).map(|claim| Way::direct(claim.address.clone()))
+            }
+            (_, Some(relay)) => Some(Way { address: relay.clone(), is_relayed: true }),
+            (Wanted::AnyReplica, None) => self.replica(group).map(Way::direct),
+        }
+    }
+
+    /// Returns whether the group needs a review.
+    fn leave(&mut self, group: u32, way: &Way, now: Instant) -> bool {
+        let route = self.groups.entry(group).or_default();
+        if way.is_relayed {
+            if route.relays.first() == Some(&way.address) {
+                route.relays.rotate_left(1);
+            }
+        } else if route.leader.as_ref().is_some_and(|claim| claim.address == way.address) {
+            route.trouble.leader = Some(way.address.clone());
+        }
+        let needs_review = route.trouble.note_failure(now);
+        if !way.is_relayed {
+            self.forget_leader(group, &way.address);
+        }
+        needs_review
+    }
+}
+
+impl Router {
+    /// The way for a request; `None` if it has to be found.
+    pub fn way(&self, group: u32, wanted: Wanted) -> Option<Way> {
+        self.topology.lock().way(group, wanted)
+    }
+
+    /// The way through another node, while the group has a detour.
+    pub fn detour(&self, group: u32) -> Option<Way> {
+        self.way(group, Wanted::LeaderOrRelay).filter(|way| way.is_relayed)
+    }
+
+    /// A request has failed on this way: forgets the leader if it is that node, or turns to the next relay.
+    pub fn forget(&self, group: u32, way: &Way) {
+        if self.topology.lock().leave(group, way, Instant::now()) {
+            self.troubled.notify_one();
+        }
+    }
+
+    /// No node has served the group.
+    pub fn note_failure(&self, group: u32) {
+        if self.topology.lock().groups.entry(group).or_default().trouble.note_failure(Instant::now()) {
+            self.troubled.notify_one();
+        }
+    }
+
+    /// Ends a detour, because its relay runs a release that does not forward the request.
+    pub fn end_detour(&self, group: u32) {
+        self.topology.lock().groups.entry(group).and_modify(|route| route.relays.clear());
+    }
+
+    /// Requests have waited for this node for long: all groups that depend on it need a review.
+    pub fn note_silence(&self, address: &Address) {
+        for route in self.topology.lock().groups.values_mut() {
+            if route.relays.first().or(route.leader.as_ref().map(|claim| &claim.address)) == Some(address) {
+                route.trouble.needs_review = true;
+                self.troubled.notify_one();
+            }
+        }
+    }
+
+    /// Asks all nodes, and decides for the groups with trouble or a detour. Returns whether there are detours now.
+    pub async fn review(&self, channels: &Channels) -> bool {
+        let addresses = self.addresses();
+        let asked = futures::future::join_all(addresses.iter().map(|to| ask(channels, to.clone()))).await;
+        let (mut topology, mut answers) = (self.topology.lock(), Vec::new());
+        for (address, (nodes, groups)) in
+            asked.into_iter().filter_map(|(at, answer)| Some((at, answer.ok()?)))
+        {
+            topology.absorb(&address, &nodes, &groups);
+            answers.push((address, groups));
+        }
+        for (group, route) in &mut topology.groups {
+            if route.trouble.needs_review || !route.relays.is_empty() {
+                route.review(*group, &answers, answers.len() == addresses.len());
+            }
+        }
+        topology.groups.values().any(|route| !route.relays.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{status, topology};
+    use super::*;
+
+    fn address(node: u64) -> Address {
+        format!("n{node}:9332").into()
+    }
+
+    /// Reviews a group that n1 leads. Each node that answers has a replica that is ready or not, or none.
+    fn review(topology: &mut Topology, answering: &[(u64, Option<bool>)]) -> Option<Way> {
+        let answer = |&(node, ready): &(u64, Option<bool>)| {
+            let role = if node == 1 { Role::Leader } else { Role::Follower };
+            (
+                address(node),
+                ready.map(|ready| GroupStatus { ready, ..status(node, role, 1, 1) }).into_iter().collect(),
+            )
+        };
+        let answers: Vec<(Address, Vec<GroupStatus>)> = answering.iter().map(answer).collect();
+        answers.iter().for_each(|(asked, groups)| topology.absorb(asked, &[], groups));
+        topology.groups.get_mut(&1)?.review(1, &answers, false);
+        topology.way(1, Wanted::LeaderOrRelay)
+    }
+
+    fn through(node: u64) -> Way {
+        Way { address: address(node), is_relayed: true }
+    }
+
+    #[test]
+    fn relays_take_turns_from_the_most_promising_one_until_the_leader_answers() {
+        let mut topology = topology(&[status(2, Role::Follower, 1, 1)]);
+        let others = [(4, None), (3, Some(false)), (2, Some(true))];
+        assert_eq!(review(&mut topology, &others), Some(through(2)));
+        assert_eq!(topology.way(1, Wanted::Leader), Some(Way::direct(address(1))));
+        // Every request that was on the way reports the same failure.
+        for _ in 0..2 {
+            topology.leave(1, &through(2), Instant::now());
+        }
+        assert_eq!(review(&mut topology, &others), Some(through(3)));
+        assert_eq!(review(&mut topology, &[(1, Some(true))]), Some(Way::direct(address(1))));
+    }
+
+    #[test]
+    fn a_leader_that_keeps_failing_is_asked_to_forward_although_it_says_that_it_leads() {
+        let (mut topology, now) = (topology(&[status(1, Role::Leader, 1, 1)]), Instant::now());
+        let direct = Way::direct(address(1));
+        assert!(!topology.leave(1, &direct, now), "leaders change");
+        assert!(!topology.leave(1, &direct, now + FAILURE_GAP_MAX), "and change again");
+        assert!(topology.leave(1, &direct, now + FAILURE_GAP_MAX + FAILING_MIN));
+        assert_eq!(review(&mut topology, &[(1, Some(true))]), Some(through(1)));
+    }
+}

@@ -1,0 +1,56 @@
+//! A leader that the client cannot reach, although the other nodes can.
+
+use crate::until;
+use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_client::{Client, Group};
+use dtkv_fake_node::{Act, FakeNode, World};
+use std::sync::Arc;
+
+async fn three_nodes(forward_frames: bool) -> (Arc<World>, Vec<FakeNode>, Group) {
+    let (world, nodes) = World::start(3, 1);
+    nodes.iter().for_each(|node| node.settings().forwards_frames = forward_frames);
+    let client = Client::builder().request_timeout(PATIENCE).connect([nodes[1].address.as_str()]).await;
+    let group = client.unwrap().group(1);
+    group.put("a", "1").await.unwrap();
+    (world, nodes, group)
+}
+
+#[tokio::test]
+async fn a_write_whose_answer_is_cut_off_happens_once_through_a_relay_and_later_ones_return_to_the_leader() {
+    let (world, nodes, group) = three_nodes(true).await;
+    nodes[0].hang();
+    nodes[0].script(|frame| if frame.read { Act::Swallow } else { Act::ServeSilently });
+    assert!(group.put("b", "1").await.unwrap().created);
+    assert!(group.get("b").await.unwrap().is_some());
+    assert_eq!(world.puts.lock()[&b"b"[..]], 1);
+    let seen = nodes[0].seen().len();
+    nodes[0].resume();
+    eventually("a write goes to the leader", || async {
+        group.put("c", "1").await.unwrap();
+        nodes[0].seen().len() > seen
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn writes_go_around_a_leader_that_refuses_connections_and_around_a_relay_that_hangs() {
+    let (_world, mut nodes, group) = three_nodes(true).await;
+    nodes[0].kill();
+    group.put("b", "1").await.unwrap();
+    let relay = nodes.iter().position(|node| node.relayed() > 0).unwrap();
+    nodes[relay].hang();
+    group.put("c", "1").await.unwrap();
+    assert!(nodes[3 - relay].relayed() > 0);
+}
+
+#[tokio::test]
+async fn a_write_waits_for_its_leader_if_the_other_nodes_run_a_release_that_forwards_no_frames() {
+    let (world, nodes, group) = three_nodes(false).await;
+    nodes[0].hang();
+    let write = tokio::spawn(async move { group.put("b", "1").await });
+    until("the write is back at the leader", || nodes[0].seen().len() >= 3).await;
+    nodes[0].resume();
+    world.lead(1, 2);
+    write.await.unwrap().unwrap();
+    assert_eq!(world.puts.lock()[&b"b"[..]], 1);
+}

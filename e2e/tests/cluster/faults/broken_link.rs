@@ -1,0 +1,158 @@
+//! Links that are broken while the group works: nodes relay calls, and the Rust client takes detours.
+
+use crate::cluster::plain_client::{events_through, outsider, put};
+use crate::cluster::security::callers::{self, refused, rules};
+use anyhow::{Context, Result, ensure};
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{Code, PutRequest, WatchEventsRequest};
+use dtkv_client::{Change, Group};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::cut::{CLIENT, Cut, Port};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
+
+/// More than the 5 s that are promised, for a busy machine, and less than it takes to close a silent peer connection.
+const DELAY_MAX: Duration = Duration::from_secs(9);
+
+/// One group on three of four nodes. The token `app` may write the keys below `app`.
+struct Stage {
+    cluster: Cluster,
+    leader: u64,
+    followers: [u64; 2],
+    outsider: u64,
+}
+
+async fn start(name: &str) -> Result<Stage> {
+    let options =
+        ClusterOptions::new(4, 1).with_rules().with_cuts().with("limits.request_timeout_ms", 60_000);
+    let cluster = Cluster::start(name, "the test cuts its network", options).await?;
+    let allow = [("token:app", "app", "read"), ("token:app", "app", "write")];
+    cluster.set_rules(&rules("enforce", &allow, &[&cluster.keys().token("app")?])).await?;
+    callers::client(&cluster, "app").await?.group(1).mkdir("app").await?;
+    let (leader, outsider) = (cluster.leader(1).await?, outsider(&cluster).await?);
+    let followers: Vec<u64> = cluster.running().filter(|node| ![leader, outsider].contains(node)).collect();
+    Ok(Stage { followers: followers[..].try_into()?, cluster, leader, outsider })
+}
+
+impl Stage {
+    /// Writes a new key through a node, without a sequence, so that a second application would show. Returns its index.
+    async fn write(&self, node: u64, key: &str, bytes: usize) -> Result<u64> {
+        let mut kv = callers::kv(&self.cluster, node, "app").await?;
+        let (request, began) = (PutRequest { value: vec![b'v'; bytes].into(), ..put(key) }, Instant::now());
+        let written = kv.put(request).await.context(key.to_owned())?.into_inner();
+        promise!(written.code() == Code::Success, "{key}: {written:?}");
+        println!("{key} took {:?}", began.elapsed());
+        ensure!(began.elapsed() < DELAY_MAX, "{key} took {:?}", began.elapsed());
+        Ok(written.index)
+    }
+
+    /// A write within a ping interval of the last answer is sent without a probe, and its outcome would be unknown.
+    async fn let_lanes_idle(&self) {
+        tokio::time::sleep(Duration::from_millis(350)).await;
+    }
+
+    /// How many calls the nodes have forwarded.
+    async fn forwarded(&self) -> f64 {
+        let count = |node| self.cluster.metric(node, "dtkv_service_forwarded_total");
+        futures::future::join_all(self.cluster.running().map(count)).await.into_iter().flatten().sum()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -> Result<()> {
+    let stage = start("relay").await?;
+    let Stage { leader, followers: [near, far], outsider, .. } = stage;
+    let cuts = stage.cluster.cuts();
+    for node in [near, outsider] {
+        stage.write(node, &format!("app.direct{node}"), 1).await?;
+    }
+
+    // Both nodes still hear the leader, and only their own calls vanish.
+    cuts.add(Cut { from: Some(outsider), to: Some(leader), bytes_min: 4_000, ..Cut::default() });
+    cuts.add(Cut { to: Some(leader), dialled_by: Some(near), ..Cut::default() });
+    stage.let_lanes_idle().await;
+    tokio::try_join!(stage.write(outsider, "app.large", 100_000), stage.write(near, "app.not_dialled", 1))?;
+
+    // The only way is outsider, near, far, leader.
+    cuts.sever(near, leader);
+    cuts.sever(outsider, leader);
+    cuts.sever(outsider, far);
+    stage.let_lanes_idle().await;
+    stage.write(outsider, "app.two_relays", 1).await?;
+    let mut kv = callers::kv(&stage.cluster, outsider, "app").await?;
+    refused(kv.put(put("other")).await, Reason::Forbidden, "may not write")?;
+    let request = WatchEventsRequest { group_id: 1, keys: vec!["app".into()], ..Default::default() };
+    let mut watch = kv.watch_events(request).await?.into_inner();
+    let index = stage.write(near, "app.without_leader", 1).await?;
+    ensure!(
+        events_through(&mut watch, index).await?.iter().map(|event| &event.key).eq(["app.without_leader"])
+    );
+    stage.cluster.finish()
+}
+
+/// Uses pipes, unary calls, a temporary node, a lock and watches.
+async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()> {
+    let (key, began) = (format!("app.{round}"), Instant::now());
+    let written = group.put(&key, "1").await?;
+    promise!(written.created, "{key} was written twice");
+    println!("{key} took {:?}", began.elapsed());
+    ensure!(began.elapsed() < DELAY_MAX, "{key} took {:?}", began.elapsed());
+    let (denied, allowed) =
+        tokio::join!(group.put("other", "1"), group.put_temp(format!("{key}_temp"), "1", PATIENCE));
+    refused(denied, Reason::Forbidden, "")?;
+    allowed?;
+    ensure!(group.keep_alive().await?.count > 0 && group.get(&key).await?.is_some());
+    ensure!(group.list("app", Default::default()).await?.nodes.iter().any(|node| node.key == key));
+
+    let (mut events, mut states) = (group.watch_events(&key).from(written.index).start(), group.watch(&key));
+    let last = other.put(&key, "2").await?.index;
+    for index in [written.index, last] {
+        let change = timeout(PATIENCE, events.next()).await??;
+        promise!(
+            matches!(&change, Change::Event(event) if event.index == index),
+            "{change:?} is not {index}"
+        );
+    }
+    while timeout(PATIENCE, states.next()).await??.index < last {}
+
+    let (held, wanted) = (other.lock(format!("{key}_lock"))?, group.lock(format!("{key}_lock"))?);
+    let first = held.try_lock(PATIENCE * 2, PATIENCE).await?.context("the lock is free")?;
+    let release = async {
+        wait_until("the client to wait for the lock", PATIENCE, async || {
+            Ok(other.get(first.lock()).await?.is_some_and(|lock| lock.child_count == 2))
+        })
+        .await?;
+        anyhow::Ok(held.unlock().await?)
+    };
+    let (second, released) = tokio::join!(wanted.try_lock(PATIENCE, PATIENCE), release);
+    released?;
+    promise!(second?.context("no grant")?.fencing_token() > first.fencing_token(), "the token is old");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rust_client_goes_through_other_nodes_and_returns_to_the_leader() -> Result<()> {
+    let stage = start("detour").await?;
+    let (cluster, cuts) = (&stage.cluster, stage.cluster.cuts());
+    let builder = cluster.builder_as("app").address_map(cuts.address_map());
+    let group = builder.connect(cluster.endpoints()).await?.group(1);
+    let other = callers::client(cluster, "app").await?.group(1);
+    group.put("app.direct", "1").await?;
+
+    // The leader applies the write, and its answer is lost.
+    cuts.add(Cut { from: Some(stage.leader), port: Some(Port::Client), ..Cut::default() });
+    use_everything(&group, &other, "without_leader").await?;
+    stage.followers.into_iter().for_each(|node| cuts.sever(CLIENT, node));
+    use_everything(&group, &other, "without_replicas").await?;
+
+    cuts.reconnect();
+    wait_until("a write that is not forwarded", PATIENCE, async || {
+        let before = stage.forwarded().await;
+        group.put("app.direct", "2").await?;
+        Ok(stage.forwarded().await == before)
+    })
+    .await?;
+    stage.cluster.finish()
+}
