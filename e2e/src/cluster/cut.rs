@@ -70,6 +70,8 @@ struct Shared {
     passed: Mutex<BTreeMap<u64, u64>>,
     /// Process ids of the nodes, to find out which node opened a connection.
     processes: Mutex<BTreeMap<u64, u32>>,
+    /// /proc/net/tcp as last read. Reading it is slow, and nodes open many connections at once.
+    sockets: Mutex<String>,
 }
 
 /// All proxies of a cluster. Dropping this value stops them.
@@ -211,8 +213,15 @@ impl Shared {
 
     /// The node that opened the connection from `port` to `proxy_port`.
     fn owner(&self, port: u16, proxy_port: u16) -> Option<u64> {
-        let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
-        let socket = format!("socket:[{}]", inode_of(&table, port, proxy_port)?);
+        let mut table = self.sockets.lock();
+        self.owner_in(&table, port, proxy_port).or_else(|| {
+            *table = std::fs::read_to_string("/proc/net/tcp").ok()?;
+            self.owner_in(&table, port, proxy_port)
+        })
+    }
+
+    fn owner_in(&self, table: &str, port: u16, proxy_port: u16) -> Option<u64> {
+        let socket = format!("socket:[{}]", inode_of(table, port, proxy_port)?);
         let has_socket = |process: u32| {
             let files = std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
             files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|to| to.as_os_str() == &*socket)
