@@ -107,7 +107,9 @@ impl Group {
     /// Does what the replica has to do now; returns when to look again.
     async fn take_turn(&self, led_term: Option<u64>, reign: &mut Reign) -> Duration {
         let next_check = self.note_quorum();
-        let Some(term) = led_term else { return next_check };
+        let Some(term) = led_term else {
+            return if planted::has(Mistake::ExpiryNotTakenOver) { NEVER } else { next_check };
+        };
         let keep_checking = async {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL_MIN).await;

@@ -158,30 +158,34 @@ fn a_clock_that_makes_ttls_expire_early_is_found() {
     });
 }
 
-/// The quorum is away for longer than a TTL, and comes back without the old leader. The owner then needs a moment.
+/// The quorum is away for a while, and comes back without the old leader.
 #[test]
-fn a_ttl_that_runs_out_without_a_quorum_is_found() {
+fn a_clock_that_runs_without_a_quorum_is_found() {
     finds(Mistake::OutageCounted, async |play: Play| {
-        let (cluster, ttl) = (&play.cluster, Duration::from_secs(4));
+        let (cluster, outage) = (&play.cluster, Duration::from_secs(4));
         play.plant();
         cluster.lead(1).await;
-        let sent = write_temporary(cluster, Kind::Put, ttl).await;
+        write_temporary(cluster, Kind::Put, Duration::from_secs(600)).await;
         cluster.wait_equal(&[1, 2, 3]).await;
+        let survivor = cluster.group(2).expect("a replica");
+        let clock_ms = async || {
+            let read = survivor.read_tree(Consistency::Stale, clock::now(), |_, clock_ms| clock_ms).await;
+            read.expect("a stale read needs no leader").0
+        };
+        let (began, before_ms) = (Instant::now(), clock_ms().await);
         cluster.crash(1).await;
         cluster.crash(3).await;
-        let used = sent.elapsed();
         // Only n2 can be elected, because a restart stops the clock anyway.
         cluster.network.catch(|from, _, message| match &message.body {
             Some(Body::PreVote(_)) if from == 3 => Fate::Lose,
             _ => Fate::Pass,
         });
-        sleep(ttl).await;
-        let back = Instant::now();
+        sleep(outage).await;
         play.restart(3).await;
-        until_gone(cluster).await;
-        let (lived, leader) = (used + back.elapsed(), cluster.leader().await);
-        if lived < ttl {
-            play.violation(&format!("it lived {lived:?} with a quorum and not {ttl:?}, under n{leader}"));
+        cluster.put_among(&[2, 3], "key", b"back").await;
+        let counted = Duration::from_millis(clock_ms().await.saturating_sub(before_ms));
+        if counted + outage / 2 > began.elapsed() {
+            play.violation(&format!("{counted:?} of {:?} count against TTLs", began.elapsed()));
         }
     });
 }
