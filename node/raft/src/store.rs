@@ -374,7 +374,9 @@ impl Store {
         };
         // The second round covers groups that other nodes were handing to this one.
         for _ in 0..2 {
-            let led: Vec<Group> = self.groups().into_iter().filter(Group::is_leader).collect();
+            let mut led: Vec<Group> = self.groups().into_iter().filter(Group::is_leader).collect();
+            // A group that waits for a successor must not use up the time of those that have one.
+            led.sort_by_cached_key(|group| !group.has_successor());
             let rounds = (timeout.as_millis() / HANDOVER_TIME.as_millis()).max(1) as usize;
             let at_once = led.len().div_ceil(rounds).max(HANDOVERS_AT_ONCE);
             futures::stream::iter(led).for_each_concurrent(at_once, hand_over).await;

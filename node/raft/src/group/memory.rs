@@ -2,7 +2,9 @@
 
 use crate::group::Group;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use dtkv_node_machine::tree::Demand;
+use openraft::async_runtime::WatchReceiver;
 use std::io;
 
 /// While the reserve of the memory is short, a replica takes entries only if at most this much waits for the disk.
@@ -40,6 +42,11 @@ impl Group {
         Err(Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0))
     }
 
+    /// The voters, as far as this replica knows.
+    pub fn voter_nodes(&self) -> Vec<NodeId> {
+        self.0.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
+    }
+
     /// Stops an unloaded replica, so that it can be started again. False if it has a state, or is about to get one.
     ///
     /// # Errors
@@ -50,7 +57,9 @@ impl Group {
             return Ok(false);
         }
         self.shutdown().await;
-        // The next start reads what this replica has only queued.
+        // The next start takes the checkpoint that it finds for durable, and purges the log up to there.
+        self.0.replica.settle().await?;
+        // It also reads what this replica has only queued.
         self.0.log.settle().await.map(|()| true)
     }
 }

@@ -9,7 +9,7 @@ use crate::store::{Inner, Store};
 use dtkv_contract::leaders::PRIORITY_DEFAULT;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -46,10 +46,18 @@ fn better(takers: &[(NodeId, Candidacy)], priority: u32, leads: u32, evens_out: 
     better.into_iter().map(|(node, _)| *node).collect()
 }
 
+/// Who gets no groups now, and until when.
+#[derive(Default)]
+struct Paused {
+    nodes: BTreeMap<NodeId, Instant>,
+    /// Replicas that cannot lead. Their nodes still get other groups.
+    replicas: BTreeMap<(GroupId, NodeId), Instant>,
+}
+
 /// Hands over leaders until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>) {
     let mut calm_since = clock::now();
-    let mut paused = BTreeMap::new();
+    let mut paused = Paused::default();
     loop {
         tokio::time::sleep(EVERY).await;
         let Some(inner) = store.upgrade() else { return };
@@ -58,7 +66,8 @@ pub(super) async fn run(store: Weak<Inner>) {
         if store.0.peers.is_any_lost() || !store.takes_leaders() {
             calm_since = clock::now();
         }
-        paused.retain(|_, until| *until > clock::now());
+        paused.nodes.retain(|_, until| *until > clock::now());
+        paused.replicas.retain(|_, until| *until > clock::now());
         if store.0.identity.read().operator_epoch == 0 {
             // Numbers are evened out only while all nodes are there; priorities also count while one is lost.
             store.balance(calm, calm_since.elapsed() >= calm, &mut paused).await;
@@ -79,20 +88,21 @@ impl Store {
     }
 
     /// What this node reports in roll calls, to earlier releases and to others. Earlier releases know no priorities, and
-    /// would keep returning the groups of a node with a low one.
+    /// would keep returning the groups of a node with a low one. They would also keep offering to a damaged replica.
     pub(super) fn candidacy(&self) -> (bool, pb::Candidacy) {
         let (takes_leaders, priority) = (self.takes_leaders(), self.0.options.leader_priority);
         let lost = self.0.peers.watched().into_iter().filter(|node| self.0.peers.is_lost(*node));
         let candidacy = pb::Candidacy { takes_leaders, priority, lost: lost.map(|node| node.0).collect() };
-        (takes_leaders && priority >= PRIORITY_DEFAULT, candidacy)
+        let is_sound = || !self.0.groups.read().values().any(Group::is_damaged);
+        (takes_leaders && priority >= PRIORITY_DEFAULT && is_sound(), candidacy)
     }
 
-    /// One round. `paused` has the nodes that get no group now, and until when.
-    async fn balance(&self, calm: Duration, evens_out: bool, paused: &mut BTreeMap<NodeId, Instant>) {
+    /// One round.
+    async fn balance(&self, calm: Duration, evens_out: bool, paused: &mut Paused) {
         let mut takers = self.0.peers.takers(calm);
         // A node that has lost one that this node still hears would be the worse leader.
         takers.retain(|(node, other)| {
-            !paused.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))
+            !paused.nodes.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))
         });
         let (priority, mut leads) = (self.0.options.leader_priority, self.roles().led_count());
         let most = takers.iter().map(|(_, other)| match other.priority.cmp(&priority) {
@@ -108,10 +118,18 @@ impl Store {
             |group: &Group| group.is_leader() && group.led_for() >= calm && group.pinned_for().is_zero();
         for group in self.groups().into_iter().filter(may_move) {
             let successors = group.successors();
-            let fits = |node: &NodeId| successors.contains(node) && !group.is_far_behind(*node);
+            let fits = |node: &NodeId| {
+                successors.contains(node)
+                    && !group.is_far_behind(*node)
+                    && !paused.replicas.contains_key(&(group.id(), *node))
+            };
             let Some(to) = better(&takers, priority, leads, evens_out).into_iter().find(fits) else {
                 continue;
             };
+            if group.is_damaged_on(to).await {
+                paused.replicas.insert((group.id(), to), clock::now() + calm);
+                continue;
+            }
             match self.hand_to(&group, to).await {
                 Ok(()) => {
                     leads = leads.saturating_sub(1);
@@ -119,12 +137,12 @@ impl Store {
                 }
                 Err(failure) if failure.outcome_unknown => {
                     tracing::info!(group = %group.id(), %to, %failure, "cannot even out leaders now");
-                    paused.insert(to, clock::now() + PAUSE_AFTER_OFFER);
+                    paused.nodes.insert(to, clock::now() + PAUSE_AFTER_OFFER);
                     return;
                 }
                 // Nothing was offered. The node has its next chance once it has had time to catch up.
                 Err(_) => {
-                    paused.insert(to, clock::now() + calm);
+                    paused.nodes.insert(to, clock::now() + calm);
                     return;
                 }
             }

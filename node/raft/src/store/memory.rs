@@ -29,6 +29,8 @@ const REPORTED_CHANGE_PART: u64 = 8;
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 /// Writes in flight may exceed the room of a member by this much. They go into its reserve.
 const EXCESS_BYTES_MAX: u64 = 8 << 20;
+/// A request of at most this size that does not grow the data is admitted whatever else is in flight.
+const SMALL_REQUEST_BYTES_MAX: usize = 16 << 10;
 /// When to retry a write that was refused because of those in flight.
 const IN_FLIGHT_RETRY_AFTER_MS: u32 = 20;
 /// Each cache may take this fraction of the room, besides its minimum.
@@ -37,6 +39,8 @@ const CACHE_PART: u64 = 4;
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after an attempt to load a replica doubles at most this many times.
 const DOUBLINGS_MAX: u32 = 7;
+/// How long a replica that fits lets the unloaded ones on nodes with lower ids load first. They may never fit.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The recent reports of other nodes.
 pub(super) struct MemberMemory {
@@ -79,6 +83,9 @@ impl Store {
             return Ok(());
         }
         let demand = group.demand_of(ops)?;
+        // `in_flight` includes reads and other groups, which must not cost an application its locks.
+        let is_small = demand == Demand::Reserve && ops.len() <= SMALL_REQUEST_BYTES_MAX;
+        let needed = if is_small { 0 } else { needed };
         judge((self.node_id(), &self.memory_report(Vec::new())), group.id(), demand, needed)?;
         let nodes = group.member_nodes();
         let reports = members.reports.read();
@@ -108,6 +115,19 @@ impl Store {
         self.0.groups.read().values().filter(|group| group.unloaded_bytes().is_some()).cloned().collect()
     }
 
+    /// Whether a group that serves would lose its quorum while this replica is loaded, which does not vote meanwhile.
+    fn is_needed_by(&self, group: &Group, waits_for_turn: bool) -> bool {
+        let (me, id, leader, voters) = (self.node_id(), group.id(), group.leader(), group.voter_nodes());
+        let is_unloaded = |node: NodeId| {
+            let reports = self.0.member_memory.reports.read();
+            reports.get(&node).is_some_and(|(_, report)| report.unloaded_groups.contains(&id.0))
+        };
+        let stays = |node: NodeId| {
+            self.0.transport.is_connected(node) && !(waits_for_turn && node < me && is_unloaded(node))
+        };
+        leader.is_some_and(|leader| leader != me && !is_unloaded(leader)) && is_needed(me, &voters, stays)
+    }
+
     /// Starts an unloaded replica again, which loads its stored state and applies its log.
     async fn reload(&self, id: GroupId) -> io::Result<()> {
         let _changing = self.0.changing.lock().await;
@@ -127,6 +147,12 @@ impl Store {
         self.0.peers.note_role();
         Ok(())
     }
+}
+
+/// Whether the other voters that stay are no majority. With fewer than three voters, waiting would not change that.
+fn is_needed(me: NodeId, voters: &[NodeId], stays: impl Fn(NodeId) -> bool) -> bool {
+    let others = voters.iter().filter(|node| **node != me && stays(**node)).count();
+    voters.len() >= 3 && voters.contains(&me) && others <= voters.len() / 2
 }
 
 /// Whether a member can take writes to a group, when the writes in flight may need this many bytes.
@@ -228,6 +254,7 @@ pub(super) async fn release(store: Weak<Inner>) {
 pub(super) async fn recover(store: Weak<Inner>) {
     // The size of a state is an estimate, and its log may enlarge it, so an attempt can fail.
     let mut attempts = FxHashMap::<GroupId, (u32, Instant)>::default();
+    let mut fits_since = FxHashMap::<GroupId, Instant>::default();
     loop {
         tokio::time::sleep(RECOVERY_INTERVAL).await;
         let Some(store) = store.upgrade().map(Store) else { return };
@@ -235,10 +262,15 @@ pub(super) async fn recover(store: Weak<Inner>) {
         attempts.retain(|_, (_, next)| next.elapsed() < pause_max);
         let fits =
             |group: &Group| group.unloaded_bytes().is_some_and(|bytes| bytes < store.memory().room_to_load());
+        fits_since.retain(|id, _| store.group(*id).is_ok_and(|group| fits(&group)));
         for group in store.unloaded_groups() {
             let (id, (count, next)) =
                 (group.id(), attempts.get(&group.id()).copied().unwrap_or((0, clock::now())));
             if !fits(&group) || clock::now() < next {
+                continue;
+            }
+            let waited = fits_since.entry(id).or_insert_with(clock::now).elapsed();
+            if store.is_needed_by(&group, waited < TURN_WAIT_MAX) {
                 continue;
             }
             drop(group);
@@ -267,6 +299,17 @@ mod tests {
         assert_eq!((least_room(Duration::ZERO), least_room(REPORT_AGE_MAX)), (0, 7));
         let _planted = Mistake::FullMemberRemembered.plant();
         assert_eq!(least_room(REPORT_AGE_MAX), 0);
+    }
+
+    #[test]
+    fn a_voter_is_needed_while_the_others_are_no_majority() {
+        let needed = |me, voters: u64, away: &[u64]| {
+            let voters: Vec<NodeId> = (1..=voters).map(NodeId).collect();
+            is_needed(NodeId(me), &voters, |node| !away.contains(&node.0))
+        };
+        assert!(needed(3, 3, &[2]) && needed(3, 4, &[2]) && needed(3, 5, &[1, 2]));
+        assert!(!needed(3, 3, &[]) && !needed(3, 5, &[2]));
+        assert!(!needed(2, 2, &[]) && !needed(4, 3, &[1, 2]));
     }
 
     #[test]

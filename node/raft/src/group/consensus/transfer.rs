@@ -232,8 +232,13 @@ impl Group {
             || self.0.transport.is_sending_snapshot(node, self.id())
     }
 
+    /// Whether the replica on that node says that it is damaged or unloaded, or has gone back in time.
+    pub async fn is_damaged_on(&self, node: NodeId) -> bool {
+        self.probe_replica(node).await.is_damaged
+    }
+
     /// Whether another voter has enough of the log to take over.
-    pub(in crate::group) fn has_successor(&self) -> bool {
+    pub fn has_successor(&self) -> bool {
         self.successors().into_iter().any(|node| !self.is_far_behind(node))
     }
 

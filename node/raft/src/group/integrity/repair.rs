@@ -123,6 +123,10 @@ impl Group {
             Integrity::Disputed if !request.is_chosen => {
                 return Err(Failure::precondition("its own state is disputed"));
             }
+            // Its checkpoint is old, and nobody knows how large the log after it makes the state.
+            _ if replica.unloaded_bytes().is_some() => {
+                return Err(Failure::precondition("its own state does not fit into memory"));
+            }
             _ if request.bytes_max.is_some_and(|bytes_max| replica.loaded_bytes() > bytes_max) => {
                 return Err(Failure::precondition("its state is too large"));
             }

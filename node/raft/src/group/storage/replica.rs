@@ -309,6 +309,15 @@ impl Replica {
         settling.index
     }
 
+    /// Makes every checkpoint durable.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn settle(&self) -> io::Result<()> {
+        let last = self.settling.lock().waiting.iter().map(|(mark, _)| *mark).max();
+        self.engine.settle(last.unwrap_or_default()).await
+    }
+
     /// Whether every checkpoint is durable.
     pub fn is_settled(&self) -> bool {
         self.settled_index();
@@ -480,7 +489,7 @@ impl Replica {
         if meta.last_log_id.is_none() {
             return Ok(None);
         }
-        if !self.is_loaded.load(Ordering::Acquire) || self.check_sound().is_err() {
+        if !self.is_loaded.load(Ordering::Acquire) || self.check_stored_state().is_err() {
             return Ok(Some((meta, SnapshotHandle::Checkpointed)));
         }
         let (from, to) = disk_format::state_range(self.id, epoch);

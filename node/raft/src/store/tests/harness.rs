@@ -29,6 +29,7 @@ use tempfile::TempDir;
 pub struct Options {
     group: GroupOptions,
     priorities: BTreeMap<u64, u32>,
+    settle_interval: Duration,
 }
 
 impl Default for Options {
@@ -47,13 +48,13 @@ impl Options {
     fn of(group: GroupOptions) -> Options {
         let small_checkpoint_interval = group.checkpoint_interval;
         let group = GroupOptions { small_checkpoint_interval, ..group };
-        Options { group, priorities: BTreeMap::new() }
+        Options { group, priorities: BTreeMap::new(), settle_interval: Duration::from_millis(100) }
     }
 
     /// Gives nodes 1, 2 and so on these leader priorities, and lets them balance their leaders soon.
     pub fn with_priorities(self, priorities: &[u32]) -> Options {
         let group = GroupOptions { heartbeat_interval_ms: 20, ..self.group };
-        Options { group, priorities: (1..).zip(priorities.iter().copied()).collect() }
+        Options { group, priorities: (1..).zip(priorities.iter().copied()).collect(), ..self }
     }
 
     fn node(&self, id: u64) -> NodeOptions {
@@ -63,7 +64,7 @@ impl Options {
             // A killed node refuses connections, so it is lost at once. Silence only means that the machine is busy.
             silence_max: PATIENCE,
             disk_stall: None,
-            settle_interval: Duration::from_millis(100),
+            settle_interval: self.settle_interval,
         }
     }
 
@@ -92,6 +93,11 @@ impl Options {
             checkpoint_interval: Duration::from_secs(3_600),
             ..Options::default().group
         })
+    }
+
+    /// Checkpoints become durable only when something waits for that.
+    pub fn no_settling() -> Options {
+        Options { settle_interval: Duration::from_secs(3_600), ..Options::default() }
     }
 
     /// Elections only on request.

@@ -57,9 +57,13 @@ async fn empty(cluster: &Cluster, group: u32) {
 
 /// Whether n1 would admit a put to group 1.
 fn admit(cluster: &Cluster, key: &str) -> Result<(), Failure> {
+    admit_besides(cluster, key, 0)
+}
+
+fn admit_besides(cluster: &Cluster, key: &str, in_flight: u64) -> Result<(), Failure> {
     let (store, mut ops) = (cluster.store(1), Vec::new());
     Op::new(Kind::Put, key.as_bytes(), b"v").pack(&mut ops);
-    store.check_memory(&store.group(GroupId(1))?, &ops, 0)
+    store.check_memory(&store.group(GroupId(1))?, &ops, in_flight)
 }
 
 async fn wait_refused(cluster: &Cluster, cause: &str) {
@@ -83,7 +87,7 @@ fn a_leader_refuses_growth_while_a_member_is_full_and_alive() {
         let mut cluster = with_small_follower(Options::default()).await;
         fill(&cluster, 1, FULL).await;
         wait_refused(&cluster, "the memory of n3 is nearly full").await;
-        assert_eq!(admit(&cluster, "data.0"), Ok(()));
+        assert_eq!(admit_besides(&cluster, "data.0", 1 << 30), Ok(()));
         let planted = Mistake::FullMemberIgnored.plant();
         assert_eq!(admit(&cluster, "new"), Ok(()));
         drop(planted);
@@ -191,6 +195,69 @@ fn a_full_node_takes_any_snapshot_and_loads_the_one_that_fits() {
         }
         empty(&cluster, 1).await;
         cluster.wait_equal(1, &[1, 2, 3]).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn the_checkpoints_of_an_unloaded_replica_are_durable_before_it_starts_again() {
+    run(async {
+        let cluster = with_small_follower(Options::no_settling()).await;
+        fill(&cluster, 1, TOO_MANY).await;
+        wait_applied(&cluster, 3).await;
+        let engine = cluster.store(3).0.engine.clone();
+        let written = engine.write_state(Vec::new()).await.unwrap();
+        assert!(engine.settled() < written);
+        assert!(cluster.store(3).group(GroupId(1)).unwrap().stop_if_unloaded().await.unwrap());
+        assert!(engine.settled() >= written);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn an_unloaded_leader_sends_its_stored_state_to_a_node_with_room() {
+    run(async {
+        let mut cluster = with_small_follower(Options::small_log()).await;
+        let missed = cluster.status(1, 1).last_index + 1;
+        cluster.kill(3).await;
+        fill(&cluster, 1, 2 * TOO_MANY).await;
+        let is_purged = || async {
+            [1, 2].iter().all(|node| cluster.status(*node, 1).purged_index > missed + TOO_MANY as u64)
+        };
+        eventually("the log is purged", is_purged).await;
+        for node in [1, 2] {
+            restart_small(&mut cluster, node).await;
+            assert!(is_unloaded(&cluster, node, 1));
+        }
+        cluster.revive(3).await;
+        eventually("n3 serves", || async {
+            let key = format!("data.{}", 2 * TOO_MANY - 1);
+            let last = cluster.try_get(3, 1, &key, Consistency::Linearizable).await;
+            last.is_ok_and(|answer| answer.results.len() > VALUE_BYTES)
+        })
+        .await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_node_with_an_unloaded_replica_still_gets_other_groups() {
+    run(async {
+        let mut cluster = Cluster::start(3, Options::keeps_a_tail().with_priorities(&[2, 1, 3])).await;
+        for group in [1, 2] {
+            cluster.bootstrap(group, &[1, 2, 3]).await;
+            cluster.wait_equal(group, &[1, 2, 3]).await;
+        }
+        cluster.kill(3).await;
+        for group in [1, 2] {
+            eventually("n1 leads", || async { cluster.leader(group).await == 1 }).await;
+        }
+        fill(&cluster, 1, TOO_MANY).await;
+        cluster.set_memory_limit(LIMIT_BYTES);
+        cluster.revive(3).await;
+        eventually("g1 is unloaded", || async { is_unloaded(&cluster, 3, 1) }).await;
+        eventually("n3 leads g2", || async { cluster.leader(2).await == 3 }).await;
+        assert!(!cluster.store(3).candidacy().0, "earlier releases would offer g1 as well");
         cluster.stop().await;
     });
 }

@@ -108,6 +108,11 @@ impl Replica {
         }
     }
 
+    /// Like [`Replica::check_sound`], but an unloaded replica passes: nothing is wrong with its records.
+    pub(super) fn check_stored_state(&self) -> Result<(), Failure> {
+        if self.unloaded_bytes().is_some() { Ok(()) } else { self.check_sound() }
+    }
+
     fn damaged_failure(&self) -> Failure {
         let what = if self.unloaded_bytes().is_some() { "does not fit into memory" } else { "is damaged" };
         let message =

@@ -131,7 +131,7 @@ impl Replica {
             Some(Err(error)) => tally.take().map(|_| Err(error)),
             None => {
                 let checked = replica.check_view(viewed, tally.take()?);
-                checked.and_then(|()| replica.check_sound().map_err(io::Error::other)).err().map(Err)
+                checked.and_then(|()| replica.check_stored_state().map_err(io::Error::other)).err().map(Err)
             }
         }))
     }
