@@ -4,9 +4,10 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::{Consistency, GetRequest};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::cut::{Cut, Port};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const KEY: &str = "fence";
 
@@ -95,6 +96,35 @@ async fn a_leader_that_cannot_send_is_replaced() -> Result<()> {
     workload.progress(300).await?;
     cluster.cuts().reconnect();
     workload.progress(300).await?;
+    verify(cluster, workload).await
+}
+
+/// The leader answers all questions of its followers, but none of its own connections work.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_cannot_dial_is_replaced() -> Result<()> {
+    replaces_leader("leader-cannot-dial", |leader| Cut { dialled_by: Some(leader), ..Cut::default() }).await
+}
+
+/// Pings and small entries pass, as with a wrong MTU.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_large_packets_are_dropped_is_replaced() -> Result<()> {
+    let cut = |leader| Cut { from: Some(leader), port: Some(Port::Peer), bytes_min: 4_000, ..Cut::default() };
+    replaces_leader("leader-loses-large-packets", cut).await
+}
+
+/// Writes succeed again while the cut lasts, and none that was acknowledged is lost.
+async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
+    let (cluster, workload) = start(name).await?;
+    let (old, began) = (cluster.leader(1).await?, Instant::now());
+    cluster.cuts().add(cut(old));
+    let value = "v".repeat(100_000);
+    write(&cluster, &value).await?;
+    println!("the write took {:?}", began.elapsed());
+    successor(&cluster, old).await?;
+    workload.progress(300).await?;
+    cluster.cuts().reconnect();
+    let read = cluster.client().group(1).with_timeout(PATIENCE).get(KEY).await?;
+    promise!(read.and_then(|node| node.value).is_some_and(|read| read == value), "the write is lost");
     verify(cluster, workload).await
 }
 
