@@ -57,6 +57,24 @@ async fn busy_cores_cause_no_election() -> Result<()> {
     cluster.finish()
 }
 
+/// The link is down for longer than it takes to lose a node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flapping_link_causes_no_election() -> Result<()> {
+    let options = ClusterOptions::new(3, 6).with_cuts();
+    let cluster = Cluster::start("flaps", "the test cuts its network", options).await?;
+    let before = terms(&cluster).await?;
+    let flap = async {
+        for down_ms in [2_000, 300, 1_000] {
+            cluster.cuts().sever(1, 3);
+            sleep(Duration::from_millis(down_ms)).await;
+            cluster.cuts().reconnect();
+            sleep(Duration::from_millis(300)).await;
+        }
+    };
+    tokio::join!(flap, write_without_an_election(&cluster, &before)).1?;
+    cluster.finish()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_stalls_for_a_second_causes_no_election() -> Result<()> {
     let cluster =
