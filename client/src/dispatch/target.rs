@@ -43,7 +43,7 @@ impl Shared {
     /// Follows a node that has named the leader. Returns the way there if it is known.
     pub(super) fn redirect(&self, group: u32, tried: &Way, leader: &NodeAddress) -> Option<Way> {
         if tried.is_relayed {
-            self.router.end_detour(group);
+            self.router.drop_relay(group, &tried.address);
         }
         let way = self.router.redirect(group, leader).map(Way::direct);
         if way.is_none() {

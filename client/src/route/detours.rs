@@ -162,9 +162,9 @@ impl Router {
         }
     }
 
-    /// Ends a detour, because its relay runs a release that does not forward the request.
-    pub fn end_detour(&self, group: u32) {
-        self.topology.lock().groups.entry(group).and_modify(|route| route.relays.clear());
+    /// Drops a relay, because it runs a release that does not forward the request. The detour ends with the last one.
+    pub fn drop_relay(&self, group: u32, relay: &Address) {
+        self.topology.lock().groups.entry(group).and_modify(|route| route.relays.retain(|at| at != relay));
     }
 
     /// Requests have waited for this node for long: all groups that depend on it need a review.

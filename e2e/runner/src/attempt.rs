@@ -18,7 +18,7 @@ const SKIPPED: &str = "skipped: ";
 
 /// Result of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TestResult {
     /// The test succeeded.
     Passed,
     /// The test cannot run in this environment, and printed the reason.
@@ -33,7 +33,7 @@ pub enum Outcome {
 #[derive(Clone, Debug)]
 pub struct Attempt {
     /// Result of the run.
-    pub outcome: Outcome,
+    pub outcome: TestResult,
     /// Duration of the run.
     pub took: Duration,
     /// File with the output.
@@ -86,13 +86,13 @@ fn append(log: &Path, line: &str) -> Result<()> {
     std::io::Write::write_all(&mut file, line.as_bytes()).context("write to the log of a test")
 }
 
-fn judge(is_success: bool, log: &str) -> Outcome {
+fn judge(is_success: bool, log: &str) -> TestResult {
     let is_skipped = || log.lines().any(|line| line.starts_with(SKIPPED));
     match is_success {
-        true if is_skipped() => Outcome::Skipped,
-        true => Outcome::Passed,
-        false if log.contains(VIOLATION) || log.contains(PANIC) => Outcome::Broken,
-        false => Outcome::Failed,
+        true if is_skipped() => TestResult::Skipped,
+        true => TestResult::Passed,
+        false if log.contains(VIOLATION) || log.contains(PANIC) => TestResult::Broken,
+        false => TestResult::Failed,
     }
 }
 
@@ -112,11 +112,11 @@ mod tests {
 
     #[test]
     fn broken_promises_and_panics_are_distinguished_from_other_failures() {
-        assert_eq!(judge(true, "all is well"), Outcome::Passed);
-        assert_eq!(judge(true, "running 1 test\nskipped: x: no second machine\n"), Outcome::Skipped);
-        assert_eq!(judge(false, "Error: waited 30 s for a leader"), Outcome::Failed);
-        assert_eq!(judge(false, "Error: g1\n\nCaused by:\n    VIOLATION: k1 is lost"), Outcome::Broken);
-        assert_eq!(judge(false, "thread 'x' panicked at src/a.rs:1:1"), Outcome::Broken);
+        assert_eq!(judge(true, "all is well"), TestResult::Passed);
+        assert_eq!(judge(true, "running 1 test\nskipped: x: no second machine\n"), TestResult::Skipped);
+        assert_eq!(judge(false, "Error: waited 30 s for a leader"), TestResult::Failed);
+        assert_eq!(judge(false, "Error: g1\n\nCaused by:\n    VIOLATION: k1 is lost"), TestResult::Broken);
+        assert_eq!(judge(false, "thread 'x' panicked at src/a.rs:1:1"), TestResult::Broken);
     }
 
     /// Exists only for the next test, which runs it.
@@ -138,7 +138,7 @@ mod tests {
         let test = all.iter().find(|test| test.name.ends_with("prints_why_it_is_skipped")).expect("the test");
         let logs = tempfile::tempdir().expect("a directory");
         let attempt = run(test, &[], logs.path(), 1).await.expect("it runs");
-        assert_eq!(attempt.outcome, Outcome::Skipped, "{}", end_of(&attempt.log, 50));
+        assert_eq!(attempt.outcome, TestResult::Skipped, "{}", end_of(&attempt.log, 50));
         assert!(end_of(&attempt.log, 50).contains("this is an example"));
     }
 }

@@ -39,7 +39,7 @@ pub fn save(runs: &[Run], file: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::attempt::{Attempt, Outcome};
+    use super::super::attempt::{Attempt, TestResult};
     use super::super::kind::Kind;
     use super::super::program::Program;
     use super::*;
@@ -63,7 +63,7 @@ mod tests {
         };
         let run = |name: &str, seconds: u64| {
             let took = Duration::from_secs(seconds);
-            let attempts = vec![Attempt { outcome: Outcome::Passed, took, log: "/log".into() }];
+            let attempts = vec![Attempt { outcome: TestResult::Passed, took, log: "/log".into() }];
             Run { test: test(name), attempts }
         };
         let directory = tempfile::tempdir().expect("a directory");

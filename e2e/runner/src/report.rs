@@ -1,6 +1,6 @@
 //! The report at the end of a test run.
 
-use super::attempt::{Attempt, Outcome};
+use super::attempt::{Attempt, TestResult};
 use super::kind::Kind;
 use super::program::Test;
 use std::fmt::{self, Display, Formatter};
@@ -18,14 +18,14 @@ pub struct Run {
 }
 
 impl Run {
-    /// Outcome of the last attempt.
-    pub fn outcome(&self) -> Outcome {
-        self.attempts.last().map_or(Outcome::Failed, |attempt| attempt.outcome)
+    /// TestResult of the last attempt.
+    pub fn outcome(&self) -> TestResult {
+        self.attempts.last().map_or(TestResult::Failed, |attempt| attempt.outcome)
     }
 
     /// Whether the test failed at first and then passed.
     fn is_unsteady(&self) -> bool {
-        self.attempts.len() > 1 && self.outcome() == Outcome::Passed
+        self.attempts.len() > 1 && self.outcome() == TestResult::Passed
     }
 
     fn took(&self) -> Duration {
@@ -55,15 +55,15 @@ impl Report {
 
     /// Whether no test failed and at least one passed.
     pub fn is_success(&self) -> bool {
-        self.count(|outcome| outcome == Outcome::Passed) > 0 && self.failures() == 0
+        self.count(|outcome| outcome == TestResult::Passed) > 0 && self.failures() == 0
     }
 
-    fn count(&self, is: impl Fn(Outcome) -> bool) -> usize {
+    fn count(&self, is: impl Fn(TestResult) -> bool) -> usize {
         self.runs.iter().filter(|run| is(run.outcome())).count()
     }
 
     fn failures(&self) -> usize {
-        self.count(|outcome| matches!(outcome, Outcome::Failed | Outcome::Broken))
+        self.count(|outcome| matches!(outcome, TestResult::Failed | TestResult::Broken))
             + self.broken_clusters.len()
     }
 }
@@ -90,7 +90,8 @@ impl Display for Report {
             )?;
         }
         for run in &self.runs {
-            if let Some(Attempt { outcome: Outcome::Failed | Outcome::Broken, log, .. }) = run.attempts.last()
+            if let Some(Attempt { outcome: TestResult::Failed | TestResult::Broken, log, .. }) =
+                run.attempts.last()
             {
                 writeln!(f, "\nFAILED {}: {}", run.test.full_name(), log.display())?;
             }
@@ -99,8 +100,8 @@ impl Display for Report {
             writeln!(f, "\nFAILED {what}")?;
         }
         let (passed, skipped) = (
-            self.count(|outcome| outcome == Outcome::Passed),
-            self.count(|outcome| outcome == Outcome::Skipped),
+            self.count(|outcome| outcome == TestResult::Passed),
+            self.count(|outcome| outcome == TestResult::Skipped),
         );
         writeln!(f, "\n{passed} passed, {} failed, {} skipped", self.failures(), skipped + self.ignored)
     }
@@ -112,7 +113,7 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    fn run(name: &str, outcomes: &[Outcome]) -> Run {
+    fn run(name: &str, outcomes: &[TestResult]) -> Run {
         let program = Program {
             has_debug_assertions: true,
             package: "dtkv-e2e".to_owned(),
@@ -120,7 +121,7 @@ mod tests {
             path: "/p".into(),
             directory: "/d".into(),
         };
-        let attempt = |(at, outcome): (usize, &Outcome)| Attempt {
+        let attempt = |(at, outcome): (usize, &TestResult)| Attempt {
             outcome: *outcome,
             took: Duration::from_secs(at as u64 + 1),
             log: format!("/logs/{name}.{}.log", at + 1).into(),
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn an_unsteady_test_passes_and_is_named_with_its_first_log() {
-        let runs = vec![run("good", &[Outcome::Passed]), run("odd", &[Outcome::Failed, Outcome::Passed])];
+        let runs =
+            vec![run("good", &[TestResult::Passed]), run("odd", &[TestResult::Failed, TestResult::Passed])];
         let report = Report { runs, ignored: 1, ..Report::default() };
         let text = report.to_string();
         assert!(report.is_success(), "{text}");
@@ -147,9 +149,9 @@ mod tests {
 
     #[test]
     fn second_failures_and_broken_promises_fail_the_run() {
-        for outcomes in [&[Outcome::Failed, Outcome::Failed][..], &[Outcome::Broken]] {
+        for outcomes in [&[TestResult::Failed, TestResult::Failed][..], &[TestResult::Broken]] {
             let report = Report {
-                runs: vec![run("bad", outcomes), run("x", &[Outcome::Passed])],
+                runs: vec![run("bad", outcomes), run("x", &[TestResult::Passed])],
                 ..Report::default()
             };
             let text = report.to_string();

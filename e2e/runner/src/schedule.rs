@@ -1,6 +1,6 @@
 //! Decides when each kind of test runs, and runs several tests of a kind concurrently.
 
-use super::attempt::{self, Attempt, Outcome, end_of};
+use super::attempt::{self, Attempt, TestResult, end_of};
 use super::cluster::{self, Shared};
 use super::kind::Kind;
 use super::program::Test;
@@ -103,7 +103,7 @@ async fn all_of_a_kind(
 
 /// Repeats failed tests that a busy machine may have caused, one at a time so that they do not affect each other.
 async fn repeat_failed(runs: &mut [Run], environment: &[(String, String)], setup: &Setup) -> Result<()> {
-    let may = |run: &&mut Run| run.outcome() == Outcome::Failed && run.test.kind.depends_on_the_machine();
+    let may = |run: &&mut Run| run.outcome() == TestResult::Failed && run.test.kind.depends_on_the_machine();
     let failed: Vec<&mut Run> = runs.iter_mut().filter(may).collect();
     if failed.len() > RETRIES_MAX {
         println!("{} tests failed: too many to blame a busy machine, so none is repeated", failed.len());
@@ -121,10 +121,10 @@ fn show(run: &Run) {
     let Some(Attempt { outcome, took, log }) = run.attempts.last() else { return };
     let (name, seconds) = (run.test.full_name(), took.as_secs_f64());
     match outcome {
-        Outcome::Passed if seconds < 5.0 => {}
-        Outcome::Passed => println!("{seconds:7.1} s  {name}"),
-        Outcome::Skipped => println!("  skipped  {name}"),
-        Outcome::Failed | Outcome::Broken => {
+        TestResult::Passed if seconds < 5.0 => {}
+        TestResult::Passed => println!("{seconds:7.1} s  {name}"),
+        TestResult::Skipped => println!("  skipped  {name}"),
+        TestResult::Failed | TestResult::Broken => {
             println!(
                 "   FAILED  {name} after {seconds:.1} s; {}\n{}\n",
                 log.display(),

@@ -1,6 +1,6 @@
 //! Decides when the replicas of a group compare their states, and acts on the result.
 
-use super::verdict::{self, Outcome, Reports};
+use super::verdict::{self, Reports, Ruling};
 use super::{ASK_TIMEOUT, RELEASE, Work};
 use crate::group::Group;
 use crate::group::consensus::types::Commands;
@@ -125,49 +125,49 @@ impl Group {
         let ask = async |node| Some((node, self.ask_tally(node, index, ASK_TIMEOUT).await?));
         let asked = own.members.voter_ids().chain([self.node_id()]);
         let reports: Reports = join_all(asked.map(ask)).await.into_iter().flatten().collect();
-        let outcome = verdict::outcome(&own.members, &reports);
-        if let Some(verdict) = self.conclude(&own, &outcome, &reports)
+        let ruling = verdict::ruling(&own.members, &reports);
+        if let Some(verdict) = self.conclude(&own, &ruling, &reports)
             && let Err(failure) = self.save_verdict(verdict).await
         {
             return tracing::warn!(group = %self.id(), %failure, "cannot store the result of a comparison");
         }
         let has_all =
             || own.members.voter_ids().all(|node| reports.get(&node).is_some_and(|r| r.tally.is_some()));
-        match outcome {
-            Outcome::Majority(_) => self.close_comparison(index, true),
+        match ruling {
+            Ruling::Majority(_) => self.close_comparison(index, true),
             _ if verdict::is_open(&own.members, &reports) => {}
             _ => self.close_comparison(index, has_all()),
         }
     }
 
-    fn conclude(&self, own: &Compared, outcome: &Outcome, reports: &Reports) -> Option<Verdict> {
+    fn conclude(&self, own: &Compared, ruling: &Ruling, reports: &Reports) -> Option<Verdict> {
         let (id, index, epoch) = (self.id(), own.index, own.epoch);
         let mut known = self.0.integrity.known.lock();
         let (mut agreed_index, was_disputed) =
             (known.verdict.agreed_index, known.verdict.finding() == Finding::Disputed);
-        if let Outcome::Majority(tally) = outcome {
+        if let Ruling::Majority(tally) = ruling {
             known.majority = Some((index, *tally));
         }
         drop(known);
         let tallies = verdict::describe(index, reports);
-        let (finding, detail) = match *outcome {
-            Outcome::Majority(tally) if tally == own.tally || planted::has(Mistake::DifferenceIgnored) => {
+        let (finding, detail) = match *ruling {
+            Ruling::Majority(tally) if tally == own.tally || planted::has(Mistake::DifferenceIgnored) => {
                 agreed_index = index;
                 (Finding::Agreed, String::new())
             }
-            Outcome::Majority(tally) => {
+            Ruling::Majority(tally) => {
                 let detail = format!("its state differs from that of a majority: {tallies}");
                 let agreeing = reports.iter().filter(|(_, report)| report.tally == Some(tally.into()));
                 let remedy = Remedy::Peers(agreeing.map(|(node, _)| *node).collect());
                 self.0.replica.mark_damaged(epoch, remedy, &detail).then_some((Finding::Damaged, detail))?
             }
-            Outcome::Dispute => {
+            Ruling::Dispute => {
                 if !was_disputed {
                     tracing::error!(group = %id, tallies, "the replicas differ, and no majority agrees so far");
                 }
                 (Finding::Disputed, format!("no majority has the same state: {tallies}"))
             }
-            Outcome::TooFew => return None,
+            Ruling::TooFew => return None,
         };
         Some(Verdict { epoch, finding: finding.into(), detail, agreed_index, ..Verdict::default() })
     }

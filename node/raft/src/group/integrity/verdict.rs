@@ -12,7 +12,7 @@ pub(super) type Reports = BTreeMap<NodeId, TallyReport>;
 
 /// What the answers so far show.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum Ruling {
     /// A majority of the voters has this tally.
     Majority(Tally),
     /// Voters differ, and no majority is known.
@@ -21,7 +21,7 @@ pub(super) enum Outcome {
     TooFew,
 }
 
-pub(super) fn outcome(members: &Membership, reports: &Reports) -> Outcome {
+pub(super) fn ruling(members: &Membership, reports: &Reports) -> Ruling {
     let tally_of = |node: NodeId| reports.get(&node)?.tally.map(Tally::from);
     let tallies: Vec<Tally> = members.voter_ids().filter_map(tally_of).collect();
     let has_quorum = |tally: &Tally| {
@@ -30,9 +30,9 @@ pub(super) fn outcome(members: &Membership, reports: &Reports) -> Outcome {
     // Another replica may have reached a voter that is gone by now.
     let reported = || reports.values().find_map(|report| report.majority).map(Tally::from);
     match tallies.iter().copied().find(has_quorum).or_else(reported) {
-        Some(tally) => Outcome::Majority(tally),
-        None if tallies.iter().any(|tally| *tally != tallies[0]) => Outcome::Dispute,
-        None => Outcome::TooFew,
+        Some(tally) => Ruling::Majority(tally),
+        None if tallies.iter().any(|tally| *tally != tallies[0]) => Ruling::Dispute,
+        None => Ruling::TooFew,
     }
 }
 
@@ -60,7 +60,7 @@ mod tests {
     }
 
     /// Node 9 is a learner. A tally of 0 stands for a replica that has missed the comparison.
-    fn judge(configs: &[&[u64]], tallies: &[(u64, u64)]) -> (Outcome, bool) {
+    fn judge(configs: &[&[u64]], tallies: &[(u64, u64)]) -> (Ruling, bool) {
         let configs = configs.iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect();
         let members = Membership::new_with_defaults(configs, [NodeId(9)]);
         let report = |&(node, records): &(u64, u64)| {
@@ -68,23 +68,23 @@ mod tests {
             (NodeId(node), TallyReport { tally, is_missed: records == 0, ..TallyReport::default() })
         };
         let reports = tallies.iter().map(report).collect();
-        (outcome(&members, &reports), is_open(&members, &reports))
+        (ruling(&members, &reports), is_open(&members, &reports))
     }
 
     #[test]
     fn only_a_majority_of_the_voters_decides() {
         let (three, majority): (&[&[u64]], _) =
-            (&[&[1, 2, 3]], |records| Outcome::Majority(tally(records).into()));
+            (&[&[1, 2, 3]], |records| Ruling::Majority(tally(records).into()));
         assert_eq!(judge(three, &[(1, 5), (2, 7), (3, 7)]), (majority(7), false));
         assert_eq!(judge(three, &[(1, 5), (2, 5)]), (majority(5), true));
-        assert_eq!(judge(three, &[(1, 5), (2, 6), (3, 7)]), (Outcome::Dispute, false));
-        assert_eq!(judge(three, &[(1, 5), (2, 6), (9, 6)]), (Outcome::Dispute, true));
-        assert_eq!(judge(three, &[(1, 5), (9, 6)]), (Outcome::TooFew, true));
-        assert_eq!(judge(three, &[(1, 5), (2, 0), (3, 0)]), (Outcome::TooFew, false));
-        assert_eq!(judge(&[&[1, 2]], &[(1, 5), (2, 6)]), (Outcome::Dispute, false));
+        assert_eq!(judge(three, &[(1, 5), (2, 6), (3, 7)]), (Ruling::Dispute, false));
+        assert_eq!(judge(three, &[(1, 5), (2, 6), (9, 6)]), (Ruling::Dispute, true));
+        assert_eq!(judge(three, &[(1, 5), (9, 6)]), (Ruling::TooFew, true));
+        assert_eq!(judge(three, &[(1, 5), (2, 0), (3, 0)]), (Ruling::TooFew, false));
+        assert_eq!(judge(&[&[1, 2]], &[(1, 5), (2, 6)]), (Ruling::Dispute, false));
         assert_eq!(judge(&[&[1]], &[(1, 5), (9, 6)]), (majority(5), false));
         let joint: &[&[u64]] = &[&[1, 2, 3], &[3, 4, 5]];
-        assert_eq!(judge(joint, &[(1, 5), (2, 5), (3, 6), (4, 6), (5, 6)]), (Outcome::Dispute, false));
+        assert_eq!(judge(joint, &[(1, 5), (2, 5), (3, 6), (4, 6), (5, 6)]), (Ruling::Dispute, false));
     }
 
     #[test]
@@ -93,6 +93,6 @@ mod tests {
         let own = TallyReport { tally: Some(tally(5)), ..TallyReport::default() };
         let outvoted = TallyReport { tally: Some(tally(6)), majority: Some(tally(5)), ..own };
         let reports = Reports::from([(NodeId(2), own), (NodeId(3), outvoted)]);
-        assert_eq!(outcome(&members, &reports), Outcome::Majority(tally(5).into()));
+        assert_eq!(ruling(&members, &reports), Ruling::Majority(tally(5).into()));
     }
 }

@@ -221,12 +221,15 @@ impl PeerLiveness {
         self.all.read().get(&leader)?.view.lock().unfed.get(&group).copied()
     }
 
-    /// The nodes that this node reaches, but that cannot open connections to it.
-    pub fn cut_off_callers(&self) -> Vec<NodeId> {
+    /// The nodes that this node reaches but that cannot open connections to it, each with the nodes that it does reach.
+    pub fn cut_off_callers(&self) -> Vec<(NodeId, Vec<NodeId>)> {
         let all = self.all.read();
-        let is_cut_off =
-            |peer: &Peer| !peer.is_lost.load(Ordering::Relaxed) && peer.view.lock().finds_us_mute;
-        all.iter().filter(|(_, peer)| is_cut_off(peer)).map(|(node, _)| *node).collect()
+        let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
+        let cut_off = present.filter_map(|(node, peer)| {
+            let view = peer.view.lock();
+            view.finds_us_mute.then(|| (*node, view.reached.clone()))
+        });
+        cut_off.collect()
     }
 
     /// The nodes that have been heard and are not lost.

@@ -134,10 +134,7 @@ impl Group {
             };
         }
         // Its entries would keep renewing the vote holds of followers that have given it up.
-        let callers = self.0.peers.cut_off_callers();
-        if reached_by_quorum(members, |node| callers.contains(&node).then_some(())).is_some()
-            && !planted::has(Mistake::UnreachableLeaderStays)
-        {
+        if self.could_cut_off_callers_commit(members) && !planted::has(Mistake::UnreachableLeaderStays) {
             return Remedy::Resign("a majority cannot open connections to it");
         }
         if !self.could_others_commit(members, |_| true) {
@@ -167,6 +164,19 @@ impl Group {
         let works =
             |node| (node != self.node_id() && self.0.peers.can_work(node) && count(node)).then_some(());
         reached_by_quorum(members, works).is_some() || planted::has(Mistake::ResignsInVain)
+    }
+
+    /// Whether a working majority cannot open connections to this replica, and one of them could lead the others.
+    fn could_cut_off_callers_commit(&self, members: &Membership) -> bool {
+        let callers = self.0.peers.cut_off_callers();
+        let is_cut_off = |node| callers.iter().any(|(caller, _)| *caller == node);
+        let mut candidates =
+            callers.iter().filter(|(node, _)| members.voter_ids().any(|voter| voter == *node));
+        candidates.any(|(candidate, reached)| {
+            self.could_others_commit(members, |node| {
+                is_cut_off(node) && (node == *candidate || reached.contains(&node))
+            })
+        })
     }
 
     pub(in crate::group) fn does_disk_hang(&self) -> bool {

@@ -133,12 +133,17 @@ impl Group {
         let contact = &self.0.contact;
         let is_led = self.has_leader() && self.0.replica.applied_term() == self.term();
         let (quorum, next) = match contact.silence() {
-            _ if !contact.reaches_quorum() => (Quorum::Lost, left / 4),
-            Some(silence) if is_led => (Quorum::Heard(silence), left / 4),
+            _ if !contact.reaches_quorum() || self.commits_nothing() => (Quorum::Lost, left / 4),
+            Some(silence) if is_led => (Quorum::Heard(silence.max(self.commit_wait())), left / 4),
             _ => (Quorum::Electing, Duration::ZERO),
         };
         self.0.replica.note_quorum(Some(quorum));
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+    }
+
+    /// Whether renewals cannot succeed although the nodes answer, for example because their disks hang.
+    fn commits_nothing(&self) -> bool {
+        self.commit_wait() > self.0.options.stall_max() / 2
     }
 
     /// Expires nodes as the leader; returns when to look again.
@@ -189,6 +194,9 @@ impl Group {
     /// with a clock that has kept running, and before the renewals that the outage has held up.
     async fn await_quorum(&self) -> Result<(), Failure> {
         self.check_quorum()?;
+        if self.commits_nothing() {
+            return Err(self.quorum_lost());
+        }
         if self.0.contact.data_age().is_none_or(|age| age > CHECK_INTERVAL_MIN) {
             self.touch();
             self.0.reads.permit(Consistency::Linearizable, clock::now() + PROPOSAL_TIMEOUT).await?;

@@ -28,7 +28,7 @@ pub enum Quorum {
     Heard(Duration),
     /// The nodes of a majority are there, but no leader is.
     Electing,
-    /// No majority can be reached.
+    /// No majority can be reached, or it commits nothing.
     Lost,
 }
 
@@ -109,7 +109,8 @@ impl Outages {
         if record.is_out(now) && !planted::has(Mistake::OutageCounted) {
             let outage = now.saturating_duration_since(record.worked_at);
             clock.set_back(outage, floor_ms, now);
-            delay = ((outage / 2).min(GRACE_MAX), now + DELAYED_FOR);
+            // The delay for an earlier outage stays: entries may have put that one into the clock for good.
+            delay = ((outage / 2).min(GRACE_MAX).max(record.delay(now)), now + DELAYED_FOR);
         }
         *record = Record { delay, ..Record::new(now) };
     }
@@ -187,6 +188,18 @@ mod tests {
         assert_eq!(replica.expired_ms(), 18_000);
         let _planted = Mistake::ShortOutageCounted.plant();
         assert_eq!(after_outage().expired_ms(), 8_000);
+    }
+
+    #[test]
+    fn a_second_outage_keeps_the_delay_for_the_first() {
+        let mut replica = Replica::new();
+        replica.pass(5_000, WORKS);
+        replica.pass(60_000, Quorum::Lost);
+        replica.pass(100, WORKS);
+        let floor_ms = replica.clock.at(replica.now);
+        replica.pass(3_000, Quorum::Lost);
+        replica.elect(floor_ms);
+        assert_eq!(replica.expired_ms(), 5_000);
     }
 
     #[test]

@@ -118,6 +118,23 @@ fn a_leader_that_cannot_be_dialled_and_stays_is_found() {
     });
 }
 
+/// n2 and n3 cannot dial at all, so only n1 can lead.
+#[test]
+fn the_only_node_that_can_dial_keeps_leading() {
+    let mut setup = Setup::script();
+    // So that a busy machine does not make n1 lose its followers.
+    (setup.group.election_timeout_min_ms, setup.group.election_timeout_max_ms) = (3_000, 3_500);
+    let violations = super::play(&setup, None, async |play: Play| {
+        let store = play.cluster.store(1).expect("it runs");
+        lose_if(&play.cluster, |from, _, _| from != 1);
+        eventually("both find n1 mute", || async { store.0.peers.cut_off_callers().len() == 2 }).await;
+        store.review_leaders(clock::now());
+        assert_eq!(store.0.metrics.resignations.get(), 0);
+        expect_writes(&play, &[1]).await;
+    });
+    assert_eq!(violations, Vec::<String>::new());
+}
+
 /// The limit for stalled disks is off.
 #[test]
 fn a_leader_whose_disk_hangs_and_that_stays_is_found() {
