@@ -14,6 +14,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .generate_default_stubs(true)
         // Only nodes implement the services.
         .server_mod_attribute(".", "#[doc(hidden)]")
+        // prost leaves these out for a message that contains a list of messages, but earlier releases had them.
+        .message_attribute(".dtkv.v1.IdentityResponse", "#[derive(Eq, Hash)]")
+        .message_attribute(".dtkv.v1.NodeHealth", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
