@@ -3,7 +3,7 @@
 
 use crate::draft::Draft;
 use crate::memory::Tries;
-use crate::observed::{Binding, NodeId, Pod, Seconds};
+use crate::observed::{Binding, NodeId, Pod, Process, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::zones;
 use crate::policy::ZoneRule;
@@ -36,7 +36,10 @@ fn has_machine(pod: Option<&Pod>) -> bool {
 
 /// The pod of a node, if it waits for a machine, and since when.
 fn waiting<'a>(draft: &Draft<'a>, id: NodeId) -> Option<(&'a Pod, Seconds)> {
-    let pod = draft.cluster().nodes[&id].pod.as_ref().filter(|pod| !pod.terminating)?;
+    let pod = draft.cluster().nodes[&id]
+        .pod
+        .as_ref()
+        .filter(|pod| !pod.terminating && pod.process == Process::Absent)?;
     Some((pod, pod.unplaced_since?))
 }
 
