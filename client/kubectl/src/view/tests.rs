@@ -185,7 +185,7 @@ fn the_reason_of_a_waiting_pod_is_quoted_from_kubernetes() {
 #[test]
 fn a_kill_for_memory_is_shown_while_the_pod_waits_and_when_it_runs_again() {
     let after_kill = |state: Value| {
-        let pod = json!({ "status": { "containerStatuses": [{
+        let pod = json!({ "status": { "conditions": [{ "type": "Ready", "status": "False" }], "containerStatuses": [{
             "name": "node", "restartCount": 2, "ready": false, "image": "", "imageID": "", "state": state,
             "lastState": { "terminated": { "exitCode": 137, "reason": "OOMKilled" } },
         }] } });
