@@ -95,7 +95,12 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
         let results = tokio::time::timeout(PATIENCE / 2, join_all((200..300).map(write))).await?;
         for result in results {
             let failure = failure(result)?;
-            ensure!(failure.outcome_unknown == (failure.reason() == Reason::Timeout), "{failure:?}");
+            // A write that still waited behind others was dropped.
+            let is_dropped = failure.message.contains("did not commit earlier writes");
+            ensure!(
+                failure.outcome_unknown == (failure.reason() == Reason::Timeout && !is_dropped),
+                "{failure:?}"
+            );
         }
     }
 
