@@ -1,5 +1,6 @@
 //! Nodes in real cgroups with different limits, where the system kills a node that takes too much.
 
+use crate::cluster::plain_client;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::{Failure, PutRequest};
@@ -65,7 +66,7 @@ impl Drop for Cgroup {
 async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
     let (cause, value) = (format!("memory of n{full}"), Bytes::from(vec![b'v'; VALUE_BYTES]));
     let fill_group = async |group_id| {
-        let (mut kv, mut written) = (cluster.kv(1).await?, 0);
+        let (mut kv, mut written) = (plain_client::kv(cluster, 1), 0);
         wait_until(&format!("a refusal for the {cause}"), WITHIN, async || {
             loop {
                 let key = format!("data.{directory}.{written}").into();
