@@ -3,10 +3,9 @@
 use crate::cluster::plain_client;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use dtkv_client::v1::{Failure, PutRequest};
+use dtkv_client::v1::PutRequest;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
-use prost::Message;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -77,11 +76,12 @@ async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
                     create_parents: true,
                     ..Default::default()
                 };
-                let Err(status) = kv.put(put).await else {
+                let result = kv.put(put).await;
+                if result.is_ok() {
                     written += 1;
                     continue;
-                };
-                let failure = Failure::decode(status.details())?;
+                }
+                let failure = plain_client::failure(result)?;
                 return Ok(if failure.message.contains(&cause) { Ok(written) } else { Err(failure) });
             }
         })
