@@ -174,7 +174,7 @@ impl Store {
         greeting.await.map_err(io::Error::other)?;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();
-        // Leaders that have answered the first question of a replica were told that this node is starting.
+        // Until now this node has refused heartbeats, so its replicas ask for their leaders again.
         self.groups().into_iter().for_each(|group| drop(tokio::spawn(group.ask_for_leader())));
         tasks.spawn(ticker::run(Arc::downgrade(&self.0)));
         tasks.spawn(roll_call::run(Arc::downgrade(&self.0)));

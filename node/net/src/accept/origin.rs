@@ -79,7 +79,7 @@ impl Origin {
         self.reader.wake();
     }
 
-    /// Whether the connection has been told to close.
+    /// Whether the node has decided to close the connection.
     pub fn is_closing(&self) -> bool {
         self.is_cut.load(Ordering::Acquire)
     }

@@ -146,7 +146,7 @@ impl Group {
 
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
-        // The election would wait for the disk, and then disturb whoever leads by that time.
+        // The election would wait for the disk, and then disturb the next leader.
         if self.does_disk_hang() {
             return;
         }

@@ -63,7 +63,7 @@ impl QuorumClock {
         *self.offered_at.lock()
     }
 
-    /// The leader of `term` leaves its leadership to whoever is elected.
+    /// The leader of `term` gives up its leadership without naming a successor.
     pub fn note_resignation(&self, term: u64) {
         self.note_offer(term);
         self.resigned_term.fetch_max(term, Ordering::SeqCst);

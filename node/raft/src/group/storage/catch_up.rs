@@ -76,7 +76,7 @@ impl CatchUp {
         });
     }
 
-    /// The log is to be purged up to this index, whoever still needs it.
+    /// The log is to be purged up to this index, even if a follower still needs it.
     pub fn give_up(&self, index: u64) {
         self.given_up.store(index, Ordering::Relaxed);
     }
