@@ -165,11 +165,21 @@ impl Reports {
     fn identity(&self, node: u64) -> Option<&IdentityResponse> {
         self.nodes.get(&node)?.identity()
     }
+
+    /// Whether a node answers the calls of another one, so that it runs even if its own report is missing.
+    fn is_heard(&self, node: u64) -> bool {
+        let mut links = self.nodes.values().filter_map(NodeReport::health).flat_map(|health| &health.links);
+        links.any(|link| link.node_id == node && link.connected && link.unanswered_ms < WAIT_MS_MAX / 5)
+    }
 }
 
 impl NodeReport {
     /// The identity and state of the node, if it has answered.
     pub fn identity(&self) -> Option<&IdentityResponse> {
         if let NodeReport::Answered(identity) = self { Some(identity) } else { None }
+    }
+
+    fn health(&self) -> Option<&NodeHealth> {
+        self.identity()?.health.as_ref()
     }
 }

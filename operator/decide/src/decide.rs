@@ -41,7 +41,7 @@ const OPERATIONS: &[Operation] = &[
     (resize_groups::run,                 &[Normal],                        InTurn),
     (lay_out_groups::run,                &[Recovery, Bootstrap, Normal],   AtRest),
     (repair_zones::run,                  &[Normal],                        InTurn),
-    (roll_out::run,                      &[Normal],                        InTurn),
+    (roll_out::run,                      &[Leaderless, Normal],            InTurn),
     (carry_out_rebalances::run,          &[Leaderless, Normal],            Beside),
     (balance_replicas::run,              &[Normal],                        InTurn),
     (balance_leaders::run,               &[Normal],                        AtRest),

@@ -1,4 +1,4 @@
-//! How much memory nodes need. A node loads all its data at its start, so it cannot start under a limit that is lower.
+//! How much memory nodes need. Under a lower limit, a node cannot load all its replicas.
 
 use crate::observed::{Cluster, NodeId};
 use crate::quantity;
@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 
 /// A process without data needs this much. Advice is a multiple of it, so that it does not change with every write.
 const PROCESS_BYTES: u64 = 64 << 20;
+/// The reserve of a node with 256 to 512 MiB.
+const RESERVE_BYTES: u64 = 64 << 20;
 
 /// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
-    /// What its process uses.
+    /// What its process uses, or would with all replicas loaded.
     pub used: u64,
     /// The part of that which holds keys and values.
     pub data: u64,
@@ -25,10 +27,11 @@ impl Footprint {
     }
 
     /// The lowest limit under which it still accepts writes. Buffers and caches shrink with the limit, so the data
-    /// counts, with a quarter for the allocator. A node keeps an eighth of its limit in reserve.
+    /// counts, with a quarter for the allocator. A node keeps a reserve: an eighth of its limit, or up to a quarter
+    /// of a small one.
     fn needed(&self) -> u64 {
         let loaded = self.used.min(self.data + self.data / 4 + PROCESS_BYTES);
-        loaded + loaded / 7
+        loaded + (loaded / 7).max(RESERVE_BYTES.min(loaded / 3))
     }
 }
 
@@ -50,7 +53,7 @@ pub fn too_low(limit: u64, footprints: &BTreeMap<NodeId, Footprint>) -> Option<S
         (quantity::of_bytes(limit), quantity::of_bytes(needed.next_multiple_of(PROCESS_BYTES)));
     Some(format!(
         "the memory limit of {limit} is too low for the data of the nodes: set resources.limits.memory to at least \
-         {needed}, or first remove keys or add nodes under the old limit"
+         {needed}, and node.memory_bytes too if it is among the settings; or first remove keys or add nodes under the old limit"
     ))
 }
 
@@ -71,6 +74,11 @@ mod tests {
         let why = too_low(512 * MIB, &nodes).expect("it is too low");
         assert!(why.contains("of 512Mi") && why.contains("at least 832Mi"), "{why}");
         assert_eq!(too_low(832 * MIB, &nodes), None);
+    }
+
+    #[test]
+    fn a_small_node_needs_a_larger_reserve() {
+        assert!(too_low(256 * MIB, &node(215, 150, 512)).is_some_and(|why| why.contains("at least 320Mi")));
     }
 
     #[test]

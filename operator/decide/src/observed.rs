@@ -340,6 +340,17 @@ impl Group {
         self.members().any(|(_, replica)| replica.doubt == Some(Doubt::Disputed))
     }
 
+    /// Whether the replica on a node does not fit into memory.
+    pub fn is_unloaded(&self, node: NodeId) -> bool {
+        self.replicas.get(&node).is_some_and(|replica| replica.is_unloaded)
+    }
+
+    /// Whether it fits into the memory of none of its voters. Only their restart with a higher limit can help it.
+    pub fn fits_nowhere(&self) -> bool {
+        let voters = self.config().map(|config| &config.voters).filter(|voters| !voters.is_empty());
+        voters.is_some_and(|voters| voters.iter().all(|node| self.is_unloaded(*node)))
+    }
+
     /// Whether the state on a node may be wrong. In a dispute that is true of all: a move would copy one of the states
     /// and give it a majority, or destroy the right one.
     pub fn doubts(&self, node: NodeId) -> bool {
@@ -406,8 +417,10 @@ pub struct Replica {
     pub leader: Option<NodeId>,
     /// It serves.
     pub ready: bool,
-    /// Why it counts in no quorum: it has stopped, or its disk went back in time.
+    /// Why it is not healthy: it has stopped, its disk went back in time, or it is unloaded.
     pub failure: Option<String>,
+    /// It does not fit into the memory of its node, but votes and stores the log.
+    pub is_unloaded: bool,
     /// Why its state may be wrong, if anything was found.
     pub doubt: Option<Doubt>,
     /// Bytes of the tree and of the log.

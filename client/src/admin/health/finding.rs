@@ -82,6 +82,8 @@ pub enum FindingKind {
     ReplicaMissing,
     /// A replica has stopped.
     ReplicaStopped,
+    /// A replica does not fit into the memory of its node, and only votes.
+    ReplicaUnloaded,
     /// The state of a replica is wrong.
     ReplicaDamaged,
     /// A replica does not vote, because its disk went back in time.
@@ -119,6 +121,7 @@ impl FindingKind {
             NoQuorum
                 | QuorumWentBack
                 | ReplicaStopped
+                | ReplicaUnloaded
                 | ReplicaDamaged
                 | ReplicaWentBack
                 | ReplicaNotReady

@@ -6,7 +6,7 @@ use super::links::{self, BrokenLinks};
 use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX, nodes, wording};
 use crate::admin::GroupInfo;
 use crate::admin::survey::newest_config;
-use crate::text::{age, count_of};
+use crate::text::{age, count_of, size};
 use crate::v1::{GroupStatus, Integrity, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +67,11 @@ impl Group<'_> {
 
     /// Whether the node runs, but nothing is known about its replicas.
     fn is_unseen(&self, node: u64) -> bool {
-        matches!(self.reports.nodes.get(&node), Some(NodeReport::Outdated | NodeReport::OutOfReach))
+        match self.reports.nodes.get(&node) {
+            Some(NodeReport::Outdated | NodeReport::OutOfReach) => true,
+            Some(NodeReport::Silent(_)) => self.reports.is_heard(node),
+            _ => false,
+        }
     }
 
     fn runs(&self, node: u64) -> bool {
@@ -118,12 +122,8 @@ impl Group<'_> {
 
     /// Why the group cannot commit although a majority runs.
     fn standstill(&self, leader: Option<u64>) -> Option<Fault> {
-        let has_stalled = |node| {
-            self.reports
-                .identity(node)
-                .and_then(|identity| identity.health.as_ref())
-                .is_some_and(nodes::is_stalled)
-        };
+        let has_stalled =
+            |node| self.reports.nodes.get(&node).and_then(NodeReport::health).is_some_and(nodes::is_stalled);
         if let Some(leader) = leader {
             let helps =
                 |node| self.votes(node) && !has_stalled(node) && !self.broken.contains_key(&(leader, node));
@@ -144,6 +144,10 @@ impl Group<'_> {
         blamed.extend(&stalled);
         let mut causes: Vec<String> = links::faults(&broken).iter().map(wording::broken_links).collect();
         causes.extend(wording::stalled_disks(&stalled));
+        let mut sound = self.running().filter(|status| status.integrity() != Integrity::Damaged).peekable();
+        if sound.peek().is_some() && sound.all(|status| status.unloaded_bytes > 0) {
+            causes.push("no sound replica fits into the memory of its node".to_owned());
+        }
         if let (Some(leader), true) = (leader, causes.is_empty()) {
             blamed.insert(leader);
             causes.push(format!("the writes that n{leader} has proposed make no progress"));
@@ -173,6 +177,7 @@ impl Group<'_> {
             (None, Some(NodeReport::Silent(cause))) => (NodeDown, cause.clone()),
             (None, _) if !self.is_unseen(node) => (NodeDown, String::new()),
             (Some(own), _) if has_stopped(own) => (ReplicaStopped, own.failure.clone()),
+            (Some(own), _) if own.unloaded_bytes > 0 => (ReplicaUnloaded, size(own.unloaded_bytes)),
             (Some(own), _) if own.integrity() == Integrity::Damaged => {
                 (ReplicaDamaged, own.integrity_detail.clone())
             }
@@ -190,7 +195,7 @@ impl Group<'_> {
 }
 
 fn has_stopped(status: &GroupStatus) -> bool {
-    !status.failure.is_empty() || status.role() == Role::Shutdown
+    !status.failure.is_empty() && status.unloaded_bytes == 0 || status.role() == Role::Shutdown
 }
 
 /// Shows whether a replica is not ready because it is disconnected, or because it has to catch up.

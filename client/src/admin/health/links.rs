@@ -13,10 +13,9 @@ pub(super) fn broken(reports: &Reports) -> BrokenLinks<'_> {
     // The links to a node that is down, or has just come back, are no fault of their own.
     let is_broken = |link: &&PeerLink| match reports.identity(link.node_id) {
         Some(peer) => link.unanswered_ms.min(peer.uptime_ms) > WAIT_MS_MAX && !peer.cluster_id.is_empty(),
-        None => is_one_way(link),
+        None => is_one_way(link) || link.unanswered_ms > WAIT_MS_MAX && reports.is_heard(link.node_id),
     };
-    let callers =
-        reports.nodes.iter().filter_map(|(id, report)| Some((*id, report.identity()?.health.as_ref()?)));
+    let callers = reports.nodes.iter().filter_map(|(id, report)| Some((*id, report.health()?)));
     callers
         .flat_map(|(from, health)| {
             health.links.iter().filter(is_broken).map(move |link| ((from, link.node_id), link))

@@ -118,6 +118,31 @@ fn broken_links_are_named_and_stop_the_groups_that_need_them() {
 }
 
 #[test]
+fn a_leader_behind_a_link_that_is_cut_both_ways_leads_while_another_node_hears_it() {
+    let mut cluster = Cluster::new();
+    cluster.kill(1);
+    cluster.cut(3, 1).last_contact_ms = u64::MAX;
+    *cluster.cut(2, 1) = PeerLink { node_id: 1, connected: true, ..Default::default() };
+    cluster.check(true, &[(NodeDown, "n1"), (CannotConnect, "n3 cannot open connections to n1.")]);
+}
+
+#[test]
+fn unloaded_replicas_vote() {
+    let mut cluster = Cluster::new();
+    let unload = |cluster: &mut Cluster, node| {
+        let replica = cluster.replica(1, node);
+        (replica.failure, replica.unloaded_bytes, replica.ready) = ("no room".into(), 5 << 20, false);
+    };
+    unload(&mut cluster, 2);
+    unload(&mut cluster, 3);
+    let (second, third) = ((ReplicaUnloaded, "n2 has no memory to load g1"), (ReplicaUnloaded, "n3"));
+    assert!(cluster.check(true, &[second, third]).groups[&1].warnings[0].ends_with("MiB"));
+    unload(&mut cluster, 1);
+    let stuck = (NoLeader, "g1 cannot elect a leader, because no sound replica fits");
+    cluster.check(false, &[stuck, (ReplicaUnloaded, "n1"), second, third]);
+}
+
+#[test]
 fn links_of_followers_stop_no_group() {
     let mut cluster = Cluster::new();
     cluster.cut(2, 1).connected = true;

@@ -148,6 +148,11 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "read the node's log and restart it. If that does not help, replace the node",
         )
         .group(format!("{node} stopped{cause}")),
+        ReplicaUnloaded => error(
+            format!("{node} has no memory to load {groups}, and only votes there"),
+            "raise the limit, remove keys, or move groups to other nodes. The node loads what fits by itself",
+        )
+        .group(format!("{node} has no memory to load its {detail}")),
         ReplicaDamaged => error(
             format!("{node} is damaged in {groups}{cause}"),
             "a damaged replica serves nothing, and copies the state of a sound one by itself. If this lasts, free disk \

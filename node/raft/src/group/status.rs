@@ -60,6 +60,7 @@ impl Group {
             false => (metrics.state, metrics.current_leader),
         };
         let state = if broken.is_some() { ServerState::Shutdown } else { state };
+        let runs = broken.is_none() && contradiction.is_none() && stopped.is_none();
         let (integrity, integrity_detail, compared_index) = self.integrity();
         v1::GroupStatus {
             group_id: self.id().0,
@@ -99,6 +100,7 @@ impl Group {
             compared_index,
             pinned_ms: millis(self.pinned_for()),
             starved: self.unfed() == Some(Unfed::Starved),
+            unloaded_bytes: self.unloaded_bytes().filter(|_| runs).unwrap_or(0),
         }
     }
 

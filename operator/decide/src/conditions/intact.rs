@@ -57,7 +57,8 @@ fn damage(replica: &Replica) -> Option<&str> {
 }
 
 fn has_only_damage(group: &Group) -> bool {
-    let mut running = group.members().filter(|(_, replica)| replica.failure.is_none()).peekable();
+    let mut running =
+        group.members().filter(|(_, replica)| replica.failure.is_none() || replica.is_unloaded).peekable();
     running.peek().is_some() && running.all(|(_, replica)| damage(replica).is_some())
 }
 

@@ -72,6 +72,22 @@ impl<'a> GroupFacts<'a> {
         self.group.is_some_and(|group| group.doubts(node))
     }
 
+    /// Whether a voter helps to commit: it is healthy, or lacks only the memory to load its state.
+    pub fn counts(&self, node: NodeId) -> bool {
+        let keeps_up = self.leader.is_some_and(|leader| keeps_up(leader, node));
+        self.healthy.contains(&node) || self.is_unloaded(node) && keeps_up && !self.doubts(node)
+    }
+
+    /// See [`Group::is_unloaded`].
+    pub fn is_unloaded(&self, node: NodeId) -> bool {
+        self.group.is_some_and(|group| group.is_unloaded(node))
+    }
+
+    /// See [`Group::fits_nowhere`].
+    pub fn fits_nowhere(&self) -> bool {
+        self.group.is_some_and(Group::fits_nowhere)
+    }
+
     /// How many of a set of voters are healthy.
     pub fn healthy_of(&self, voters: &BTreeSet<NodeId>) -> usize {
         voters.intersection(&self.healthy).count()

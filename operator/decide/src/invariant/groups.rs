@@ -2,7 +2,7 @@
 
 use super::nodes::may_serve;
 use super::{Invariant, Violation, ensure};
-use crate::observed::{CAUGHT_UP_ENTRIES, CONTACT_MS, Cluster, GroupId, Leader, NodeId, Reach};
+use crate::observed::{CAUGHT_UP_ENTRIES, CONTACT_MS, Cluster, Group, GroupId, Leader, NodeId, Reach};
 use crate::step::{PodDeletion, Step};
 use std::collections::BTreeSet;
 
@@ -15,23 +15,25 @@ fn majority(count: usize) -> usize {
     count / 2 + 1
 }
 
+fn follows(leader: &Leader, node: NodeId) -> bool {
+    let peer = leader.peers.get(&node);
+    peer.is_some_and(|peer| {
+        peer.contact_ms <= CONTACT_MS && peer.matched + CAUGHT_UP_ENTRIES >= leader.commit
+    })
+}
+
 /// Members that are in contact with the leader, have nearly all of its log, and report neither a failure nor a state that
 /// may be wrong.
 pub(super) fn healthy(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Some(group) = cluster.groups.get(&id) else { return BTreeSet::new() };
     let Some(leader) = &group.leader else { return BTreeSet::new() };
-    let follows = |node: &NodeId| {
-        leader.peers.get(node).is_some_and(|peer| {
-            peer.contact_ms <= CONTACT_MS && peer.matched + CAUGHT_UP_ENTRIES >= leader.commit
-        })
-    };
     let denies =
         |node: &NodeId| match (group.replicas.get(node), cluster.nodes.get(node).map(|node| &node.store)) {
             (Some(replica), _) => replica.failure.is_some() || replica.doubt.is_some(),
             (None, Some(Reach::Answered(_))) => true,
             (None, _) => false,
         };
-    let is_healthy = |node: &NodeId| (*node == leader.node || follows(node)) && !denies(node);
+    let is_healthy = |node: &NodeId| (*node == leader.node || follows(leader, *node)) && !denies(node);
     nodes.iter().copied().filter(is_healthy).collect()
 }
 
@@ -133,19 +135,30 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
 /// Whether a group can serve without a node, or already does. A group with this one voter cannot, which the user has
 /// accepted.
 fn without(cluster: &Cluster, group: GroupId, node: NodeId, step: &Step) -> Result<(), Violation> {
+    let observed = cluster.groups.get(&group);
+    if observed.is_some_and(Group::fits_nowhere) {
+        return Ok(());
+    }
     let Some(leader) = leader(cluster, group) else {
         let serves = cluster.nodes.get(&node).is_some_and(may_serve);
         return ensure(!serves, Invariant::I2, || format!("{step}: group {group} has no leader"));
     };
     let voters = &leader.config.voters;
     let healthy = healthy(cluster, group, voters);
-    if voters.len() == 1 || !healthy.contains(&node) {
+    let only_votes = |node: &&NodeId| {
+        observed.is_some_and(|group| group.is_unloaded(**node) && !group.doubts(**node))
+            && follows(leader, **node)
+    };
+    let counting: BTreeSet<&NodeId> = voters.iter().filter(only_votes).chain(&healthy).collect();
+    if voters.len() == 1 || !counting.contains(&node) {
         return Ok(());
     }
-    ensure(healthy.len() == voters.len(), Invariant::I2, || {
-        format!("{step}: group {group} has another replica that is not healthy")
-    })?;
-    ensure(healthy.len() > majority(voters.len()), Invariant::I2, || {
+    ensure(
+        counting.len() == voters.len() && healthy.iter().any(|other| *other != node),
+        Invariant::I2,
+        || format!("{step}: group {group} has another replica that is not healthy"),
+    )?;
+    ensure(counting.len() > majority(voters.len()), Invariant::I2, || {
         format!("{step}: group {group} would have no majority")
     })
 }

@@ -40,6 +40,12 @@ impl World {
         self.elect(id);
     }
 
+    /// The replica does not fit into the memory of the node's present pod.
+    pub fn unload(&mut self, node: NodeId, id: GroupId) {
+        self.unloaded.insert((self.pods[&node].uid.clone(), id));
+        self.elect(id);
+    }
+
     fn elect(&mut self, id: GroupId) {
         if !self.has_quorum(id) {
             return;
@@ -51,7 +57,8 @@ impl World {
                 .and_then(|disk| disk.replicas.get(&id))
                 .is_some_and(|replica| replica.matched >= commit)
         };
-        let able: Vec<NodeId> = live.iter().copied().filter(whole).collect();
+        let able: Vec<NodeId> =
+            live.iter().copied().filter(whole).filter(|node| !self.is_unloaded(*node, id)).collect();
         let willing: Vec<NodeId> =
             able.iter().copied().filter(|node| !self.evicting.contains_key(node)).collect();
         let current = self.groups[&id].leader;

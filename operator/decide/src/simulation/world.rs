@@ -70,6 +70,8 @@ pub struct World {
     pub cordoned: BTreeSet<NodeId>,
     /// Uids of the pods whose memory is full. They refuse snapshots.
     pub full: BTreeSet<String>,
+    /// The replicas that do not fit into a pod, by its uid.
+    pub unloaded: BTreeSet<(String, GroupId)>,
     /// The leaders that users have pinned.
     pub pins: BTreeMap<GroupId, NodeId>,
     /// No store node can be reached by the operator until then.
@@ -105,6 +107,7 @@ impl World {
             sick: BTreeMap::new(),
             cordoned: BTreeSet::new(),
             full: BTreeSet::new(),
+            unloaded: BTreeSet::new(),
             pins: BTreeMap::new(),
             blackout: 0,
             places: super::places::Places::new(seed),
@@ -140,6 +143,10 @@ impl World {
 
     pub fn is_full(&self, node: NodeId) -> bool {
         self.pods.get(&node).is_some_and(|pod| self.full.contains(&pod.uid))
+    }
+
+    pub fn is_unloaded(&self, node: NodeId, group: GroupId) -> bool {
+        self.pods.get(&node).is_some_and(|pod| self.unloaded.contains(&(pod.uid.clone(), group)))
     }
 
     pub fn disk(&self, node: NodeId) -> Option<&Disk> {
@@ -286,7 +293,12 @@ impl World {
             let replica = disk.replicas.get(&id)?;
             let leader = self.groups.get(&id).and_then(|group| group.leader);
             let (config, doubt) = (replica.config.clone(), replica.doubt.clone());
-            Some((node, Replica { config, leader, ready: true, failure: None, doubt, bytes: 0 }))
+            let is_unloaded = self.is_unloaded(node, id);
+            let failure = is_unloaded.then(|| "it does not fit".to_owned());
+            Some((
+                node,
+                Replica { config, leader, ready: !is_unloaded, failure, is_unloaded, doubt, bytes: 0 },
+            ))
         };
         Group { leader: self.observe_leader(id), replicas: self.answering().filter_map(replica).collect() }
     }

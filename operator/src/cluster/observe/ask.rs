@@ -113,6 +113,7 @@ fn store(answer: &NodeAnswer) -> Store {
         known.filter(|(status, _)| !status.self_).partition(|(status, _)| status.tombstone);
     let ids = |nodes: Vec<(_, NodeId)>| nodes.into_iter().map(|(_, id)| id).collect::<BTreeSet<_>>();
     let listed = u32::try_from(answer.groups.len()).unwrap_or(u32::MAX);
+    let unloaded: u64 = answer.groups.iter().map(|group| group.unloaded_bytes).sum();
     Store {
         cluster_id: Some(identity.cluster_id.clone()).filter(|id| !id.is_empty()),
         node_id: identity.node_id,
@@ -127,8 +128,8 @@ fn store(answer: &NodeAnswer) -> Store {
         disk_free: identity.disk_free_bytes,
         disk_low: identity.disk_low,
         footprint: Footprint {
-            used: identity.memory_bytes,
-            data: answer.groups.iter().map(|group| group.tree_bytes).sum(),
+            used: identity.memory_bytes + unloaded,
+            data: answer.groups.iter().map(|group| group.tree_bytes).sum::<u64>() + unloaded,
             limit: Some(identity.memory_limit_bytes).filter(|limit| *limit > 0),
         },
         memory_low: identity.memory_low,
@@ -173,6 +174,7 @@ fn replica(status: &GroupStatus) -> Replica {
         failure: Some(status.failure.clone())
             .filter(|failure| !failure.is_empty())
             .or_else(|| status.gone_back.then(|| "its disk went back in time".to_owned())),
+        is_unloaded: status.unloaded_bytes > 0 && !status.gone_back,
         doubt: match status.integrity() {
             Integrity::Unspecified | Integrity::Sound => None,
             Integrity::Damaged => Some(Doubt::Damaged(status.integrity_detail.clone())),

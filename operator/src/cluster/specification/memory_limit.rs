@@ -31,7 +31,8 @@ pub async fn spec_error(
     Ok(last.is_some_and(|last| limit_of(&last.spec).is_none_or(|last| limit < last)).then_some(why))
 }
 
-/// The limit of a node's process, in bytes. The pod template can replace it, and can limit the whole pod.
+/// The limit of a node's process, in bytes. The pod template can replace it or limit the whole pod, and a setting can lower
+/// it.
 fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
     let limit_in = |resources: &Value| match &resources["limits"]["memory"] {
         Value::String(text) => quantity::bytes(text),
@@ -42,13 +43,27 @@ fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
     let node = containers.find(|container| container["name"] == names::CONTAINER_NODE);
     let specified = || quantity::bytes(&spec.resources.limits.as_ref()?.get("memory")?.0);
     let own = node.and_then(|node| limit_in(&node["resources"])).or_else(specified);
-    own.into_iter().chain(limit_in(&template["resources"])).filter(|limit| *limit > 0).min()
+    let setting = spec.settings.get("node.memory_bytes");
+    let setting = setting.and_then(|text| quantity::bytes(&text.trim_end_matches('B').replace(' ', "")));
+    own.into_iter().chain(limit_in(&template["resources"])).chain(setting).filter(|limit| *limit > 0).min()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_setting_may_lower_the_limit() {
+        for (setting, mib) in
+            [("512MiB", 512), ("1 GiB", 1_024), ("1048576", 1), ("0", 2_048), ("4GiB", 2_048)]
+        {
+            let (resources, settings) =
+                (json!({"limits": {"memory": "2Gi"}}), json!({"node.memory_bytes": setting}));
+            let spec = json!({"version": "0.1.0", "resources": resources, "settings": settings});
+            assert_eq!(limit_of(&serde_json::from_value(spec).expect("a specification")), Some(mib << 20));
+        }
+    }
 
     #[test]
     fn the_limit_may_come_from_the_pod_template() {

@@ -36,7 +36,7 @@ pub async fn accept(
                 CommandError::refused(format!("g{}: {why}; nothing was changed", group.group_id))
             })?;
             // Voters that an earlier accept-loss allowed to vote may still be waiting for a log that this one abandons.
-            let counts = |replica: &&GroupStatus| !replica.gone_back && replica.failure.is_empty();
+            let counts = |replica: &&GroupStatus| !replica.gone_back && runs(replica);
             let informed = group.replicas.iter().filter(counts).map(|replica| replica.node_id);
             if !chosen.is_empty() || group.leader.is_none() && has_given_up_all_others(&group, without) {
                 let nodes: Vec<u64> = informed.chain(chosen.iter().copied()).collect();
@@ -79,7 +79,7 @@ pub async fn accept(
 /// needs the vote of every intact replica, and has the newest remaining log. `silent` are the nodes of the
 /// cluster that do not answer.
 fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>, String> {
-    let running = || group.replicas.iter().filter(|replica| replica.failure.is_empty());
+    let running = || group.replicas.iter().filter(|replica| runs(replica));
     let mut gone_back: Vec<&GroupStatus> = running().filter(|replica| replica.gone_back).collect();
     if gone_back.is_empty() {
         return Ok(Vec::new());
@@ -127,6 +127,11 @@ fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>
     }
 }
 
+/// An unloaded replica has its log, and votes.
+fn runs(replica: &GroupStatus) -> bool {
+    replica.failure.is_empty() || replica.unloaded_bytes > 0
+}
+
 /// Whether some voters are abandoned, and all others respond.
 fn has_given_up_all_others(group: &GroupInfo, without: &[u64]) -> bool {
     let answers = |id: &u64| group.replicas.iter().any(|replica| replica.node_id == *id);
@@ -139,7 +144,7 @@ fn newest_log(group: &GroupInfo, chosen: &[u64]) -> (u64, u64) {
     let votes = |replica: &&GroupStatus| {
         let id = &replica.node_id;
         let is_voter = view.voters.contains(id) || view.outgoing_voters.contains(id);
-        is_voter && replica.failure.is_empty() && (!replica.gone_back || chosen.contains(id))
+        is_voter && runs(replica) && (!replica.gone_back || chosen.contains(id))
     };
     let ends = group.replicas.iter().filter(votes).map(|replica| (replica.last_term, replica.last_index));
     ends.max().unwrap_or_default()
@@ -162,6 +167,13 @@ mod tests {
         });
         let replicas = replicas.collect();
         GroupInfo { group_id: 1, leader: None, term: 3, voters, learners: vec![], replicas, missing: vec![] }
+    }
+
+    #[test]
+    fn an_unloaded_replica_need_not_be_given_up() {
+        let mut group = group(&[(1, true, (1, 5)), (2, true, (1, 6)), (3, false, (2, 9))]);
+        (group.replicas[2].failure, group.replicas[2].unloaded_bytes) = ("no room".into(), 1);
+        assert_eq!(choose(&group, &[], &[]), Ok(vec![2]));
     }
 
     #[test]

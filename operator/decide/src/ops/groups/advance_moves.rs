@@ -117,7 +117,9 @@ fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, 
     let now = draft.cluster().now;
     let mut learners = leader.config.learners.clone();
     learners.remove(&note.add);
-    let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up;
+    // An unloaded learner keeps up with the log, but would replace a replica that serves.
+    let too_late =
+        now >= note.since + draft.cluster().policy.rebalance.catch_up || group.is_unloaded(note.add);
     if too_late || !is_wanted(draft, leader, &note) {
         if note.reason != MoveReason::Found || now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {
             give_up(draft, id, group, leader, &note, learners, too_late);

@@ -16,6 +16,9 @@ use crate::step::Step;
 const AFTER_OOM_KILL: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
+    if draft.facts.without_leader().any(|(id, _)| !draft.facts.groups[&id].fits_nowhere()) {
+        return OperationState::Idle;
+    }
     if let Some(node) = current(draft) {
         return resume(draft, node);
     }
@@ -57,7 +60,9 @@ fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
             !was_killed(draft, id),
             !is_full(draft, id),
         );
-        (is_well, draft.facts.zone_of(id), led(draft, id).len(), id)
+        // A starved node may have to wait for another one.
+        let waits = is_starved(draft, id) && unfit(draft, id).is_some();
+        (is_well, waits, draft.facts.zone_of(id), led(draft, id).len(), id)
     };
     outdated.iter().copied().min_by_key(rank)
 }
@@ -80,9 +85,7 @@ fn was_killed(draft: &Draft, node: NodeId) -> bool {
 fn behind(draft: &Draft, node: NodeId) -> Vec<GroupId> {
     let is_behind = |id: &GroupId| {
         let group = &draft.facts.groups[id];
-        group
-            .leader
-            .is_none_or(|leader| leader.config.voters.contains(&node) && !group.healthy.contains(&node))
+        group.believed().is_none_or(|config| config.voters.contains(&node) && !group.healthy.contains(&node))
     };
     draft.facts.groups.keys().copied().filter(is_behind).collect()
 }
@@ -118,7 +121,9 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
     if !away.is_empty() {
         return Some(format!("nodes to be back: {}", list(away)));
     }
-    if !draft.memory.moves.is_empty() || facts.groups.values().any(|group| !group.is_at_rest()) {
+    if !draft.memory.moves.is_empty()
+        || facts.groups.values().any(|group| !group.is_at_rest() && !group.fits_nowhere())
+    {
         return Some("moves to finish".into());
     }
     let min_ready = draft.cluster().policy.upgrade.min_ready;
@@ -139,10 +144,14 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
     }
     let hurt = |id: &GroupId| {
         let group = &facts.groups[id];
-        let Some(leader) = group.leader else { return true };
+        let Some(leader) = group.leader.filter(|_| !group.fits_nowhere()) else {
+            return !group.fits_nowhere();
+        };
         let voters = &leader.config.voters;
         let others = voters.iter().filter(|voter| **voter != node);
-        let sick = others.clone().any(|voter| !group.healthy.contains(voter));
+        // Unloaded replicas vote, but one of the others must serve.
+        let serves = voters.len() == 1 || others.clone().any(|voter| group.healthy.contains(voter));
+        let sick = !serves || others.clone().any(|voter| !group.counts(*voter));
         // A group that grows from two voters to three needs both of them.
         let few = voters.len() > 1 && others.count() < majority(voters.len());
         voters.contains(&node) && (sick || few)
@@ -287,6 +296,17 @@ mod tests {
     }
 
     #[test]
+    fn nodes_with_unloaded_replicas_get_more_memory_one_by_one() {
+        let cases: [&[(u64, u32)]; 3] = [&[(2, 1), (3, 2)], &[(2, 1), (3, 1)], &[(1, 1), (2, 1), (3, 1)]];
+        for unloaded in cases {
+            let (mut world, mut operator) = full();
+            unloaded.iter().for_each(|(node, group)| world.unload(*node, *group));
+            settle(&mut world, &mut operator);
+            assert_eq!(updated(&world), [1, 2, 3], "{unloaded:?}");
+        }
+    }
+
+    #[test]
     fn a_node_that_was_just_killed_restarts_first_or_is_waited_for() {
         for is_updated in [false, true] {
             let (mut world, mut operator) = full();
@@ -318,6 +338,18 @@ mod tests {
         world.policy.revision = "more memory".into();
         settle(&mut world, &mut operator);
         assert_eq!(updated(&world), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_learner_that_does_not_fit_replaces_no_voter() {
+        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        (world.policy.nodes, world.policy.rebalance.back_off) = (4, 100_000);
+        while !world.pods.contains_key(&4) {
+            events(&mut world, &mut operator, 1);
+        }
+        (1..=6).for_each(|group| world.unload(4, group));
+        events(&mut world, &mut operator, 40);
+        assert!(world.groups.values().all(|group| !group.config.names(4)), "{:?}", world.groups);
     }
 
     #[test]
