@@ -170,6 +170,11 @@ impl Frame {
         self.unknown.is_some()
     }
 
+    /// Whether the last attempt was refused for overload.
+    pub fn was_overloaded(&self) -> bool {
+        self.last_failure.as_ref().is_some_and(|failure| failure.reason() == Reason::Overloaded)
+    }
+
     /// Whether the store refused the frame because it no longer knows whether it applied this number.
     pub fn is_session_expired(&self, reply: &FrameReply) -> bool {
         self.sequence.is_some() && reply.results.first() == Some(&(Code::SessionExpired as u8))

@@ -93,6 +93,24 @@ fn repeated_frames_keep_their_order() {
 }
 
 #[test]
+fn writes_that_a_full_node_accepts_share_no_frame_with_others() {
+    let (lane, pipe) = lane_and_pipe(4);
+    let with_puts = |op| {
+        let _answers = (put(&lane, TIMEOUT), push(&lane, TIMEOUT, op), put(&lane, TIMEOUT));
+        counts(&lane, &pipe)
+    };
+    let remove = Op::new(Kind::Remove, b"old", b"");
+    assert_eq!(with_puts(Op::new(Kind::UpdateTtl, b"service", b"")), [1, 1, 1]);
+    assert_eq!(with_puts(remove), [3]);
+
+    let _refused = put(&lane, TIMEOUT);
+    let mut frame = cut(&lane, &pipe).unwrap();
+    frame.note(Error::did_not_happen(Reason::Overloaded, "full"));
+    lane.give_back(frame, Duration::ZERO);
+    assert_eq!(with_puts(remove), [1, 1, 1, 1]);
+}
+
+#[test]
 fn paused_lane_sends_nothing() {
     let (lane, pipe) = lane_and_pipe(4);
     let _first = put(&lane, TIMEOUT);
