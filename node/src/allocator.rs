@@ -5,18 +5,17 @@
 //! buffers costs page faults, so nodes with much memory keep the default.
 
 use dtkv_node_base::config::Config;
-use dtkv_node_base::memory::memory_limit;
+use dtkv_node_base::memory::{is_small, memory_limit};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::{env, io};
 
-const SMALL_NODE_BYTES_MAX: u64 = 2 << 30;
 const THRESHOLD: &str = "MALLOC_MMAP_THRESHOLD_";
 
 /// Replaces this process by the same program with these settings, unless it needs none or has them.
 pub(crate) fn tune(config: &Config) -> io::Result<()> {
     let limit = config.node.memory_bytes.map_or_else(|| memory_limit().unwrap_or(0), |size| size.0 as u64);
-    if !(1..=SMALL_NODE_BYTES_MAX).contains(&limit) || env::var_os(THRESHOLD).is_some() {
+    if !is_small(limit) || env::var_os(THRESHOLD).is_some() {
         return Ok(());
     }
     let (mut command, mut args) = (Command::new(env::current_exe()?), env::args_os());

@@ -34,9 +34,11 @@ use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::layer::layer_fn;
 
-const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-const FRAME_BYTES_MAX: u32 = 256 << 10;
+/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. Connections
+/// buffer a multiple of that, and keep a buffer for their largest frame.
+const WINDOW_PART: usize = 64;
+const WINDOW_BYTES_MIN: usize = 256 << 10;
+const WINDOW_BYTES_MAX: usize = 4 << 20;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 /// Room for two of the longest keys in a URL, with every byte escaped.
 const HTTP1_HEAD_BYTES_MAX: usize = 64 << 10;
@@ -50,6 +52,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// closed.
 const RESET_STREAMS_MAX: usize = 256;
 
+/// A node accepts this many connections however little memory it has left, so that keys can be removed.
+const CONNECTIONS_MIN: i64 = 64;
 /// Connections beyond the limit, through which administrators reach a node whose connections are all in use.
 /// They serve nothing else and are closed soon, so that others get a turn.
 const LATE_MAX: u32 = 8;
@@ -73,7 +77,9 @@ impl Service {
             handshake_timeout: options.handshake_timeout,
         };
         let (access, metrics) = (&self.0.access, self.0.metrics.accept.clone());
-        let port = Port::new(listener, PortKind::Client, access.entrance.clone(), limits, metrics);
+        let memory = self.0.store.memory().clone();
+        let port = Port::new(listener, PortKind::Client, access.entrance.clone(), limits, metrics)
+            .full_when(move |open| open >= CONNECTIONS_MIN && !memory.has_room_for_connections());
         // A connection counts for its certificate or address even if it never makes a call.
         let has_room = |connection: &Connection| access.pass("", connection.connect_info(), None).is_ok();
         let incoming = port.incoming().try_filter(|connection| std::future::ready(has_room(connection)));
@@ -132,11 +138,13 @@ impl Service {
 
     /// The answer to operations on late connections.
     pub(crate) fn too_many_connections(&self) -> Failure {
-        let limit = self.0.options.connections_max;
-        Failure::overloaded(
-            format!("this node has {limit} client connections, which is its limit"),
-            LATE_RETRY_AFTER_MS,
-        )
+        let (open, limit) = (self.0.metrics.accept.open.get(), self.0.options.connections_max);
+        let message = if open <= limit.into() && !self.0.store.memory().has_room_for_connections() {
+            format!("this node has {open} client connections, and no memory for more; use another node")
+        } else {
+            format!("this node has {limit} client connections, which is its limit")
+        };
+        Failure::overloaded(message, LATE_RETRY_AFTER_MS)
     }
 
     fn refuse_late(&self) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + use<> {
@@ -146,10 +154,12 @@ impl Service {
 
     fn configure<L>(&self, server: Server<L>) -> Server<L> {
         let streams = self.0.options.streams_per_connection_max;
+        let window = (self.0.options.inflight_bytes_max / WINDOW_PART)
+            .clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX) as u32;
         server
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(FRAME_BYTES_MAX)
+            .initial_stream_window_size(window)
+            .initial_connection_window_size(4 * window)
+            .max_frame_size(window / 16)
             .max_concurrent_streams(streams)
             .concurrency_limit_per_connection(streams as usize)
             .http2_max_header_list_size(HEADER_LIST_BYTES_MAX)

@@ -2,6 +2,7 @@
 
 use crate::access::AccessControl;
 use crate::admission::Budget;
+use crate::admission::arriving::Arrivals;
 use crate::admission::unsent::Unsent;
 use crate::caller::audience::Audience;
 use crate::calls::forward::Directory;
@@ -63,6 +64,7 @@ pub(crate) struct Inner {
     pub overview: overview::Cache,
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
+    pub arrivals: Arc<Arrivals>,
     pub unsent: Arc<Unsent>,
     pub metrics: ServiceMetrics,
     pub memory: MemoryShare,
@@ -90,6 +92,8 @@ impl Service {
         metrics: ServiceMetrics,
     ) -> Service {
         let budget = Budget::new(options.inflight_bytes_max);
+        let arrivals =
+            Arrivals::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
         let unsent = Unsent::new(options.inflight_bytes_max / 2);
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
         let memory = MemoryShare::take();
@@ -104,6 +108,7 @@ impl Service {
             overview: overview::Cache::default(),
             options,
             budget,
+            arrivals,
             unsent,
             metrics,
             memory,

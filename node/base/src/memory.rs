@@ -6,7 +6,9 @@
 //! | left | the node |
 //! |---|---|
 //! | less than the reserve | is *low*: it refuses writes that grow the data |
+//! | less than five eighths of it | also accepts only few client connections |
 //! | less than half of it | also refuses locks, registrations and overwrites, loads no replica, and unloads those that grow |
+//! | less than three eighths of it | is *critical*: it takes only a few requests with entries each second |
 //!
 //! The allocator keeps the pages of removed keys as long as other keys share them, and uses them for new ones. So that
 //! memory counts as left, up to a point: new values of another size may not fit into it.
@@ -14,14 +16,16 @@
 mod limit;
 mod pages;
 
-pub use limit::memory_limit;
+pub use limit::{is_small, memory_limit};
 pub use pages::release_pages;
 
+use crate::clock;
 use crate::planted::{self, Mistake};
 use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 /// The reserve is this fraction of the limit, or this many bytes, but at most a quarter of the limit. Accepted writes need
@@ -40,6 +44,10 @@ const CHECKPOINTS_PART: u64 = 32;
 /// The unsaved changes of a replica take at most this fraction of the free memory, but always this many bytes.
 const UNSAVED_PART: u64 = 8;
 const UNSAVED_BYTES_MIN: u64 = 256 << 10;
+/// The entries that other leaders have sent, and that are not on disk yet, take at most this fraction of the free memory.
+const ENTRIES_PART: u64 = 8;
+/// When the memory is critical, RocksDB and the allocator get this long after each request to return what it took.
+const CRITICAL_PAUSE: Duration = Duration::from_millis(250);
 
 /// New nodes are in memory this many times until their checkpoint is on disk: in the tree, the batch and the memtable.
 pub const COPIES: u64 = 3;
@@ -77,6 +85,9 @@ pub struct MemoryWatch {
     unload_at: AtomicU64,
     room: AtomicU64,
     room_to_load: AtomicU64,
+    /// The sum of all [`EntryRoom`]s.
+    entries: AtomicU64,
+    next_entries_at: Mutex<Instant>,
     peak: Mutex<Peak>,
     is_low: AtomicBool,
     measured: Notify,
@@ -150,6 +161,16 @@ impl Drop for DataAccount {
     }
 }
 
+/// Memory for entries on their way to the disk, until it is dropped.
+#[derive(Debug)]
+pub struct EntryRoom(Arc<MemoryWatch>, u64);
+
+impl Drop for EntryRoom {
+    fn drop(&mut self) {
+        self.0.entries.fetch_sub(self.1, Relaxed);
+    }
+}
+
 impl MemoryWatch {
     /// Measures the memory for the first time. `limit` is that of this node, or 0 for none; `nodes` share the process
     /// equally.
@@ -182,6 +203,8 @@ impl MemoryWatch {
             unload_at: AtomicU64::new(u64::MAX),
             room: AtomicU64::new(u64::MAX),
             room_to_load: AtomicU64::new(u64::MAX),
+            entries: AtomicU64::new(0),
+            next_entries_at: Mutex::new(clock::now()),
             peak: Mutex::default(),
             is_low: AtomicBool::new(false),
             measured: Notify::new(),
@@ -235,7 +258,8 @@ impl MemoryWatch {
         if has_reserve {
             self.unload_at.store(u64::MAX, Relaxed);
         } else {
-            self.unload_at.fetch_min(data + reserve / GRACE_PART, Relaxed);
+            let grace = if self.is_critical() { reserve / STEP_PART } else { reserve / GRACE_PART };
+            self.unload_at.fetch_min(data + grace, Relaxed);
         }
         if is_low != was_low {
             self.is_low.store(is_low, Relaxed);
@@ -284,6 +308,11 @@ impl MemoryWatch {
         self.room_to_load() > 0
     }
 
+    /// Whether more clients may connect. Their connections must leave some of the reserve for locks.
+    pub fn has_room_for_connections(&self) -> bool {
+        self.free() > self.reserve() / 8 * 5
+    }
+
     /// Whether the data keeps growing although half of the reserve is gone.
     #[inline]
     pub fn is_overrun(&self) -> bool {
@@ -301,8 +330,38 @@ impl MemoryWatch {
         if self.limit == 0 {
             return u64::MAX;
         }
-        let free = self.limit.saturating_sub(self.used.load(Relaxed));
-        (free / UNSAVED_PART).min(self.limit / CHECKPOINTS_PART).max(UNSAVED_BYTES_MIN)
+        (self.free() / UNSAVED_PART).min(self.limit / CHECKPOINTS_PART).max(UNSAVED_BYTES_MIN)
+    }
+
+    /// Takes memory for entries that another leader has sent. Some always get through, because the removal that frees the
+    /// node may lie behind them.
+    pub fn room_for_entries(self: &Arc<Self>, bytes: u64) -> Option<EntryRoom> {
+        if self.is_low() {
+            self.look();
+        }
+        let (others, room) = (self.entries.fetch_add(bytes, Relaxed), EntryRoom(self.clone(), bytes));
+        let fits = match self.is_critical() {
+            true => others == 0 && self.is_turn_of_entries(),
+            false => others == 0 || others + bytes <= self.free() / ENTRIES_PART,
+        };
+        (fits || planted::has(Mistake::EntriesNotCounted)).then_some(room)
+    }
+
+    fn is_critical(&self) -> bool {
+        self.free() < self.reserve() / 8 * 3
+    }
+
+    fn is_turn_of_entries(&self) -> bool {
+        let (mut next, now) = (self.next_entries_at.lock(), clock::now());
+        let is_due = now >= *next;
+        if is_due {
+            *next = now + CRITICAL_PAUSE;
+        }
+        is_due
+    }
+
+    fn free(&self) -> u64 {
+        if self.limit == 0 { u64::MAX } else { self.limit.saturating_sub(self.used.load(Relaxed)) }
     }
 
     /// Waits until the checkpoints of other replicas leave room for one of this many bytes.
@@ -411,16 +470,32 @@ mod tests {
         for (used, data, has_reserve, is_overrun) in [
             (223, 150, true, false),
             (224, 150, false, false),
-            (250, 150, false, false),
-            (250, 154, false, false),
-            (250, 155, false, true),
-            (250, 100, false, false),
-            (250, 105, false, true),
+            (230, 150, false, false),
+            (230, 154, false, false),
+            (230, 155, false, true),
+            (230, 100, false, false),
+            (230, 105, false, true),
+            (250, 50, false, false),
+            (250, 52, false, true),
             (223, 160, true, false),
         ] {
             measure(&watch, used, data);
             assert_eq!((watch.has_reserve(), watch.is_overrun()), (has_reserve, is_overrun), "{used} {data}");
         }
+    }
+
+    #[test]
+    fn entries_on_their_way_take_a_part_of_what_is_free_and_one_request_always_fits() {
+        let watch = Arc::new(node(256));
+        let accepted = |used| {
+            measure(&watch, used, used);
+            (0..10).map_while(|_| watch.room_for_entries(4 << 20)).collect::<Vec<_>>().len()
+        };
+        assert_eq!([0, 192, 230, 300].map(accepted), [8, 2, 1, 1]);
+        *watch.next_entries_at.lock() += Duration::from_secs(3_600);
+        assert_eq!([230, 250].map(accepted), [1, 0]);
+        let _planted = Mistake::EntriesNotCounted.plant();
+        assert_eq!(accepted(250), 10);
     }
 
     #[test]

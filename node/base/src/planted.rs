@@ -125,6 +125,12 @@ pub enum Mistake {
     OutageCounted,
     /// Time without a quorum counts against TTLs if the leader stays.
     ShortOutageCounted,
+    /// A leader stays through the loss of its quorum, so that the outage gets into the clock of its entries.
+    TermOutlastsOutage,
+    /// Followers count the time against TTLs in which the disks of a majority hang.
+    HangingDisksCounted,
+    /// A connection for entries is kept although nothing comes back on it.
+    SilentAppendLaneKept,
     /// The clock is set back after an outage even within a term, so that the clocks of followers are ahead.
     ClockSetBackInTerm,
     /// A lane for forwarded calls is kept although nothing comes back on it.
@@ -191,8 +197,14 @@ pub enum Mistake {
     ReserveNotUsed,
     /// A replica applies entries faster than its checkpoints write them.
     CatchUpNotPaced,
+    /// A replica that starts reads 64 entries at once, however large they are.
+    StartReadsWholeEntries,
+    /// A follower takes the entries of all groups at once, however little memory is left.
+    EntriesNotCounted,
     /// A write that has timed out stays queued.
     ExpiredWriteKept,
+    /// Large requests arrive without a limit for the node.
+    ArrivalsNotCounted,
     /// Responses wait for their clients without a limit for the node.
     UnsentNotCounted,
     /// Events wait for their streams without a limit for the node.

@@ -72,7 +72,10 @@ impl ProcessCollector {
     fn new() -> ProcessCollector {
         ProcessCollector {
             started: clock::now(),
-            resident_bytes: gauge("dtkv_process_resident_bytes", "Resident memory of the process."),
+            resident_bytes: gauge(
+                "dtkv_process_resident_bytes",
+                "Resident memory of the process, without pages of files.",
+            ),
             open_files: gauge("dtkv_process_open_files", "Open file descriptors."),
             threads: gauge("dtkv_process_threads", "Threads of the process."),
             uptime_seconds: gauge("dtkv_process_uptime_seconds", "Time since the process started."),
@@ -109,8 +112,9 @@ fn process_status() -> String {
     std::fs::read_to_string("/proc/self/status").unwrap_or_default()
 }
 
+/// Without pages of files: a small node maps its tables, and the system can drop those pages.
 fn resident_bytes(status: &str) -> i64 {
-    status_number(status, "VmRSS:") * 1024
+    status_number(status, "RssAnon:") * 1024
 }
 
 /// Nodes in this process; `dtkv-node dev` runs several.

@@ -32,6 +32,8 @@ pub struct EngineOptions {
     pub disk_stall: Option<Duration>,
     /// Number of table files that stay open, at least 20. Others are opened when they are read.
     pub open_tables_max: u32,
+    /// Whether table files are mapped into memory. That needs no buffers, but an error of the disk ends the process.
+    pub maps_tables: bool,
     /// Measures the free space.
     pub disk_probe: DiskProbe,
     /// State is in table files after this time at the latest, and the log before it can go.
@@ -58,6 +60,7 @@ impl EngineOptions {
             disk_reserve_bytes: node.disk_reserve_bytes.map(|size| size.0 as u64),
             disk_stall: Some(node.disk_stall_ms).filter(|ms| *ms > 0).map(Duration::from_millis),
             open_tables_max: OPEN_TABLES_MAX,
+            maps_tables: false,
             disk_probe: Arc::new(disk_size),
             settle_interval: Duration::from_secs(5),
             fail_stop: Arc::new(abort),

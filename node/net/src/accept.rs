@@ -58,6 +58,7 @@ pub struct Port {
     limits: AcceptLimits,
     metrics: AcceptMetrics,
     late: Arc<Semaphore>,
+    is_full: Box<dyn Fn(i64) -> bool + Send + Sync>,
     /// An error is the reason of a refusal.
     handshakes: JoinSet<Result<Connection, &'static str>>,
 }
@@ -72,7 +73,21 @@ impl Port {
         metrics: AcceptMetrics,
     ) -> Port {
         let late = Arc::new(Semaphore::new(limits.late_max as usize));
-        Port { listener, kind, entrance, limits, metrics, late, handshakes: JoinSet::new() }
+        Port {
+            listener,
+            kind,
+            entrance,
+            limits,
+            metrics,
+            late,
+            is_full: Box::new(|_| false),
+            handshakes: JoinSet::new(),
+        }
+    }
+
+    /// Lets the port count as full below its limit. The function gets the number of open connections.
+    pub fn full_when(self, is_full: impl Fn(i64) -> bool + Send + Sync + 'static) -> Port {
+        Port { is_full: Box::new(is_full), ..self }
     }
 
     /// The connections. The stream never ends; dropping it also ends all handshakes.
@@ -116,7 +131,8 @@ impl Port {
 
     fn permit(&self) -> Option<ConnectionPermit> {
         let late = self.limits.late_max as usize - self.late.available_permits();
-        let is_full = self.metrics.open.get() - late as i64 >= self.limits.connections_max.into();
+        let open = self.metrics.open.get() - late as i64;
+        let is_full = open >= self.limits.connections_max.into() || (self.is_full)(open);
         let late = if is_full { Some(self.late.clone().try_acquire_owned().ok()?) } else { None };
         Some(ConnectionPermit::take(&self.metrics.open, late))
     }

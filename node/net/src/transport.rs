@@ -338,6 +338,11 @@ impl Transport {
         self.0.peer(peer)?.contact.last()
     }
 
+    /// Time since the last answer on the lane for entries to this peer. A quiet lane gets a ping every second.
+    pub fn append_silence(&self, peer: NodeId) -> Duration {
+        self.0.peer(peer).map_or(Duration::ZERO, |peer| peer.append.silence())
+    }
+
     /// Closes every stream. Requests without an answer fail.
     pub async fn shutdown(&self) {
         self.0.stop.cancel();

@@ -41,7 +41,9 @@ use std::time::{Duration, Instant};
 /// When to retry a write that was refused for lack of disk space or memory.
 const SPACE_RETRY_AFTER_MS: u32 = 1_000;
 /// Number of replicas that are loaded at the same time when the node starts. Most of them wait for the disk.
-const STARTS_AT_ONCE: usize = 16;
+const STARTS_AT_ONCE: u64 = 16;
+/// Each of them needs so much of the limit, for a few entries of the largest size.
+const START_BYTES: u64 = 96 << 20;
 /// How many leaderships a node that stops hands over at the same time, if the timeout allows. A handover is an
 /// election, and the group takes no writes until it is over.
 const HANDOVERS_AT_ONCE: usize = 8;
@@ -170,7 +172,8 @@ impl Store {
                 self.0.failed.write().insert(id, error.to_string());
             }
         };
-        descriptors.for_each_concurrent(STARTS_AT_ONCE, start).await;
+        let limit = Some(self.memory().state().limit_bytes).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+        descriptors.for_each_concurrent((limit / START_BYTES).clamp(1, STARTS_AT_ONCE) as usize, start).await;
         greeting.await.map_err(io::Error::other)?;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();
@@ -286,7 +289,7 @@ impl Store {
     }
 
     /// The memory of this node.
-    pub fn memory(&self) -> &MemoryWatch {
+    pub fn memory(&self) -> &Arc<MemoryWatch> {
         &self.0.options.memory
     }
 

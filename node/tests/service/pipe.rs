@@ -1,12 +1,17 @@
 //! Streams of frames.
 
-use crate::harness::{GROUP, Running, frame, pack, put};
+use crate::harness::{GROUP, Running, failure, frame, pack, put};
+use axum::body::Body;
+use axum::http::Request;
+use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::{Code, Frame, FrameReply};
+use dtkv_contract::v1::{Code, Frame, FrameReply, PutRequest};
+use futures::{StreamExt, stream};
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tower::ServiceExt;
 
 /// Sends frames on one stream, and returns the replies by id.
 pub async fn exchange(node: &Running, frames: Vec<Frame>) -> BTreeMap<u64, FrameReply> {
@@ -92,6 +97,51 @@ async fn thousands_of_frames_are_all_answered_although_few_may_be_in_flight() {
     assert_eq!(replies.len(), 1_000);
     assert!(replies.values().all(|reply| reply.failure.is_none()));
     node.metric_becomes("dtkv_service_inflight_bytes", 0.0).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frames_may_be_compressed_but_not_larger_than_the_limit() {
+    let node = Running::start().await;
+    let mut kv = node.kv().await.send_compressed(tonic::codec::CompressionEncoding::Gzip);
+    let too_large = Frame { ops: vec![0; 5 << 20].into(), ..frame(2, &[]) };
+    let frames = [frame(1, &[put(b"k", &vec![b'v'; 100_000])]), too_large];
+    let mut replies = kv.pipe(tokio_stream::iter(frames)).await.expect("a stream").into_inner();
+    assert_eq!(replies.message().await.expect("a reply").expect("a frame").results.as_ref(), [0]);
+    assert!(failure(&replies.message().await.unwrap_err()).message.contains("limits.request_bytes_max"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_requests_are_refused_while_another_one_takes_the_room_to_arrive() {
+    let node =
+        Running::start_with(|config| config.limits.inflight_bytes_max = config.limits.request_bytes_max)
+            .await;
+    let begun = [&[0][..], &(4_u32 << 20).to_be_bytes(), &[0; 100]].concat();
+    let stalled = stream::iter([Ok::<_, std::io::Error>(begun)]).chain(stream::pending());
+    let request = Request::post("/dtkv.v1.Kv/Pipe").header("content-type", "application/grpc");
+    let request = request.body(tonic::body::Body::new(Body::from_stream(stalled))).expect("a request");
+    let uploading = node.channel().await.oneshot(request).await.expect("a stream");
+
+    let value = vec![b'v'; 500_000];
+    let exchanged =
+        || exchange(&node, vec![frame(7, &[put(b"large", &value)]), frame(8, &[put(b"small", b"v")])]);
+    let replies = eventually("a refusal", || async {
+        Some(exchanged().await).filter(|replies| replies[&7].failure.is_some())
+    })
+    .await;
+    let plain = PutRequest {
+        group_id: GROUP,
+        key: "large".into(),
+        value: value.clone().into(),
+        ..Default::default()
+    };
+    let of_call = failure(&node.kv().await.put(plain).await.unwrap_err());
+    for refusal in [replies[&7].failure.as_ref().expect("a failure"), &of_call] {
+        assert!(refusal.reason() == Reason::Overloaded && !refusal.outcome_unknown, "{refusal:?}");
+    }
+    assert_eq!(replies[&8].failure, None);
+    drop(uploading);
     node.stop().await;
 }
 

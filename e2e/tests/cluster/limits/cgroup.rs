@@ -1,6 +1,4 @@
 //! Nodes in real cgroups with different limits, where the system kills a node that takes too much.
-//!
-//! Not covered, because it still fails: n3 is killed if it is restarted while some of its replicas are unloaded.
 
 use crate::cluster::plain_client;
 use anyhow::{Context, Result, ensure};
@@ -12,12 +10,13 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 const GROUPS: u32 = 4;
 const VALUE_BYTES: usize = 256 << 10;
 /// The limit of n3.
-const SMALLEST_MIB: u64 = 224;
+const SMALLEST_MIB: u64 = 160;
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// A cgroup for one node. It is removed when it is dropped, after the node.
@@ -27,7 +26,13 @@ struct Cgroup {
 }
 
 impl Cgroup {
-    fn create(node: u64) -> Result<Cgroup> {
+    /// One for each node; None if this process may not create any.
+    fn create_all(nodes: u64) -> Option<Vec<Cgroup>> {
+        let created = (0..nodes).map(|_| Cgroup::create()).collect::<Result<_>>();
+        created.inspect_err(|error| drop(writeln!(std::io::stderr(), "skipped: cgroup: {error:#}"))).ok()
+    }
+
+    fn create() -> Result<Cgroup> {
         let own = fs::read_to_string("/proc/self/cgroup")?;
         let of = |controller| own.lines().find_map(|line| Some(line.split_once(controller)?.1));
         let (parent, limit_file) = match of(":memory:/") {
@@ -38,7 +43,12 @@ impl Cgroup {
                 (Path::new("/sys/fs/cgroup").join(own.parent().unwrap_or(own)), "memory.max")
             }
         };
-        let path = parent.join(format!("dtkv-e2e-{}-n{node}", std::process::id()));
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let path = parent.join(format!(
+            "dtkv-e2e-{}-{}",
+            std::process::id(),
+            CREATED.fetch_add(1, Ordering::Relaxed)
+        ));
         fs::create_dir(&path).with_context(|| format!("create {}", path.display()))?;
         let cgroup = Cgroup { path, limit_file };
         ensure!(cgroup.path.join(limit_file).exists(), "{} cannot limit memory", parent.display());
@@ -108,14 +118,11 @@ async fn caught_up(cluster: &Cluster) -> Result<usize> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Result<()> {
-    let cgroups = match (1..=3).map(Cgroup::create).collect::<Result<Vec<_>>>() {
-        Ok(cgroups) => cgroups,
-        Err(error) => return Ok(writeln!(std::io::stderr(), "skipped: cgroup: {error:#}")?),
-    };
+    let Some(cgroups) = Cgroup::create_all(3) else { return Ok(()) };
     let mut cluster =
         Cluster::start("cgroup", "its nodes have little memory", ClusterOptions::new(3, GROUPS)).await?;
     cluster.kill_all()?;
-    for ((node, limit_mib), cgroup) in [(1, 640), (2, 384), (3, SMALLEST_MIB)].into_iter().zip(&cgroups) {
+    for ((node, limit_mib), cgroup) in [(1, 512), (2, 320), (3, SMALLEST_MIB)].into_iter().zip(&cgroups) {
         cgroup.start(&mut cluster, node, limit_mib).await?;
     }
     cluster.wait_ready().await?;
@@ -133,6 +140,11 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     cgroups[2].start(&mut cluster, 3, SMALLEST_MIB).await?;
     wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
 
+    // It starts with more data than fits, and with a log of large entries after its checkpoints.
+    cluster.node_mut(3).kill()?;
+    cgroups[2].start(&mut cluster, 3, 128).await?;
+    wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
+
     let recursive = dtkv_client::RemoveOptions { recursive: true, ..Default::default() };
     for group in 1..=GROUPS {
         cluster.client().group(group).remove_with("data", recursive).await?;
@@ -143,5 +155,28 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
             .await?;
         cluster.same_digest(group, &[1, 2, 3]).await?;
     }
+    cluster.finish()
+}
+
+/// Each stream once kept a buffer for its largest request and its largest response.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hundreds_of_clients_with_large_values_do_not_kill_a_node() -> Result<()> {
+    let Some(cgroups) = Cgroup::create_all(1) else { return Ok(()) };
+    let mut cluster =
+        Cluster::start("crowd", "its node has little memory", ClusterOptions::new(1, 1)).await?;
+    cluster.kill_all()?;
+    cgroups[0].start(&mut cluster, 1, 192).await?;
+    cluster.wait_ready().await?;
+    let (address, value) = (cluster.node(1).client_address(), Bytes::from(vec![b'v'; 1_000_000]));
+    let put_and_get = async |_| {
+        let client =
+            dtkv_client::Client::builder().connect_timeout(WITHIN).connect([address.clone()]).await?;
+        let group = client.group(1);
+        wait_until("a put", WITHIN, async || Ok(group.put("key", value.clone()).await)).await?;
+        wait_until("a get", WITHIN, async || Ok(group.get("key").await)).await?;
+        anyhow::Ok(client)
+    };
+    let _connected = futures::future::try_join_all((0..200).map(put_and_get)).await?;
+    wait_until("growth", WITHIN, async || Ok(cluster.client().group(1).put("new", "v").await)).await?;
     cluster.finish()
 }

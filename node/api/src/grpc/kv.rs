@@ -1,6 +1,7 @@
 //! The Kv service. `calls`, `watch` and `pipe` do the work.
 
-use super::{CallResult, unbuffered};
+use super::CallResult;
+use super::unbuffered::{self, Diverted};
 use crate::access::Pass;
 use crate::caller::Caller;
 use crate::calls::{self, Call};
@@ -135,10 +136,8 @@ impl Kv for Service {
     }
 
     async fn pipe(&self, request: Request<Streaming<v1::Frame>>) -> StreamResult<v1::FrameReply> {
-        Ok(Response::new(Box::pin(self.open_pipe(
-            Caller::of(&request),
-            Pass::of(&request),
-            request.into_inner(),
-        ))))
+        let frames =
+            Diverted::take(&request).ok_or_else(|| Status::internal("the call has not passed the gate"))?;
+        Ok(unbuffered::respond(self.open_pipe(Caller::of(&request), Pass::of(&request), frames)))
     }
 }

@@ -5,7 +5,9 @@
 //!
 //! A client that cannot reach a leader opens a stream on which frames are forwarded. There, each frame has a task.
 
+use super::unbuffered;
 use crate::access::Pass;
+use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES};
 use crate::admission::{Access, Hold};
 use crate::caller::Caller;
 use crate::metrics::Gauged;
@@ -15,6 +17,7 @@ use dtkv_contract::v1::{Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_raft::group::reply::FrameResult;
+use futures::{Stream, StreamExt};
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,8 +25,7 @@ use std::task::{Context, Poll};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
-use tokio_stream::Stream;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status};
 
 /// A reply on its way to the connection, and what it occupies until then.
 struct QueuedReply {
@@ -58,7 +60,7 @@ impl Stream for FrameReplies {
 impl Service {
     /// Starts reading a stream. It ends when the client has sent its last frame, when the client is gone, and
     /// when the node stops. Frames in flight are answered first.
-    pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Streaming<Frame>) -> FrameReplies {
+    pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Arriving) -> FrameReplies {
         let (send, queue) = unbounded_channel();
         let (service, (report, error)) = (self.clone(), oneshot::channel());
         tokio::spawn(async move {
@@ -74,7 +76,7 @@ impl Service {
         &self,
         caller: Caller,
         mut pass: Pass,
-        mut frames: Streaming<Frame>,
+        mut frames: Arriving,
         replies: &UnboundedSender<QueuedReply>,
     ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
@@ -83,8 +85,8 @@ impl Service {
             // Backpressure: stop reading while the client has too many frames in flight.
             let next = async {
                 let place = places.clone().acquire_owned().await.ok()?;
-                let frame = frames.message().await.transpose()?;
-                Some((place, frame))
+                let is_cancelled = |status: &Status| status.code() == Code::Cancelled;
+                Some((place, frames.next().await.filter(|next| !next.as_ref().is_err_and(is_cancelled))?))
             };
             let next = tokio::select! {
                 biased;
@@ -92,7 +94,18 @@ impl Service {
                 () = replies.closed() => None,
                 () = self.0.stop.cancelled() => None,
             };
-            let Some((place, frame)) = next else { return Ok(()) };
+            let Some((place, arrival)) = next else { return Ok(()) };
+            let message = match arrival.map_err(|status| self.unreadable(&status))? {
+                Arrival::Whole(message) => message,
+                Arrival::Refused(head, failure) => {
+                    let Some(id) = id_in(&head) else { return Err(failure) };
+                    let reply = self.failed_frame(id, failure);
+                    // The client may be gone.
+                    let _ = replies.send(QueuedReply { reply, _hold: None, _place: place });
+                    continue;
+                }
+            };
+            let frame = unbuffered::decode(message, self.0.options.request_bytes_max);
             let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
             if caller.forwards_frames && renewed.is_ok() {
                 self.take_frame_to_forward(
@@ -178,5 +191,14 @@ impl Service {
 
     fn failed_frame(&self, id: u64, failure: Failure) -> FrameReply {
         FrameReply { id, failure: Some(self.failure(failure)), ..FrameReply::default() }
+    }
+}
+
+/// The id of a frame that begins with these bytes; None if it is compressed, or begins with another field.
+fn id_in(head: &[u8]) -> Option<u64> {
+    const ID: u8 = 1 << 3;
+    match (head[0], &head[PREFIX_BYTES..]) {
+        (0, [ID, id @ ..]) => prost::encoding::decode_varint(&mut &*id).ok(),
+        _ => None,
     }
 }

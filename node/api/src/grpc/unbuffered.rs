@@ -1,28 +1,31 @@
-//! Sends the messages of a stream past tonic's encoder.
+//! Takes the messages of a stream past tonic's encoder and decoder.
 //!
-//! That encoder keeps its buffer as long as the stream, so one large value would stay in memory once for each watch. Here
-//! each message has memory of its own, and tonic sends only the final status.
+//! These keep their buffers as long as the stream, so one large value would stay in memory once for each watch and each
+//! client. Here the messages have memory of their own, and tonic handles only the headers and the final status.
 
-use bytes::{BufMut, Bytes};
+use crate::admission::arriving::{Arriving, PREFIX_BYTES};
+use bytes::{Buf, BufMut, Bytes};
+use flate2::bufread::GzDecoder;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use prost::Message;
+use std::io::Read;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tonic::body::Body;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
-/// Before each message: a flag for compression, and the length.
-const PREFIX_BYTES: usize = 5;
+/// Messages that are ready together are sent together, until they have this size.
+const BATCH_BYTES: usize = 32 << 10;
 
-type Encoded = BoxStream<'static, Result<Bytes, Status>>;
+type Encoded = BoxStream<'static, Bytes>;
 
 /// The messages, as an extension of the response.
 #[derive(Clone)]
-struct Messages(Arc<Mutex<Option<(Encoded, Failed)>>>);
+struct Messages(Arc<Mutex<Option<Encoded>>>);
 
 /// The error with which the messages have ended.
 type Failed = Arc<Mutex<Option<Status>>>;
@@ -32,33 +35,52 @@ pub(super) fn respond<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> Response<BoxStream<'static, Result<M, Status>>> {
     let failed = Failed::default();
-    let encoded = messages.map(|message| message.map(|message| encode(&message))).boxed();
-    let extension = Messages(Arc::new(Mutex::new(Some((encoded, failed.clone())))));
+    let encoded = encode(messages, failed.clone());
+    let extension = Messages(Arc::new(Mutex::new(Some(encoded))));
     let mut response =
         Response::new(stream::poll_fn(move |_| Poll::Ready(failed.lock().take().map(Err))).boxed());
     response.extensions_mut().insert(extension);
     response
 }
 
-fn encode(message: &impl Message) -> Bytes {
-    let length = message.encoded_len();
-    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
-    bytes.put_u8(0);
-    bytes.put_u32(length as u32);
-    message.encode(&mut bytes).expect("a vector grows as needed");
-    bytes.into()
+fn encode<M: Message>(
+    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+    failed: Failed,
+) -> Encoded {
+    let mut messages = Some(Box::pin(messages));
+    let batches = stream::poll_fn(move |context| {
+        let mut batch = Vec::new();
+        while batch.len() < BATCH_BYTES
+            && let Some(Poll::Ready(next)) =
+                messages.as_mut().map(|messages| messages.poll_next_unpin(context))
+        {
+            let Some(Ok(message)) = next else {
+                (*failed.lock(), messages) = (next.and_then(Result::err), None);
+                break;
+            };
+            let length = message.encoded_len();
+            batch.reserve(PREFIX_BYTES + length);
+            batch.put_u8(0);
+            batch.put_u32(length as u32);
+            message.encode(&mut batch).expect("a vector grows as needed");
+        }
+        match batch.is_empty() {
+            true if messages.is_some() => Poll::Pending,
+            is_empty => Poll::Ready((!is_empty).then(|| batch.into())),
+        }
+    });
+    batches.boxed()
 }
 
 /// Puts the messages before the body that tonic has made of [`respond`]. Other responses stay as they are.
 pub(crate) fn complete(mut response: hyper::Response<Body>) -> hyper::Response<Body> {
     let taken = response.extensions_mut().remove::<Messages>().and_then(|messages| messages.0.lock().take());
-    let Some((messages, failed)) = taken else { return response };
-    response.map(|status| Body::new(Completed { messages: Some(messages), failed, status }))
+    let Some(messages) = taken else { return response };
+    response.map(|status| Body::new(Completed { messages: Some(messages), status }))
 }
 
 struct Completed {
     messages: Option<Encoded>,
-    failed: Failed,
     status: Body,
 }
 
@@ -71,12 +93,40 @@ impl hyper::body::Body for Completed {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if let Some(messages) = &mut self.messages {
-            match ready!(messages.poll_next_unpin(context)) {
-                Some(Ok(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
-                end => *self.failed.lock() = end.and_then(Result::err),
+            if let Some(batch) = ready!(messages.poll_next_unpin(context)) {
+                return Poll::Ready(Some(Ok(Frame::data(batch))));
             }
             self.messages = None;
         }
         Pin::new(&mut self.status).poll_frame(context)
     }
+}
+
+/// The messages of a request, as its extension.
+#[derive(Clone)]
+pub(crate) struct Diverted(Arc<Mutex<Option<Arriving>>>);
+
+impl Diverted {
+    pub fn new(messages: Arriving) -> Diverted {
+        Diverted(Arc::new(Mutex::new(Some(messages))))
+    }
+
+    /// Takes the messages that the gate has put beside a request.
+    pub fn take<T>(request: &Request<T>) -> Option<Arriving> {
+        request.extensions().get::<Diverted>()?.0.lock().take()
+    }
+}
+
+/// Decodes a message with its prefix. tonic has refused every compression but gzip.
+pub(super) fn decode<M: Message + Default>(mut message: Bytes, bytes_max: usize) -> Result<M, Status> {
+    let is_compressed = message[0] != 0;
+    message.advance(PREFIX_BYTES);
+    if is_compressed {
+        let mut plain = Vec::new();
+        if GzDecoder::new(&message[..]).take(bytes_max as u64 + 1).read_to_end(&mut plain)? > bytes_max {
+            return Err(Status::out_of_range("too large"));
+        }
+        message = plain.into();
+    }
+    M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }

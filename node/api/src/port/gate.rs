@@ -3,10 +3,11 @@
 //! go to `http`.
 
 use crate::access::Need;
+use crate::admission::arriving::Arrival;
 use crate::caller::Caller;
 use crate::calls::rights::{self, Row};
 use crate::errors::{self, DetailsFormat};
-use crate::grpc::unbuffered;
+use crate::grpc::unbuffered::{self, Diverted};
 use crate::service::Service;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{Request, Response};
@@ -14,8 +15,10 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::accept::Origin;
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -66,7 +69,8 @@ where
             let bare = Status::new(errors::code(failure.reason), &failure.message).into_http();
             return Box::pin(async { Ok(bare) });
         }
-        let call = admitted.map(|()| self.routes.call(request));
+        let call =
+            admitted.map(|()| self.routes.call(self.service.count_arrivals(name, row, caller, request)));
         let service = self.service.clone();
         Box::pin(async move {
             let result = match call {
@@ -126,6 +130,25 @@ impl Service {
             request.extensions_mut().insert(row);
         }
         Ok(())
+    }
+
+    /// Makes the messages of a request count against the memory while they arrive.
+    fn count_arrivals(&self, call: &str, row: Row, caller: Caller, request: Request<Body>) -> Request<Body> {
+        if row == Row::Public {
+            return request;
+        }
+        let (mut head, body) = request.into_parts();
+        let messages = self.0.arrivals.of(body);
+        if call == "Pipe" {
+            head.extensions.insert(Diverted::new(messages));
+            return Request::from_parts(head, Body::empty());
+        }
+        let service = self.clone();
+        let whole = messages.map(move |arrival| match arrival? {
+            Arrival::Whole(message) => Ok(Frame::data(message)),
+            Arrival::Refused(_, failure) => Err(service.status(caller, failure)),
+        });
+        Request::from_parts(head, Body::new(StreamBody::new(whole)))
     }
 
     /// Our own errors have details. One without comes from tonic, before the call has begun.

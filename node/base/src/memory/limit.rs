@@ -3,6 +3,11 @@
 use std::fs::read_to_string;
 use std::path::Path;
 
+/// Whether a node with this limit has so little memory that saving some is worth time.
+pub fn is_small(limit: u64) -> bool {
+    (1..=2 << 30).contains(&limit)
+}
+
 /// The limit of the container, or else the memory of the machine. None if neither can be read.
 pub fn memory_limit() -> Option<u64> {
     let root = Path::new("/");

@@ -11,10 +11,17 @@ use tokio::task::JoinSet;
 const ALLOCATIONS: usize = 10_000;
 /// Too large for the fast path.
 const BYTES: usize = 2 << 10;
+/// Blocking threads take turns, so a few at a time reach all of them soon. They own the pages of the states that they loaded.
+const BLOCKING_THREADS: usize = 4;
 
 /// Takes a fraction of a millisecond on each thread of the runtime. It may miss some threads, so call it regularly.
 pub async fn release_pages() {
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
-    let allocate = async || (0..ALLOCATIONS).for_each(|_| drop(black_box(Vec::<u8>::with_capacity(BYTES))));
-    (0..2 * threads).map(|_| allocate()).collect::<JoinSet<()>>().join_all().await;
+    let mut tasks: JoinSet<()> = (0..2 * threads).map(|_| async { release_own_pages() }).collect();
+    (0..BLOCKING_THREADS).for_each(|_| drop(tasks.spawn_blocking(release_own_pages)));
+    while tasks.join_next().await.is_some() {}
+}
+
+fn release_own_pages() {
+    (0..ALLOCATIONS).for_each(|_| drop(black_box(Vec::<u8>::with_capacity(BYTES))));
 }

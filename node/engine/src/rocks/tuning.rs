@@ -74,6 +74,9 @@ fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
     db.set_max_background_jobs(2);
     // The databases share the open files.
     db.set_max_open_files(options.open_tables_max.div_ceil(2).cast_signed());
+    // Otherwise, each scan and compaction keeps a block of every table, and a block may be an entry of 4 MiB.
+    db.set_allow_mmap_reads(options.maps_tables);
+    db.set_advise_random_on_open(!options.maps_tables);
     db.set_max_file_opening_threads(2);
     db.set_keep_log_file_num(4);
     db.set_max_log_file_size(4 << 20);

@@ -1,10 +1,12 @@
 //! Watches which peers are alive, by pings on the control lane. A quiet append lane gets pings too, so that a
-//! break shows in the report of links.
+//! broken connection is replaced, and shows in the report of links.
 
 use super::Shared;
 use super::peer_stream::ping;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::planted::{self, Mistake};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,6 +14,8 @@ use tokio::time::MissedTickBehavior;
 
 /// The append lane gets a ping after this time without an answer.
 const APPEND_QUIET_MAX: Duration = Duration::from_secs(1);
+/// A silent append lane is closed at most this often. On a narrow link, a large entry needs a connection that lasts.
+const APPEND_CUT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// When a peer was last heard.
 #[derive(Debug)]
@@ -21,6 +25,7 @@ pub(super) struct Contact {
     heard_ms: AtomicU64,
     ever: AtomicBool,
     lost: AtomicBool,
+    append_cut_at: Mutex<Option<Instant>>,
 }
 
 impl Contact {
@@ -31,6 +36,7 @@ impl Contact {
             heard_ms: AtomicU64::new(0),
             ever: AtomicBool::new(false),
             lost: AtomicBool::new(false),
+            append_cut_at: Mutex::default(),
         }
     }
 
@@ -58,6 +64,15 @@ impl Contact {
 
     pub fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Relaxed)
+    }
+
+    /// Whether the append lane may be closed for its silence, which is then noted.
+    fn may_cut_append(&self) -> bool {
+        let mut last = self.append_cut_at.lock();
+        last.is_none_or(|at| at.elapsed() > APPEND_CUT_INTERVAL) && {
+            *last = Some(clock::now());
+            !planted::has(Mistake::SilentAppendLaneKept)
+        }
     }
 
     /// Marks the peer as lost. Returns true if it was not lost before.
@@ -104,6 +119,12 @@ fn look(shared: &Shared, stalled: bool) {
         if peer.control.silence() > silence_max * 2 {
             // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
             peer.control.cut();
+        }
+        if peer.append.is_connected()
+            && peer.append.silence() > silence_max.max(APPEND_QUIET_MAX) * 2
+            && peer.contact.may_cut_append()
+        {
+            peer.append.cut();
         }
         let silence = peer.contact.silence();
         if silence > silence_max * 2 {

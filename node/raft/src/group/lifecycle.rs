@@ -118,7 +118,7 @@ impl Group {
         let (node_id, log_store, replica_to_start) = (parts.node_id, log.clone(), replica.clone());
         let start = move |config: Arc<openraft::Config>| {
             let replica = replica_to_start.clone();
-            let (machine, let_go) = StateMachine::new(replica.clone());
+            let (machine, let_go) = StateMachine::new(replica.clone(), log_store.clone());
             replica.note_loading();
             let raft = openraft::Raft::new(node_id, config, network.clone(), log_store.clone(), machine);
             async move {
@@ -262,6 +262,7 @@ impl Group {
         {
             return self.answer_on_integrity(from, request.clone(), message.call, reply);
         }
+        let mut room = None;
         let allowed = match &message.body {
             Some(Body::Transfer(offer)) if offer.to_node_id == self.node_id().0 => {
                 self.0.replica.check_sound()
@@ -270,7 +271,7 @@ impl Group {
                 Err(Failure::precondition(self.contradiction()))
             }
             Some(Body::Append(append)) if !append.entries.is_empty() => {
-                self.check_log_room().and_then(|()| self.check_append_room())
+                self.check_log_room().and_then(|()| self.room_for(append)).map(|claim| room = claim)
             }
             _ => Ok(()),
         };
@@ -282,7 +283,7 @@ impl Group {
         if self.is_leader() || !matches!(message.body, Some(Body::PreVote(_))) {
             self.touch();
         }
-        self.0.inbound.message(from, message, reply);
+        self.0.inbound.message(message, reply, room);
     }
 
     /// Wraps a body into a message of this group.

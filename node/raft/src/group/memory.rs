@@ -3,12 +3,17 @@
 use crate::group::Group;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::memory::EntryRoom;
+use dtkv_node_base::peer_v1::AppendRequest;
 use dtkv_node_machine::tree::Demand;
 use openraft::async_runtime::WatchReceiver;
+use prost::Message;
 use std::io;
 
 /// While the reserve of the memory is short, a replica takes entries only if at most this much waits for the disk.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
+/// Smaller requests need no room, so that the large entries of one group do not hold up all others.
+const COUNTED_BYTES_MIN: usize = 4 << 10;
 
 impl Group {
     /// What these operations need of the memory of each replica.
@@ -34,12 +39,18 @@ impl Group {
         self.unloaded_bytes().map(|own| self.0.options.memory.room_to_load().min(own / 16 * 15))
     }
 
-    /// Checks that the node has memory for more entries on their way to the disk. The leader sends them again.
-    pub(super) fn check_append_room(&self) -> Result<(), Failure> {
-        if self.0.options.memory.has_reserve() || self.0.log.engine().queue_bytes() <= QUEUED_BYTES_MAX {
-            return Ok(());
+    /// Takes memory for entries on their way to the disk. Without any, they are refused, and the leader sends them again.
+    pub(super) fn room_for(&self, append: &AppendRequest) -> Result<Option<EntryRoom>, Failure> {
+        let (memory, bytes) = (&self.0.options.memory, append.encoded_len());
+        let is_busy = || {
+            Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0)
+        };
+        if !memory.has_reserve() && self.0.log.engine().queue_bytes() > QUEUED_BYTES_MAX {
+            return Err(is_busy());
         }
-        Err(Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0))
+        (bytes >= COUNTED_BYTES_MIN)
+            .then(|| memory.room_for_entries(bytes as u64).ok_or_else(is_busy))
+            .transpose()
     }
 
     /// The voters, as far as this replica knows.

@@ -172,24 +172,26 @@ impl Service {
         askers: &[NodeId],
     ) -> impl Stream<Item = (NodeId, Result<pb::ReplicaState, Failure>)> + Unpin + use<'a> {
         self.0.metrics.lookups.inc();
-        // Peers answer at once, so most of the time goes into connecting.
-        let deadline = clock::now() + self.0.transport.options().connect_timeout;
         let me = self.0.store.node_id();
-        let ask = move |node| async move {
-            let state =
-                self.ask_peer(node, group, Body::ReplicaQuery(true), deadline).await.and_then(|answer| {
-                    match answer {
-                        Body::ReplicaState(state) => Ok(state),
-                        _ => Err(garbled(node)),
-                    }
-                });
-            (node, state)
-        };
+        let ask = move |node| async move { (node, self.replica_on(node, group).await) };
         let peers =
             self.0.transport.book().list().into_iter().filter(|peer| !peer.tombstone && peer.node != me);
         let peers = peers.filter(|peer| !askers.contains(&peer.node));
         let peers: FuturesUnordered<_> = peers.map(|peer| ask(peer.node)).collect();
         futures::stream::iter([(me, self.replica_state(group))]).chain(peers)
+    }
+
+    /// Asks a node, which may be this one, for its replica of a group.
+    pub(super) async fn replica_on(&self, node: NodeId, group: GroupId) -> Result<pb::ReplicaState, Failure> {
+        if node == self.0.store.node_id() {
+            return self.replica_state(group);
+        }
+        // Peers answer at once, so most of the time goes into connecting.
+        let deadline = clock::now() + self.0.transport.options().connect_timeout;
+        match self.ask_peer(node, group, Body::ReplicaQuery(true), deadline).await? {
+            Body::ReplicaState(state) => Ok(state),
+            _ => Err(garbled(node)),
+        }
     }
 
     pub(crate) fn replica_state(&self, group: GroupId) -> Result<pb::ReplicaState, Failure> {

@@ -77,11 +77,32 @@ impl Service {
     pub(crate) async fn offer_way(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
         let _hold = self.0.budget.take(question.len() + REQUEST_OVERHEAD_BYTES)?;
         let askers: Vec<NodeId> = decode::<Nodes>(question)?.ids.into_iter().map(NodeId).collect();
-        let mut way = self.look_up(group, &askers).await?.way.ok_or_else(|| {
+        let mut way = self.way_from_here(group, &askers).await.ok_or_else(|| {
             Failure::new(Reason::GroupNotReady, format!("this node reaches no leader of {group}"))
         })?;
         way.retain(|node| *node != self.0.store.node_id());
         Ok(Nodes::of(&way).encode_to_vec())
+    }
+
+    /// A replica knows whom to ask, which spares all nodes a survey. It cannot share the lookups of this node's own calls:
+    /// two nodes that ask each other would wait for each other.
+    async fn way_from_here(&self, group: GroupId, askers: &[NodeId]) -> Option<Vec<NodeId>> {
+        let Some(replica) = self.0.store.group(group).ok().filter(|replica| !replica.is_orphaned()) else {
+            return self.look_up(group, askers).await.ok()?.way;
+        };
+        let mut direct = None;
+        if let Some(leader) = replica.leader().filter(|leader| !askers.contains(leader))
+            && self
+                .replica_on(leader, group)
+                .await
+                .is_ok_and(|state| state.ready && state.leader_id == leader.0)
+        {
+            direct = Some(vec![leader]);
+            if leader == self.0.store.node_id() || self.0.transport.can_forward(leader) {
+                return direct;
+            }
+        }
+        self.ask_for_way(group, replica.voter_nodes(), askers).await.or(direct)
     }
 
     /// Sends a peer's call to the next node on its way. The node where it entered checks, audits and retries it.

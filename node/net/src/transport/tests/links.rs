@@ -1,6 +1,7 @@
 //! The report of links.
 
 use super::*;
+use dtkv_node_base::planted::Mistake;
 
 #[tokio::test]
 async fn a_quiet_link_has_no_answer_overdue_and_a_broken_one_says_why() {
@@ -20,4 +21,55 @@ async fn a_quiet_link_has_no_answer_overdue_and_a_broken_one_says_why() {
     let address = b.stop().await;
     eventually("a broken link", || ready(link().failure.contains(&address) && !link().connected)).await;
     a.stop().await;
+}
+
+/// Passes connections on to `target`, until the returned token freezes those that are open.
+async fn proxy(target: String) -> (String, CancellationToken) {
+    let listener = bind("127.0.0.1:0").await;
+    let (address, freeze) = (listener.local_addr().unwrap().to_string(), CancellationToken::new());
+    let frozen = freeze.clone();
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = listener.accept().await {
+            let mut far = tokio::net::TcpStream::connect(&target).await.unwrap();
+            let frozen = if frozen.is_cancelled() { CancellationToken::new() } else { frozen.clone() };
+            tokio::spawn(async move {
+                if frozen
+                    .run_until_cancelled(tokio::io::copy_bidirectional(&mut near, &mut far))
+                    .await
+                    .is_none()
+                {
+                    std::future::pending::<()>().await;
+                }
+            });
+        }
+    });
+    (address, freeze)
+}
+
+/// Whether entries pass again within this time after the connections have gone silent. The control lane is replaced at
+/// once, so the peer is heard all the time.
+async fn recovers_within(patience: Duration) -> bool {
+    let no_keep_alive = |_: &mut Identity, options: &mut TransportOptions| {
+        (options.keep_alive_interval, options.silent_pings_max) = (2 * PATIENCE, 20);
+    };
+    let (a, mut b) = (Node::start(1, no_keep_alive).await, Node::start(2, no_keep_alive).await);
+    let freeze;
+    (b.address, freeze) = proxy(b.address.clone()).await;
+    a.knows(&b);
+    a.reach(b.id()).await;
+    let peer = a.transport.0.watch(b.id());
+    eventually("a lane for entries", || ready(peer.append.is_connected())).await;
+    freeze.cancel();
+    peer.control.cut();
+    let ping = || {
+        a.transport.call_within(Duration::from_millis(200), b.id(), pb::Lane::Append, peer_stream::ping(1))
+    };
+    tokio::time::timeout(patience, eventually("a pong", ping)).await.is_ok()
+}
+
+#[tokio::test]
+async fn a_silent_connection_for_entries_is_replaced() {
+    assert!(recovers_within(PATIENCE).await);
+    let _planted = Mistake::SilentAppendLaneKept.plant();
+    assert!(!recovers_within(Duration::from_secs(4)).await);
 }

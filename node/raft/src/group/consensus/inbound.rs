@@ -11,6 +11,7 @@ use crate::group::leader::vote_hold::VoteHold;
 use crate::group::storage::snapshot::SnapshotHandle;
 use bytes::Bytes;
 use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::memory::EntryRoom;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_net::transport::ReplySender;
@@ -79,6 +80,7 @@ struct Request {
     bytes: usize,
     call: u64,
     reply: ReplySender,
+    room: Option<EntryRoom>,
 }
 
 impl<SM> Clone for GroupInbound<SM>
@@ -120,12 +122,12 @@ where
     }
 
     /// Handles a message without blocking. Must be called on a tokio runtime. The caller handles parking;
-    /// such messages are refused here.
-    pub fn message(&self, _from: NodeId, message: pb::Message, reply: ReplySender) {
+    /// such messages are refused here. `room` is kept until entries are answered.
+    pub fn message(&self, message: pb::Message, reply: ReplySender, room: Option<EntryRoom>) {
         let call = message.call;
         match message.body {
             Some(Body::Append(append)) if reply.lane() == pb::Lane::Append => {
-                self.append(append, call, reply)
+                self.append(append, call, reply, room)
             }
             Some(Body::Append(append)) => self.answer(call, reply, |inner| inner.heartbeat(append)),
             Some(Body::Vote(vote)) => self.answer(call, reply, |inner| inner.vote(vote)),
@@ -151,7 +153,7 @@ where
         });
     }
 
-    fn append(&self, append: pb::AppendRequest, call: u64, reply: ReplySender) {
+    fn append(&self, append: pb::AppendRequest, call: u64, reply: ReplySender, room: Option<EntryRoom>) {
         let bytes = append.encoded_len();
         let start = {
             let mut queue = self.inner.queue.lock();
@@ -160,7 +162,7 @@ where
                 let refusal = Body::Refused("too many append requests wait for this replica".into());
                 return reply.send(self.inner.message(call, refusal));
             }
-            queue.waiting.push_back(Request { append, bytes, call, reply });
+            queue.waiting.push_back(Request { append, bytes, call, reply, room });
             queue.bytes += bytes;
             if let Some(worker) = queue.worker.take() {
                 worker.wake();
@@ -276,7 +278,7 @@ where
     }
 
     async fn serve(self: Arc<Self>, request: Request) -> ReadyReply {
-        let Request { append, call, reply, .. } = request;
+        let Request { append, call, reply, room: _room, .. } = request;
         let answer = self.append(append).await;
         let body = answer.map_or_else(|refusal| Body::Refused(refusal.0), Body::AppendReply);
         ReadyReply { message: self.message(call, body), reply }

@@ -2,6 +2,7 @@
 
 use crate::group::consensus::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::group::requests::cost;
+use crate::group::storage::log_store::LogStore;
 use crate::group::storage::replica::Replica;
 use crate::group::storage::snapshot::SnapshotHandle;
 use dtkv_node_base::planted;
@@ -20,14 +21,15 @@ pub type LetGo = Shared<oneshot::Receiver<Infallible>>;
 /// Connects openraft to the shared [`Replica`], which holds all state.
 pub struct StateMachine {
     replica: Arc<Replica>,
+    log: LogStore,
     _in_use: oneshot::Sender<Infallible>,
 }
 
 impl StateMachine {
     /// A state machine on this replica.
-    pub fn new(replica: Arc<Replica>) -> (StateMachine, LetGo) {
+    pub fn new(replica: Arc<Replica>, log: LogStore) -> (StateMachine, LetGo) {
         let (in_use, let_go) = oneshot::channel();
-        (StateMachine { replica, _in_use: in_use }, let_go.shared())
+        (StateMachine { replica, log, _in_use: in_use }, let_go.shared())
     }
 }
 
@@ -46,9 +48,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         planted::apply_slowly().await;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            let entry = self.log.fill_in(entry)?;
             cost::check_memory(&self.replica, &entry, self.replica.memory())?;
             let (is_own, bytes) = (responder.is_some(), self.replica.loaded_bytes());
             let applied = self.replica.apply(&entry);
+            drop(entry);
             // A damaged replica has no results. Dropping the responder reports an unknown outcome.
             if let Some((responder, applied)) = responder.zip(applied) {
                 responder.send(applied);

@@ -303,8 +303,8 @@ async fn search(group: Weak<Inner>) {
         tokio::time::sleep_until(due.into()).await;
         let Some(inner) = group.upgrade() else { return };
         let group = Group(inner);
-        if group.has_leader() || group.last_vote() != vote {
-            // Another candidate was faster.
+        // Another candidate was faster, or the hold was renewed. Replicas that waited for its end would all campaign at once.
+        if group.has_leader() || group.last_vote() != vote || group.0.vote_hold.until() > clock::now() {
             continue;
         }
         attempt += 1;

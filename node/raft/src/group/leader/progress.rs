@@ -70,6 +70,8 @@ enum Remedy {
     /// Answer the writes that wait, so that their callers try another node.
     GiveUpWrites,
     Resign(&'static str),
+    /// Resign through no fault of its own, because only a new term can take an outage back from the TTLs.
+    EndTerm,
 }
 
 impl Group {
@@ -98,7 +100,17 @@ impl Group {
             Remedy::GiveUpWrites => self.0.proposals.give_up(&self.quorum_lost()),
             Remedy::Resign(why) => {
                 self.resign(term, why);
+                self.find_leader();
                 return Review { has_resigned: true, unfed: Vec::new() };
+            }
+            Remedy::EndTerm => {
+                self.resign(
+                    term,
+                    "it has lost its quorum, and the time without one must not count against TTLs",
+                );
+                self.0.quorum.claim_next_turn();
+                self.find_leader();
+                return Review::default();
             }
         }
         Review { has_resigned: false, unfed }
@@ -109,6 +121,19 @@ impl Group {
         let seen = self.0.progress.0.lock().as_ref().map(|seen| (seen.term, seen.own.until(seen.checked)));
         let current = seen.filter(|(term, _)| !self.is_parked() && self.leads() == Some(*term));
         current.map_or(Duration::ZERO, |(_, wait)| wait)
+    }
+
+    /// Whether writes cannot succeed although the nodes answer. The leader sees that directly; followers know only whose
+    /// disks hang.
+    pub(in crate::group) fn commits_nothing(&self) -> bool {
+        let limit = self.0.options.stall_max() / 2;
+        let works = |node| match node == self.node_id() {
+            true => self.0.log.engine().disk_busy_for() <= limit,
+            false => self.0.peers.can_work(node) || planted::has(Mistake::HangingDisksCounted),
+        };
+        let members = self.0.raft.server_metrics().borrow_watched().membership_config.clone();
+        self.commit_wait() > limit
+            || reached_by_quorum(members.membership(), |node| works(node).then_some(())).is_none()
     }
 
     /// Why this replica gets no entries from the leader that it follows; None if it does.
@@ -129,6 +154,11 @@ impl Group {
             let is_in_touch = |node| !self.0.peers.is_lost(node) || self.0.peers.is_mute(node);
             return match members.voter_ids().any(|node| node != self.node_id() && is_in_touch(node)) {
                 true => Remedy::Resign("no quorum answers its calls"),
+                false
+                    if self.0.replica.has_ttls_in_outage() && !planted::has(Mistake::TermOutlastsOutage) =>
+                {
+                    Remedy::EndTerm
+                }
                 false if stalled > limit => Remedy::GiveUpWrites,
                 false => Remedy::None,
             };
@@ -146,7 +176,11 @@ impl Group {
             !self.is_parked() && self.does_disk_hang() && !planted::has(Mistake::HangingDiskIgnored);
         let is_stalled = stalled > limit && !planted::has(Mistake::StalledLeaderStays);
         // Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again.
-        let has_state = |node| !self.0.transport.is_sending_snapshot(node, self.id());
+        // But if even pings do not pass this node's entries, its snapshot is stuck too.
+        let transport = &self.0.transport;
+        let is_jammed = |node| !self.0.peers.is_lost(node) && transport.append_silence(node) > limit;
+        let has_state =
+            |node| !transport.is_sending_snapshot(node, self.id()) || members.voter_ids().any(is_jammed);
         if is_to_blame && disk_hangs {
             Remedy::Resign("its disk hangs")
         } else if is_to_blame && is_stalled && self.could_others_commit(members, has_state) {
@@ -222,7 +256,6 @@ impl Group {
         self.0.metrics.resignations.inc();
         let message = format!("{} has resigned as leader of {}: {why}", self.node_id(), self.id());
         self.0.proposals.give_up(&Failure::new(Reason::NotLeader, message));
-        self.find_leader();
     }
 }
 

@@ -70,6 +70,11 @@ impl QuorumClock {
         self.resignation.notify_waiters();
     }
 
+    /// Lets a leader that has resigned campaign as early as any other replica.
+    pub fn claim_next_turn(&self) {
+        *self.offered_at.lock() = None;
+    }
+
     /// The last term in which this replica resigned.
     pub fn resigned_term(&self) -> Option<u64> {
         Some(self.resigned_term.load(Ordering::SeqCst)).filter(|term| *term > 0)

@@ -344,6 +344,11 @@ impl Replica {
         self.outages.note(quorum, &self.clock, clock::now());
     }
 
+    /// See [`Outages::is_out`].
+    pub fn has_ttls_in_outage(&self) -> bool {
+        self.outages.is_out()
+    }
+
     /// The format that the entries of this replica name when it leads.
     pub fn entry_format(&self) -> u32 {
         disk_format::named_format(self.engine.format())

@@ -141,11 +141,6 @@ impl Group {
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 
-    /// Whether renewals cannot succeed although the nodes answer, for example because their disks hang.
-    fn commits_nothing(&self) -> bool {
-        self.commit_wait() > self.0.options.stall_max() / 2
-    }
-
     /// Expires nodes as the leader; returns when to look again.
     async fn lead(&self, term: u64, reign: &mut Reign) -> Duration {
         if self.0.replica.applied_term() < term {

@@ -1,9 +1,10 @@
 //! Keeps time without a quorum from counting against TTLs, because nobody can renew them then.
 //!
 //! Every replica of a group with TTLs notes when the group last worked. If an outage ends with a new term, the replica
-//! sets its group clock back to that time. Within a term the clock must not go back, because followers would stay ahead
-//! and expire TTLs early once they lead. So if the leader stays, it only delays expiries by the outage, for as long as
-//! owners need to renew. Either way TTLs expire later, never sooner, and the time with a quorum still counts.
+//! sets its group clock back to that time; so a leader that loses its quorum resigns (`leader/progress`). Within a term
+//! the clock must not go back, because followers would stay ahead and expire TTLs early once they lead. So after disks
+//! have hung or processes were paused, a leader that stays only delays expiries by the outage, for as long as owners need
+//! to renew. Either way TTLs expire later, never sooner, and the time with a quorum still counts.
 
 use super::group_clock::GroupClock;
 use dtkv_node_base::planted::{self, Mistake};
@@ -16,8 +17,10 @@ pub const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 /// An election among a reachable majority is an outage only if it takes this long.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
-/// How long expiries are delayed after an outage.
+/// An outage delays expiries until the group has worked for this long.
 const DELAYED_FOR: Duration = Duration::from_secs(10);
+/// Outages with less working time between them count as one.
+const APART_MIN: Duration = Duration::from_millis(100);
 /// Clients have backed off during an outage, so after a new term they get half its length in addition, up to this.
 const GRACE_MAX: Duration = Duration::from_secs(2);
 
@@ -43,23 +46,40 @@ struct Record {
     electing_since: Option<Instant>,
     /// There has been an outage since `worked_at`.
     is_out: bool,
-    /// By how much expiries are delayed, and until when.
-    delay: (Duration, Instant),
+    /// For each recent outage within a term: its length, and until when it delays expiries.
+    delays: Vec<(Duration, Instant)>,
+    /// Likewise, the grace after the last outage that ended with a new term.
+    grace: (Duration, Instant),
 }
 
 impl Record {
     fn new(now: Instant) -> Record {
-        Record {
-            checked_at: now,
-            worked_at: now,
-            electing_since: None,
-            is_out: false,
-            delay: (Duration::ZERO, now),
-        }
+        let (delays, grace) = (Vec::new(), (Duration::ZERO, now));
+        Record { checked_at: now, worked_at: now, electing_since: None, is_out: false, delays, grace }
     }
 
     fn delay(&self, now: Instant) -> Duration {
-        if now < self.delay.1 { self.delay.0 } else { Duration::ZERO }
+        let in_force = |(by, until): &(Duration, Instant)| if now < *until { *by } else { Duration::ZERO };
+        self.delays.iter().map(in_force).sum::<Duration>().max(in_force(&self.grace))
+    }
+
+    fn note_work(&mut self, worked_at: Instant, now: Instant) {
+        (self.checked_at, self.worked_at, self.electing_since, self.is_out) = (now, worked_at, None, false);
+    }
+
+    /// Returns the length of the outage. The delays for earlier ones have not run out meanwhile.
+    fn end_outage(&mut self, now: Instant) -> Duration {
+        let (began, outage) = (self.worked_at, now.saturating_duration_since(self.worked_at));
+        self.delays.retain(|(_, until)| began < *until);
+        self.delays.iter_mut().for_each(|(_, until)| *until += outage);
+        outage
+    }
+
+    fn add_delay(&mut self, by: Duration, until: Instant) {
+        match self.delays.last_mut() {
+            Some(last) if until < last.1 + APART_MIN => last.0 += by,
+            _ => self.delays.push((by, until)),
+        }
     }
 
     /// Whether there has been an outage, even one that no check has seen yet.
@@ -84,18 +104,16 @@ impl Outages {
             Quorum::Lost => record.is_out = true,
             Quorum::Electing => record.electing_since = record.electing_since.or(Some(now)),
             Quorum::Heard(silence) => {
-                let mut delay = record.delay;
                 if record.is_out && !planted::has(Mistake::ShortOutageCounted) {
-                    let outage = now.saturating_duration_since(record.worked_at);
-                    delay = (record.delay(now) + outage, now + DELAYED_FOR);
+                    let outage = record.end_outage(now);
+                    record.add_delay(outage, now + DELAYED_FOR);
                     if planted::has(Mistake::ClockSetBackInTerm) {
                         clock.set_back(outage, 0, now);
                     }
                 }
                 // An outage that was accounted for must not count again.
                 let silence = if record.is_out { Duration::ZERO } else { silence };
-                let worked_at = now.checked_sub(silence).unwrap_or(now);
-                *record = Record { worked_at, delay, ..Record::new(now) };
+                record.note_work(now.checked_sub(silence).unwrap_or(now), now);
             }
         }
     }
@@ -105,14 +123,17 @@ impl Outages {
     pub fn begin_term(&self, clock: &GroupClock, floor_ms: u64, now: Instant) {
         let mut record = self.0.lock();
         let Some(record) = &mut *record else { return };
-        let mut delay = record.delay;
         if record.is_out(now) && !planted::has(Mistake::OutageCounted) {
-            let outage = now.saturating_duration_since(record.worked_at);
+            let outage = record.end_outage(now);
             clock.set_back(outage, floor_ms, now);
-            // The delay for an earlier outage stays: entries may have put that one into the clock for good.
-            delay = ((outage / 2).min(GRACE_MAX).max(record.delay(now)), now + DELAYED_FOR);
+            record.grace = ((outage / 2).min(GRACE_MAX), now + DELAYED_FOR);
         }
-        *record = Record { delay, ..Record::new(now) };
+        record.note_work(now, now);
+    }
+
+    /// Whether the group has TTLs, and has not worked since an outage began.
+    pub fn is_out(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|record| record.is_out)
     }
 
     /// How long after its deadline a node is removed at present.
@@ -197,9 +218,20 @@ mod tests {
         replica.pass(60_000, Quorum::Lost);
         replica.pass(100, WORKS);
         let floor_ms = replica.clock.at(replica.now);
-        replica.pass(3_000, Quorum::Lost);
+        replica.pass(15_000, Quorum::Lost);
         replica.elect(floor_ms);
         assert_eq!(replica.expired_ms(), 5_000);
+    }
+
+    #[test]
+    fn the_delays_of_repeated_outages_do_not_add_up_for_ever() {
+        let mut replica = Replica::new();
+        for _ in 0..1_000 {
+            replica.pass(8_000, WORKS);
+            replica.pass(1_500, Quorum::Lost);
+        }
+        replica.pass(100, WORKS);
+        assert_eq!(replica.outages.delay(replica.now), Duration::from_millis(2 * 1_600));
     }
 
     #[test]
@@ -229,7 +261,9 @@ mod tests {
                 }
             }
             replica.pass(100, WORKS);
-            assert!((39_000..=50_100).contains(&replica.expired_ms()), "{}", replica.expired_ms());
+            // Within a term, an outage counts as well once owners have had the time to renew.
+            let most_ms = if has_new_terms { 50_100 } else { 450_000 };
+            assert!((39_000..=most_ms).contains(&replica.expired_ms()), "{}", replica.expired_ms());
         }
     }
 }

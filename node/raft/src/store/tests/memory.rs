@@ -72,7 +72,8 @@ async fn wait_refused(cluster: &Cluster, cause: &str) {
 }
 
 fn is_unloaded(cluster: &Cluster, node: u64, group: u32) -> bool {
-    cluster.status(node, group).failure.contains("does not fit into the memory")
+    let status = cluster.status(node, group);
+    status.unloaded_bytes > 0 && status.failure.contains("does not fit into the memory")
 }
 
 async fn wait_applied(cluster: &Cluster, node: u64) {

@@ -2,13 +2,14 @@
 
 use super::{NetworkClient, RpcError, protocol_error, vote_of};
 use crate::group::consensus::types::{
-    LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
+    Entry, LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
 };
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_net::transport::Session;
 use futures::{Stream, StreamExt};
+use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::error::NetworkError;
 use openraft::network::{RPCOption, RPCTypes};
@@ -198,6 +199,12 @@ where
 
 /// The request as a message.
 pub(super) fn append_to_pb(rpc: &AppendEntriesRequest<TypeConfig>, lease_ms: u32) -> pb::AppendRequest {
+    let is_outline =
+        |entry: &Entry| matches!(&entry.payload, EntryPayload::Normal(commands) if commands.is_outline());
+    assert!(
+        !rpc.entries.iter().any(is_outline),
+        "openraft reads entries for followers with limited_get_log_entries"
+    );
     pb::AppendRequest {
         vote: Some(vote_to_pb(&rpc.vote)),
         prev_log_id: rpc.prev_log_id.as_ref().map(log_id_to_pb),

@@ -211,7 +211,7 @@ struct Door(OnceLock<(GroupInbound<State>, TestRaft, State)>);
 impl Inbound for Door {
     fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
         if let Some((inbound, ..)) = self.0.get() {
-            inbound.message(from, message, reply);
+            inbound.message(message, reply, None);
         }
     }
 

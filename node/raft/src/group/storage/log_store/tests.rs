@@ -49,7 +49,7 @@ async fn settle(store: &LogStore) {
 }
 
 async fn all(store: &mut LogStore) -> Vec<Entry> {
-    store.try_get_log_entries(..).await.unwrap()
+    store.entries_stream(..).await.try_collect().await.unwrap()
 }
 
 #[test]
@@ -122,6 +122,30 @@ async fn votes_of_groups_do_not_mix_and_survive() {
         let mut store = LogStore::open(engine.clone(), GroupId(group), Arc::default()).unwrap();
         assert_eq!(store.read_vote().await.unwrap(), Some(vote(u64::from(group))));
     }
+}
+
+#[tokio::test]
+async fn a_start_gets_large_entries_as_outlines_that_can_be_filled_in() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = LogStore::open(engine(dir.path()), GROUP, budget(300_000)).unwrap();
+    let entries: Vec<_> =
+        (0..64).map(|index| entry(1, index, if index % 2 == 0 { 10 } else { 100_000 })).collect();
+    append(&mut store, entries.clone()).await;
+    settle(&store).await;
+    let bytes = |entries: &[Entry]| {
+        entries.iter().map(|entry| prost::Message::encoded_len(&entry_to_pb(entry))).sum::<usize>()
+    };
+    let outlines = store.try_get_log_entries(0..64).await.unwrap();
+    assert!(bytes(&outlines) < 10_000);
+    let filled: Vec<_> = outlines.iter().map(|entry| store.fill_in(entry.clone()).unwrap()).collect();
+    assert_eq!(filled, entries);
+    let planted = Mistake::StartReadsWholeEntries.plant();
+    assert!(bytes(&store.try_get_log_entries(0..64).await.unwrap()) > 3_000_000);
+    drop(planted);
+
+    store.truncate_after(Some(log_id(1, 62))).await.unwrap();
+    append(&mut store, [entry(2, 63, 5)]).await;
+    assert!(store.fill_in(outlines[63].clone()).is_err(), "another entry has taken its place");
 }
 
 #[tokio::test]

@@ -168,6 +168,52 @@ fn a_resignation_that_helps_nobody_is_found() {
     });
 }
 
+/// Writes a temporary node that would expire during an outage of this length, and waits until all members have it.
+async fn register(cluster: &Cluster, outage: Duration) {
+    let ttl_ms = Some(outage.as_millis() as u64 - 1_000);
+    cluster
+        .write_entry(&[Op { session: Some(([1; 16], 0)), ttl_ms, ..Op::new(Kind::Put, b"service", b"up") }])
+        .await;
+    cluster.wait_equal(&[1, 2, 3]).await;
+}
+
+/// n2 was down during the outage, so it does not know of it.
+#[test]
+fn an_outage_that_the_next_leader_counts_against_ttls_is_found() {
+    const OUTAGE: Duration = Duration::from_secs(8);
+    finds(Mistake::TermOutlastsOutage, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        register(cluster, OUTAGE).await;
+        tokio::join!(cluster.crash(2), cluster.crash(3));
+        sleep(OUTAGE).await;
+        tokio::join!(play.restart(2), play.restart(3));
+        cluster.put_somewhere("key", b"after").await;
+        cluster.lead(2).await;
+        sleep(Duration::from_millis(300)).await;
+        play.expect("service", "up").await;
+    });
+}
+
+/// All disks hang, and those of the followers return first. They elect a leader too quickly to take that for an outage.
+#[test]
+fn hanging_disks_that_followers_count_against_ttls_are_found() {
+    const OUTAGE: Duration = Duration::from_secs(8);
+    finds(Mistake::HangingDisksCounted, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        register(cluster, OUTAGE).await;
+        hold_syncs(cluster, &[1, 2, 3], true);
+        let write = cluster.write(1, Op::new(Kind::Put, b"key", b"waits"), OUTAGE);
+        let _ = tokio::join!(timeout(OUTAGE, write), sleep(OUTAGE));
+        hold_syncs(cluster, &[2, 3], false);
+        cluster.put_among(&[2, 3], "key", b"after").await;
+        hold_syncs(cluster, &[1], false);
+        sleep(Duration::from_millis(300)).await;
+        play.expect("service", "up").await;
+    });
+}
+
 #[test]
 fn a_follower_that_gets_no_entries_and_looks_healthy_is_found() {
     finds(Mistake::StarvationIgnored, async |play: Play| {

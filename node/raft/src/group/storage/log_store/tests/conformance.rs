@@ -96,7 +96,7 @@ impl StoreBuilder<TypeConfig, LogStore, Receiving, TempDir> for Builder {
                 .unwrap();
         let replica = Arc::new(replica);
         replica.note_loaded();
-        let (inner, _) = StateMachine::new(replica.clone());
+        let (inner, _) = StateMachine::new(replica.clone(), store.clone());
         Ok((dir, store, Receiving { inner, replica, engine }))
     }
 }
