@@ -269,8 +269,20 @@ impl Shared {
                 pause
             }
         };
+        let is_overloaded = error.reason() == Reason::Overloaded;
         frame.note(error);
+        if !is_overloaded || lane.kind.is_read() || frame.is_unknown() {
+            return self.give_back(lane, frame, pause);
+        }
+        // Renewals must neither share the fate of growing writes, nor wait for the numbers that these would keep in use.
+        let (urgent, sequence) = frame.take_urgent();
         self.give_back(lane, frame, pause);
+        if let Some(urgent) = urgent {
+            self.give_back(lane, urgent, Duration::ZERO);
+        }
+        if let Some(destination) = lane.settle(false, sequence) {
+            self.schedule(lane.clone(), destination);
+        }
     }
 
     /// Returns a frame to its lane, to send it after a pause.

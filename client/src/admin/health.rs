@@ -169,7 +169,7 @@ impl Reports {
     /// Whether a node answers the calls of another one, so that it runs even if its own report is missing.
     fn is_heard(&self, node: u64) -> bool {
         let mut links = self.nodes.values().filter_map(NodeReport::health).flat_map(|health| &health.links);
-        links.any(|link| link.node_id == node && link.connected && link.unanswered_ms < WAIT_MS_MAX / 5)
+        links.any(|link| link.node_id == node && link.connected && link.unanswered_ms < WAIT_MS_MAX / 2)
     }
 }
 

@@ -4,10 +4,11 @@ use crate::answer::{Node, OpAnswer, OpResult};
 use crate::dispatch::lane::{LaneKind, of_kind};
 use crate::error::Error;
 use crate::packed::scope::Scope;
-use crate::packed::{self, Kind, Malformed, PackedResult, Results};
+use crate::packed::{self, Kind, Malformed, Op, PackedResult, Results};
 use crate::v1::failure::Reason;
 use crate::v1::{Code, FrameReply};
 use bytes::Bytes;
+use dtkv_contract::operation::Growth;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -170,11 +171,6 @@ impl Frame {
         self.unknown.is_some()
     }
 
-    /// Whether the last attempt was refused for overload.
-    pub fn was_overloaded(&self) -> bool {
-        self.last_failure.as_ref().is_some_and(|failure| failure.reason() == Reason::Overloaded)
-    }
-
     /// Whether the store refused the frame because it no longer knows whether it applied this number.
     pub fn is_session_expired(&self, reply: &FrameReply) -> bool {
         self.sequence.is_some() && reply.results.first() == Some(&(Code::SessionExpired as u8))
@@ -230,6 +226,35 @@ impl Frame {
         (self, Some(rest))
     }
 
+    /// A full node refuses a frame of writes as a whole. Takes out those that it is most likely to accept, unless all are
+    /// alike. The frame must not have been applied; it loses its number, which is returned.
+    pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
+        let sequence = self.unnumber();
+        let bytes = self.ops();
+        let (scope, mut rest) = bytes.split_at(if sequence.is_some() { Scope::PACKED_BYTES } else { 0 });
+        let writes: Vec<_> = packed::ops(rest).flatten().map(|op| (need(&op), op.packed_len())).collect();
+        let least = writes.iter().map(|(need, _)| *need).min();
+        if writes.len() != self.entries.len() || writes.iter().all(|(need, _)| Some(*need) == least) {
+            return (None, sequence);
+        }
+        let mut parts = [(); 2].map(|()| (scope.to_vec(), Vec::new()));
+        for ((need, length), entry) in writes.into_iter().zip(self.entries.drain(..)) {
+            let (ops, entries) = &mut parts[usize::from(Some(need) == least)];
+            ops.extend_from_slice(rest.split_off(..length).unwrap_or_default());
+            entries.push(entry);
+        }
+        let [(kept_ops, kept), (ops, entries)] = parts;
+        let (count, units) = (entries.len() as u32, self.units * ops.len() / bytes.len());
+        (self.ops, self.entries) = (Ops::Packed(kept_ops), kept);
+        (self.count, self.units) = (self.count - count, self.units - units);
+        let contents =
+            Contents { ops, entries, count, units, timeout: self.timeout, deadline: self.deadline };
+        (
+            Some(Frame { last_failure: self.last_failure.clone(), ..Frame::new(contents, self.place) }),
+            sequence,
+        )
+    }
+
     /// Sends every caller the same failure.
     pub fn fail(self, error: &Error) {
         let error = match &self.unknown {
@@ -272,6 +297,15 @@ impl Frame {
     pub fn expired_unanswered(&self, kind: LaneKind, address: &str) -> Error {
         let message = format!("{address} did not answer within {} ms", self.timeout.as_millis());
         of_kind(kind, Error::outcome_unknown(Reason::Timeout, message))
+    }
+}
+
+/// How much memory a write needs, from 0: removes and renewals, then locks and temporary nodes, then the rest.
+fn need(op: &Op<'_>) -> u8 {
+    match op.kind.operation().growth {
+        Growth::None => 0,
+        _ if op.kind == Kind::TryLock || op.ttl_ms.is_some() => 1,
+        _ => 2,
     }
 }
 

@@ -5,7 +5,6 @@
 //! concurrent operations are sent together.
 //!
 //! A frame has one index. So a write that may not share it (`dtkv_contract::sharing`) closes the frame and opens the next.
-//! A full node refuses a frame as a whole, so the writes that it still accepts get frames of their own; see [`Purpose`].
 
 use crate::dispatch::frame::{Contents, Entry, Frame, Waiter};
 use crate::dispatch::limiter::units;
@@ -26,20 +25,6 @@ use tokio::time::Instant;
 /// With this number of unanswered frames on a node's stream, each group has only one small frame in flight: larger
 /// frames cost the node less.
 const PIPE_BUSY_FRAMES: usize = 16;
-
-/// How long after a refusal for overload a group may still be full.
-const REFUSAL_AGE_MAX: Duration = Duration::from_secs(30);
-
-/// Writes with different purposes share no frame.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Purpose {
-    /// Renewals are always apart, because even one refusal could cost an application its locks.
-    Renew,
-    /// After a refusal: removes, locks and temporary nodes.
-    StayAlive,
-    #[default]
-    Other,
-}
 
 /// The operations in a lane. A frame never mixes kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -92,9 +77,6 @@ struct State {
     open: Option<Contents>,
     /// The writes in it.
     company: Company,
-    purpose: Purpose,
-    /// When a frame was last refused for overload.
-    refused_at: Option<Instant>,
     /// `None` for reads, and if writes are not numbered.
     numbering: Option<Numbering>,
     /// Generation of the group in the last answer; 0 if unknown.
@@ -151,10 +133,6 @@ impl Lane {
     ) -> Option<Destination> {
         let mut state = self.state.lock();
         state.make_room(&size, timeout, self.frame_ops_max);
-        let purpose = state.purpose_of(kind, &ops);
-        if std::mem::replace(&mut state.purpose, purpose) != purpose {
-            state.close_open();
-        }
         if !self.kind.is_read() && !state.company.join(&ops) {
             state.close_frame();
         }
@@ -271,9 +249,6 @@ impl Lane {
         let mut state = self.state.lock();
         state.small_frames -= usize::from(frame.is_small);
         frame.is_small = false;
-        if frame.was_overloaded() {
-            state.refused_at = Some(Instant::now());
-        }
         let place = state.closed.partition_point(|other| other.place < frame.place);
         state.closed.insert(place, frame);
         if !pause.is_zero() {
@@ -359,18 +334,6 @@ fn is_stale(open: &Contents, now: Instant) -> bool {
 }
 
 impl State {
-    #[inline]
-    fn purpose_of<'a, I: Iterator<Item = Op<'a>>>(&mut self, kind: Kind, ops: impl Fn() -> I) -> Purpose {
-        self.refused_at.take_if(|at| at.elapsed() > REFUSAL_AGE_MAX);
-        match kind {
-            Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive => Purpose::Renew,
-            _ if self.refused_at.is_none() => Purpose::Other,
-            Kind::Remove | Kind::DropOwner | Kind::TryLock | Kind::Unlock => Purpose::StayAlive,
-            _ if ops().all(|op| op.ttl_ms.is_some()) => Purpose::StayAlive,
-            _ => Purpose::Other,
-        }
-    }
-
     fn take_expired(&mut self, now: Instant) -> Vec<Frame> {
         if self.closed.iter().all(|frame| frame.deadline > now) {
             return Vec::new();

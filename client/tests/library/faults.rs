@@ -71,6 +71,26 @@ async fn overloaded_node_determines_the_pause() {
 }
 
 #[tokio::test]
+async fn a_full_node_that_refuses_puts_still_gets_the_removes_between_them() {
+    let (_world, nodes, client) = three_nodes().await;
+    let group = client.group(1);
+    group.put("old", "v").await.unwrap();
+    nodes[0].script(|frame| {
+        match dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Put) {
+            true => Act::Fail(failure(Reason::Overloaded)),
+            false => Act::Serve,
+        }
+    });
+    // On this one thread, both calls are packed before anything is sent.
+    tokio::select! {
+        biased;
+        put = group.put("new", "v") => panic!("the put has ended first: {put:?}"),
+        removed = group.remove("old") => drop(removed.unwrap()),
+    }
+    assert_eq!(nodes[0].seen()[1].count, 2);
+}
+
+#[tokio::test]
 async fn unnumbered_write_on_a_broken_stream_has_an_unknown_outcome() {
     let (_world, nodes, _) = three_nodes().await;
     let client = without_numbers(&nodes).await;

@@ -3,6 +3,7 @@
 pub mod admin;
 pub mod health;
 pub mod kv;
+pub(crate) mod message;
 pub mod pipe;
 pub(crate) mod reflection;
 pub(crate) mod unbuffered;

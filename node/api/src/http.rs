@@ -56,8 +56,8 @@ impl Service {
         let is_health = head.uri.path() == health::PATH;
         let reply = if is_health {
             health::check(&self, &head.method, is_late)
-        } else if is_late {
-            Err(self.too_many_connections().into())
+        } else if is_late && let Err(failure) = self.check_late() {
+            Err(failure.into())
         } else {
             self.dispatch(head, &mut body).await
         };

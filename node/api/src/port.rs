@@ -24,21 +24,23 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Request;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::{Connected, Router};
-use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::layer::layer_fn;
 
-/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. Connections
-/// buffer a multiple of that, and keep a buffer for their largest frame.
+/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. A connection
+/// also keeps a buffer for its largest frame.
 const WINDOW_PART: usize = 64;
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 4 << 20;
+/// Not less on a small node: h2 derives from it how many small frames may wait, and closes the connection beyond that.
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 /// Room for two of the longest keys in a URL, with every byte escaped.
 const HTTP1_HEAD_BYTES_MAX: usize = 64 << 10;
@@ -52,10 +54,9 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// closed.
 const RESET_STREAMS_MAX: usize = 256;
 
-/// A node accepts this many connections however little memory it has left, so that keys can be removed.
-const CONNECTIONS_MIN: i64 = 64;
 /// Connections beyond the limit, through which administrators reach a node whose connections are all in use.
-/// They serve nothing else and are closed soon, so that others get a turn.
+/// They are closed soon, so that others get a turn. They serve nothing else, unless the node lacks only the memory for
+/// more connections: then keys must be removed.
 const LATE_MAX: u32 = 8;
 const LATE_AGE_MAX: Duration = Duration::from_secs(10);
 /// Extra time for calls that are still running then.
@@ -79,7 +80,7 @@ impl Service {
         let (access, metrics) = (&self.0.access, self.0.metrics.accept.clone());
         let memory = self.0.store.memory().clone();
         let port = Port::new(listener, PortKind::Client, access.entrance.clone(), limits, metrics)
-            .full_when(move |open| open >= CONNECTIONS_MIN && !memory.has_room_for_connections());
+            .full_when(move |open| !memory.has_room_for_connections(open.cast_unsigned()));
         // A connection counts for its certificate or address even if it never makes a call.
         let has_room = |connection: &Connection| access.pass("", connection.connect_info(), None).is_ok();
         let incoming = port.incoming().try_filter(|connection| std::future::ready(has_room(connection)));
@@ -96,18 +97,23 @@ impl Service {
             .max_decoding_message_size(options.request_bytes_max);
         let service = self.clone();
         let kv = InterceptedService::new(kv, move |request| service.check_cluster(request, false));
+        let service = self.clone();
+        let late_kv =
+            InterceptedService::new(kv.clone(), move |request: Request<()>| match service.check_late() {
+                Ok(()) => Ok(request),
+                Err(failure) => Err(service.status(Caller::of(&request), failure)),
+            });
         let gate = |is_late| {
             let service = self.clone();
             layer_fn(move |routes: Routes| Gate { service: service.clone(), routes, is_late })
         };
         let mut server = self.configure(Server::builder().layer(gate(false)));
         let everything = self.with_administration(server.add_service(kv));
-        let no_kv = KvServer::with_interceptor(self.clone(), self.refuse_late());
         let mut late_server = self
             .configure(Server::builder().layer(gate(true)))
             .max_connection_age(LATE_AGE_MAX)
             .max_connection_age_grace(LATE_GRACE);
-        let administration = self.with_administration(late_server.add_service(no_kv));
+        let administration = self.with_administration(late_server.add_service(late_kv));
         futures::try_join!(
             everything.serve_with_incoming_shutdown(in_time, stop.cancelled()),
             administration.serve_with_incoming_shutdown(late, stop.cancelled()),
@@ -136,20 +142,14 @@ impl Service {
         }
     }
 
-    /// The answer to operations on late connections.
-    pub(crate) fn too_many_connections(&self) -> Failure {
-        let (open, limit) = (self.0.metrics.accept.open.get(), self.0.options.connections_max);
-        let message = if open <= limit.into() && !self.0.store.memory().has_room_for_connections() {
-            format!("this node has {open} client connections, and no memory for more; use another node")
-        } else {
-            format!("this node has {limit} client connections, which is its limit")
-        };
-        Failure::overloaded(message, LATE_RETRY_AFTER_MS)
-    }
-
-    fn refuse_late(&self) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + use<> {
-        let (service, failure) = (self.clone(), self.too_many_connections());
-        move |request| Err(service.status(Caller::of(&request), failure.clone()))
+    /// Checks whether a late connection may use keys.
+    pub(crate) fn check_late(&self) -> Result<(), Failure> {
+        let limit = self.0.options.connections_max;
+        if self.0.metrics.accept.open.get() <= limit.into() {
+            return Ok(());
+        }
+        let message = format!("this node has {limit} client connections, which is its limit");
+        Err(Failure::overloaded(message, LATE_RETRY_AFTER_MS))
     }
 
     fn configure<L>(&self, server: Server<L>) -> Server<L> {
@@ -158,7 +158,7 @@ impl Service {
             .clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX) as u32;
         server
             .initial_stream_window_size(window)
-            .initial_connection_window_size(4 * window)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(window / 16)
             .max_concurrent_streams(streams)
             .concurrency_limit_per_connection(streams as usize)

@@ -6,9 +6,9 @@
 //! | left | the node |
 //! |---|---|
 //! | less than the reserve | is *low*: it refuses writes that grow the data |
-//! | less than five eighths of it | also accepts only few client connections |
+//! | less than five eighths of it | also limits client connections |
 //! | less than half of it | also refuses locks, registrations and overwrites, loads no replica, and unloads those that grow |
-//! | less than three eighths of it | is *critical*: it takes only a few requests with entries each second |
+//! | less than three eighths of it | is *critical*: it takes only a few MiB of entries each second |
 //!
 //! The allocator keeps the pages of removed keys as long as other keys share them, and uses them for new ones. So that
 //! memory counts as left, up to a point: new values of another size may not fit into it.
@@ -46,8 +46,12 @@ const UNSAVED_PART: u64 = 8;
 const UNSAVED_BYTES_MIN: u64 = 256 << 10;
 /// The entries that other leaders have sent, and that are not on disk yet, take at most this fraction of the free memory.
 const ENTRIES_PART: u64 = 8;
-/// When the memory is critical, RocksDB and the allocator get this long after each request to return what it took.
+/// When the memory is critical, RocksDB and the allocator get this long to return what entries took ...
 const CRITICAL_PAUSE: Duration = Duration::from_millis(250);
+/// ... after each request of this size. Smaller ones share a pause, so that many groups can renew and remove.
+const CRITICAL_BYTES: u64 = 1 << 20;
+/// However full a node is, it accepts a client connection for each of this many bytes of its limit.
+const CONNECTION_BYTES: u64 = 512 << 10;
 
 /// New nodes are in memory this many times until their checkpoint is on disk: in the tree, the batch and the memtable.
 pub const COPIES: u64 = 3;
@@ -308,9 +312,9 @@ impl MemoryWatch {
         self.room_to_load() > 0
     }
 
-    /// Whether more clients may connect. Their connections must leave some of the reserve for locks.
-    pub fn has_room_for_connections(&self) -> bool {
-        self.free() > self.reserve() / 8 * 5
+    /// Whether more clients may connect than are `open`. Their connections must leave some of the reserve for locks.
+    pub fn has_room_for_connections(&self, open: u64) -> bool {
+        open < self.limit / CONNECTION_BYTES || self.free() > self.reserve() / 8 * 5
     }
 
     /// Whether the data keeps growing although half of the reserve is gone.
@@ -341,7 +345,7 @@ impl MemoryWatch {
         }
         let (others, room) = (self.entries.fetch_add(bytes, Relaxed), EntryRoom(self.clone(), bytes));
         let fits = match self.is_critical() {
-            true => others == 0 && self.is_turn_of_entries(),
+            true => (others == 0 || others + bytes <= CRITICAL_BYTES) && self.is_turn_of_entries(bytes),
             false => others == 0 || others + bytes <= self.free() / ENTRIES_PART,
         };
         (fits || planted::has(Mistake::EntriesNotCounted)).then_some(room)
@@ -351,11 +355,12 @@ impl MemoryWatch {
         self.free() < self.reserve() / 8 * 3
     }
 
-    fn is_turn_of_entries(&self) -> bool {
+    fn is_turn_of_entries(&self, bytes: u64) -> bool {
         let (mut next, now) = (self.next_entries_at.lock(), clock::now());
-        let is_due = now >= *next;
+        let is_due = *next <= now + CRITICAL_PAUSE / 2;
         if is_due {
-            *next = now + CRITICAL_PAUSE;
+            *next =
+                (*next).max(now) + CRITICAL_PAUSE.mul_f64((bytes as f64 / CRITICAL_BYTES as f64).min(1.0));
         }
         is_due
     }
@@ -492,10 +497,21 @@ mod tests {
             (0..10).map_while(|_| watch.room_for_entries(4 << 20)).collect::<Vec<_>>().len()
         };
         assert_eq!([0, 192, 230, 300].map(accepted), [8, 2, 1, 1]);
+        *watch.next_entries_at.lock() = clock::now();
+        assert_eq!((0..16).map_while(|_| watch.room_for_entries(8 << 10)).collect::<Vec<_>>().len(), 16);
         *watch.next_entries_at.lock() += Duration::from_secs(3_600);
         assert_eq!([230, 250].map(accepted), [1, 0]);
         let _planted = Mistake::EntriesNotCounted.plant();
         assert_eq!(accepted(250), 10);
+    }
+
+    #[test]
+    fn connections_beyond_a_few_hundred_need_memory() {
+        let watch = node(256);
+        for (used, open, has_room) in [(215, 9_000, true), (216, 512, false), (250, 511, true)] {
+            measure(&watch, used, 0);
+            assert_eq!(watch.has_room_for_connections(open), has_room, "{used} {open}");
+        }
     }
 
     #[test]

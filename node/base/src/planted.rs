@@ -199,10 +199,14 @@ pub enum Mistake {
     CatchUpNotPaced,
     /// A replica that starts reads 64 entries at once, however large they are.
     StartReadsWholeEntries,
+    /// A leader reads the entries for a follower, and keeps them while it waits to try that follower again.
+    EntriesKeptDuringBackoff,
     /// A follower takes the entries of all groups at once, however little memory is left.
     EntriesNotCounted,
     /// A write that has timed out stays queued.
     ExpiredWriteKept,
+    /// The lists in a request are decoded before their length is checked.
+    ListsDecodedWhole,
     /// Large requests arrive without a limit for the node.
     ArrivalsNotCounted,
     /// Responses wait for their clients without a limit for the node.

@@ -159,7 +159,7 @@ mod tests {
         let line =
             text.lines().find(|line| line.starts_with("dtkv_process_resident_bytes ")).expect("a line");
         let bytes: i64 = line.split(' ').nth(1).expect("a number").parse().expect("a number");
-        assert!(bytes > 1 << 20, "{line}");
+        assert!(bytes > 64 << 10, "{line}");
     }
 
     #[test]

@@ -338,9 +338,17 @@ impl Transport {
         self.0.peer(peer)?.contact.last()
     }
 
-    /// Time since the last answer on the lane for entries to this peer. A quiet lane gets a ping every second.
-    pub fn append_silence(&self, peer: NodeId) -> Duration {
-        self.0.peer(peer).map_or(Duration::ZERO, |peer| peer.append.silence())
+    /// Whether not even pings have passed on the lane for entries to this peer for so long, now or just before.
+    pub fn is_append_jammed(&self, peer: NodeId, limit: Duration) -> bool {
+        self.0
+            .peer(peer)
+            .is_some_and(|peer| peer.append.silence() > limit || peer.contact.was_append_cut(2 * limit))
+    }
+
+    /// Time since a part of any snapshot was sent to this peer.
+    pub fn snapshot_idle(&self, to: NodeId) -> Duration {
+        let moved_at = self.0.peer(to).and_then(|peer| *peer.contact.snapshot_moved_at.lock());
+        moved_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     /// Closes every stream. Requests without an answer fail.

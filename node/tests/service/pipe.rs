@@ -4,6 +4,7 @@ use crate::harness::{GROUP, Running, failure, frame, pack, put};
 use axum::body::Body;
 use axum::http::Request;
 use dtkv_checker::wait::eventually;
+use dtkv_contract::limits::REQUEST_BYTES_MAX;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{Code, Frame, FrameReply, PutRequest};
@@ -117,7 +118,7 @@ async fn large_requests_are_refused_while_another_one_takes_the_room_to_arrive()
     let node =
         Running::start_with(|config| config.limits.inflight_bytes_max = config.limits.request_bytes_max)
             .await;
-    let begun = [&[0][..], &(4_u32 << 20).to_be_bytes(), &[0; 100]].concat();
+    let begun = [&[0][..], &(REQUEST_BYTES_MAX as u32).to_be_bytes(), &[0; 100]].concat();
     let stalled = stream::iter([Ok::<_, std::io::Error>(begun)]).chain(stream::pending());
     let request = Request::post("/dtkv.v1.Kv/Pipe").header("content-type", "application/grpc");
     let request = request.body(tonic::body::Body::new(Body::from_stream(stalled))).expect("a request");
@@ -136,8 +137,10 @@ async fn large_requests_are_refused_while_another_one_takes_the_room_to_arrive()
         value: value.clone().into(),
         ..Default::default()
     };
-    let of_call = failure(&node.kv().await.put(plain).await.unwrap_err());
-    for refusal in [replies[&7].failure.as_ref().expect("a failure"), &of_call] {
+    let kv = node.kv().await;
+    let refuse = |_| async { failure(&kv.clone().put(plain.clone()).await.unwrap_err()) };
+    let of_calls = futures::future::join_all((0..300).map(refuse)).await;
+    for refusal in of_calls.iter().chain(&replies[&7].failure) {
         assert!(refusal.reason() == Reason::Overloaded && !refusal.outcome_unknown, "{refusal:?}");
     }
     assert_eq!(replies[&8].failure, None);

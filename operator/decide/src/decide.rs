@@ -20,7 +20,7 @@ const OPERATIONS: &[Operation] = &[
 
     (maintain_nodes::run,                ALL,                              Always),
     (delete_retired_nodes::run,          ALL,                              Always),
-    (advance_moves::run,                 &[Recovery, Bootstrap, Normal],   Always),
+    (advance_moves::run,                 ALL,                              Always),
 
     (adopt_nodes::run,                   ALL,                              Beside),
     (replace_lost_nodes::run,            &[Bootstrap, Normal],             Beside),

@@ -178,6 +178,11 @@ impl<'a> Facts<'a> {
         self.groups.values().all(|group| group.leader.is_some())
     }
 
+    /// Whether a group has no leader for another reason than memory, so that it may need every node as it is.
+    pub fn is_frozen(&self) -> bool {
+        self.without_leader().any(|(id, _)| !self.groups[&id].fits_nowhere())
+    }
+
     /// Whether a node is a member of any group, as far as is known.
     pub fn is_named(&self, node: NodeId) -> bool {
         self.hosted.get(&node).is_some_and(|groups| !groups.is_empty())

@@ -122,7 +122,7 @@ fn a_leader_behind_a_link_that_is_cut_both_ways_leads_while_another_node_hears_i
     let mut cluster = Cluster::new();
     cluster.kill(1);
     cluster.cut(3, 1).last_contact_ms = u64::MAX;
-    *cluster.cut(2, 1) = PeerLink { node_id: 1, connected: true, ..Default::default() };
+    *cluster.cut(2, 1) = PeerLink { node_id: 1, connected: true, unanswered_ms: 1_100, ..Default::default() };
     cluster.check(true, &[(NodeDown, "n1"), (CannotConnect, "n3 cannot open connections to n1.")]);
 }
 

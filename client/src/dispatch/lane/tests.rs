@@ -93,21 +93,20 @@ fn repeated_frames_keep_their_order() {
 }
 
 #[test]
-fn writes_that_a_full_node_accepts_share_no_frame_with_others() {
+fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
     let (lane, pipe) = lane_and_pipe(4);
-    let with_puts = |op| {
-        let _answers = (put(&lane, TIMEOUT), push(&lane, TIMEOUT, op), put(&lane, TIMEOUT));
-        counts(&lane, &pipe)
-    };
-    let remove = Op::new(Kind::Remove, b"old", b"");
-    assert_eq!(with_puts(Op::new(Kind::UpdateTtl, b"service", b"")), [1, 1, 1]);
-    assert_eq!(with_puts(remove), [3]);
-
-    let _refused = put(&lane, TIMEOUT);
+    let kinds = [Kind::Put, Kind::UpdateTtl, Kind::TryLock, Kind::Remove];
+    let mut answers = kinds.map(|kind| push(&lane, TIMEOUT, Op::new(kind, &[b'a' + kind as u8], b"")).1);
     let mut frame = cut(&lane, &pipe).unwrap();
-    frame.note(Error::did_not_happen(Reason::Overloaded, "full"));
-    lane.give_back(frame, Duration::ZERO);
-    assert_eq!(with_puts(remove), [1, 1, 1, 1]);
+    let (all_units, kinds_of) =
+        (frame.units, |frame: &Frame| Vec::from_iter(ops(&frame.ops()).flatten().map(|op| op.kind)));
+    let [first, second] = [(); 2].map(|()| frame.take_urgent().0.unwrap());
+    assert!(frame.take_urgent().0.is_none());
+    assert_eq!(kinds_of(&first), [Kind::UpdateTtl, Kind::Remove]);
+    assert_eq!((kinds_of(&second), kinds_of(&frame)), (vec![Kind::TryLock], vec![Kind::Put]));
+    assert_eq!((first.count, first.units + second.units + frame.units), (2, all_units));
+    first.fail(&Error::did_not_happen(Reason::Overloaded, "full"));
+    assert_eq!(answers.each_mut().map(|answer| answer.try_recv().is_ok()), [false, true, false, true]);
 }
 
 #[test]

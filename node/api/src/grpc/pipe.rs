@@ -5,7 +5,7 @@
 //!
 //! A client that cannot reach a leader opens a stream on which frames are forwarded. There, each frame has a task.
 
-use super::unbuffered;
+use super::message;
 use crate::access::Pass;
 use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES};
 use crate::admission::{Access, Hold};
@@ -18,6 +18,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_raft::group::reply::FrameResult;
 use futures::{Stream, StreamExt};
+use prost::Message;
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -105,7 +106,10 @@ impl Service {
                     continue;
                 }
             };
-            let frame = unbuffered::decode(message, self.0.options.request_bytes_max);
+            let frame = message::check(message, self.0.options.request_bytes_max).and_then(|message| {
+                Frame::decode(message.slice(PREFIX_BYTES..))
+                    .map_err(|error| Status::internal(error.to_string()))
+            });
             let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
             if caller.forwards_frames && renewed.is_ok() {
                 self.take_frame_to_forward(

@@ -4,14 +4,12 @@
 //! client. Here the messages have memory of their own, and tonic handles only the headers and the final status.
 
 use crate::admission::arriving::{Arriving, PREFIX_BYTES};
-use bytes::{Buf, BufMut, Bytes};
-use flate2::bufread::GzDecoder;
+use bytes::{BufMut, Bytes};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use prost::Message;
-use std::io::Read;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -115,18 +113,4 @@ impl Diverted {
     pub fn take<T>(request: &Request<T>) -> Option<Arriving> {
         request.extensions().get::<Diverted>()?.0.lock().take()
     }
-}
-
-/// Decodes a message with its prefix. tonic has refused every compression but gzip.
-pub(super) fn decode<M: Message + Default>(mut message: Bytes, bytes_max: usize) -> Result<M, Status> {
-    let is_compressed = message[0] != 0;
-    message.advance(PREFIX_BYTES);
-    if is_compressed {
-        let mut plain = Vec::new();
-        if GzDecoder::new(&message[..]).take(bytes_max as u64 + 1).read_to_end(&mut plain)? > bytes_max {
-            return Err(Status::out_of_range("too large"));
-        }
-        message = plain.into();
-    }
-    M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }

@@ -7,6 +7,7 @@ use crate::admission::arriving::Arrival;
 use crate::caller::Caller;
 use crate::calls::rights::{self, Row};
 use crate::errors::{self, DetailsFormat};
+use crate::grpc::message;
 use crate::grpc::unbuffered::{self, Diverted};
 use crate::service::Service;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
@@ -16,15 +17,18 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::accept::Origin;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tonic::body::Body;
 use tonic::{Code, Status};
+
+/// How long the rest of a refused request is read before the refusal is sent.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The gate in front of the services of a port.
 #[derive(Clone)]
@@ -143,12 +147,19 @@ impl Service {
             head.extensions.insert(Diverted::new(messages));
             return Request::from_parts(head, Body::empty());
         }
-        let service = self.clone();
-        let whole = messages.map(move |arrival| match arrival? {
-            Arrival::Whole(message) => Ok(Frame::data(message)),
-            Arrival::Refused(_, failure) => Err(service.status(caller, failure)),
+        let whole = stream::unfold((self.clone(), messages), move |(service, mut messages)| async move {
+            let message = match messages.next().await? {
+                Ok(Arrival::Whole(message)) => message::check(message, service.0.options.request_bytes_max),
+                Ok(Arrival::Refused(_, failure)) => {
+                    // h2 closes a connection on which much data arrives for streams that have been answered.
+                    let _ = tokio::time::timeout(DISCARD_TIME_MAX, messages.next()).await;
+                    Err(service.status(caller, failure))
+                }
+                Err(status) => Err(status),
+            };
+            Some((message.map(Frame::data), (service, messages)))
         });
-        Request::from_parts(head, Body::new(StreamBody::new(whole)))
+        Request::from_parts(head, Body::new(StreamBody::new(whole.fuse())))
     }
 
     /// Our own errors have details. One without comes from tonic, before the call has begun.

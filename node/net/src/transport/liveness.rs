@@ -26,6 +26,8 @@ pub(super) struct Contact {
     ever: AtomicBool,
     lost: AtomicBool,
     append_cut_at: Mutex<Option<Instant>>,
+    /// When a part of a snapshot was last sent to it.
+    pub snapshot_moved_at: Mutex<Option<Instant>>,
 }
 
 impl Contact {
@@ -37,6 +39,7 @@ impl Contact {
             ever: AtomicBool::new(false),
             lost: AtomicBool::new(false),
             append_cut_at: Mutex::default(),
+            snapshot_moved_at: Mutex::default(),
         }
     }
 
@@ -64,6 +67,11 @@ impl Contact {
 
     pub fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Relaxed)
+    }
+
+    /// Whether the append lane was closed for its silence within this time.
+    pub fn was_append_cut(&self, within: Duration) -> bool {
+        self.append_cut_at.lock().is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether the append lane may be closed for its silence, which is then noted.
@@ -122,6 +130,7 @@ fn look(shared: &Shared, stalled: bool) {
         }
         if peer.append.is_connected()
             && peer.append.silence() > silence_max.max(APPEND_QUIET_MAX) * 2
+            && peer.contact.silence() <= silence_max
             && peer.contact.may_cut_append()
         {
             peer.append.cut();

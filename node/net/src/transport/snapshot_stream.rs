@@ -163,6 +163,7 @@ struct Progress {
 /// The stream of a snapshot: header, records, end. If reading fails, the stream stops without an end, and the
 /// receiver refuses the snapshot.
 struct Outgoing {
+    peer: Arc<super::Peer>,
     shared: Arc<Shared>,
     progress: Arc<Progress>,
     header: Option<pb::SnapshotHeader>,
@@ -175,6 +176,7 @@ impl Outgoing {
         futures::stream::unfold(self, async |mut this| {
             let part = this.next().await?;
             this.progress.chunks.fetch_add(1, Ordering::Relaxed);
+            *this.peer.contact.snapshot_moved_at.lock() = Some(dtkv_node_base::clock::now());
             this.progress.is_sent.store(matches!(part, Part::End(_)), Ordering::Relaxed);
             Some((pb::SnapshotChunk { part: Some(part) }, this))
         })
@@ -255,6 +257,7 @@ pub(super) async fn send(
     let idle_max = shared.options.snapshot_idle_timeout;
     let stop = shared.stop.clone();
     let outgoing = Outgoing {
+        peer: shared.watch(to),
         shared,
         progress: progress.clone(),
         header: Some(header),

@@ -10,8 +10,8 @@ pub enum Phase {
     Recovery,
     /// Its first groups do not exist yet.
     Bootstrap,
-    /// Some group has no confirmed leader and may need every node: nothing is moved or removed. Nodes restart only if
-    /// all such groups lack nothing but memory.
+    /// Some group has no confirmed leader and may need every node: no move begins and nothing is removed. Moves continue
+    /// and nodes restart only if all such groups lack nothing but memory.
     Leaderless,
     /// Every group has a leader.
     Normal,

@@ -37,6 +37,15 @@ pub(super) fn healthy(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) 
     nodes.iter().copied().filter(is_healthy).collect()
 }
 
+/// Members that help to commit: they are healthy, or lack only the memory to load their state.
+fn counting(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let only_votes = |node: &NodeId| {
+        cluster.groups.get(&id).is_some_and(|group| group.is_unloaded(*node) && !group.doubts(*node))
+            && leader(cluster, id).is_some_and(|leader| follows(leader, *node))
+    };
+    nodes.iter().copied().filter(only_votes).chain(healthy(cluster, id, nodes)).collect()
+}
+
 /// I1.
 pub fn one_change_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I1, || format!("{step}: {why}"));
@@ -113,7 +122,7 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
                 &leader.config.outgoing
             };
             let sets = [old, voters];
-            let fine = sets.iter().all(|set| healthy(cluster, *group, set).len() >= majority(set.len()));
+            let fine = sets.iter().all(|set| counting(cluster, *group, set).len() >= majority(set.len()));
             says(
                 fine && !voters.is_empty(),
                 "no majority of the old or of the new voters is healthy".into(),
@@ -135,8 +144,7 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
 /// Whether a group can serve without a node, or already does. A group with this one voter cannot, which the user has
 /// accepted.
 fn without(cluster: &Cluster, group: GroupId, node: NodeId, step: &Step) -> Result<(), Violation> {
-    let observed = cluster.groups.get(&group);
-    if observed.is_some_and(Group::fits_nowhere) {
+    if cluster.groups.get(&group).is_some_and(Group::fits_nowhere) {
         return Ok(());
     }
     let Some(leader) = leader(cluster, group) else {
@@ -145,11 +153,7 @@ fn without(cluster: &Cluster, group: GroupId, node: NodeId, step: &Step) -> Resu
     };
     let voters = &leader.config.voters;
     let healthy = healthy(cluster, group, voters);
-    let only_votes = |node: &&NodeId| {
-        observed.is_some_and(|group| group.is_unloaded(**node) && !group.doubts(**node))
-            && follows(leader, **node)
-    };
-    let counting: BTreeSet<&NodeId> = voters.iter().filter(only_votes).chain(&healthy).collect();
+    let counting = counting(cluster, group, voters);
     if voters.len() == 1 || !counting.contains(&node) {
         return Ok(());
     }

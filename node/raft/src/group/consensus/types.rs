@@ -44,14 +44,6 @@ pub struct Commands {
     pub compares: bool,
 }
 
-impl Commands {
-    /// Whether the operations were left out to save memory, so that they must be read from the log. See
-    /// `LogStore::try_get_log_entries`.
-    pub fn is_outline(&self) -> bool {
-        self.count > 0 && self.ops.is_empty()
-    }
-}
-
 impl fmt::Debug for Commands {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Commands({} operations, {} bytes)", self.count, self.ops.len())

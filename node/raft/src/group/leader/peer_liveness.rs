@@ -91,6 +91,8 @@ impl Peer {
     fn judge_calls(&self, silence_max: Duration) -> bool {
         if self.since(&self.called_ms).is_none_or(|silence| silence > silence_max) {
             self.unanswered_ms.store(0, Ordering::Relaxed);
+            // Only its calls report on its disk.
+            self.disk_hangs.store(false, Ordering::Relaxed);
         }
         let is_mute =
             self.since(&self.unanswered_ms).is_some_and(|time| time > silence_max.mul_f64(MUTE_AFTER))

@@ -176,11 +176,11 @@ impl Group {
             !self.is_parked() && self.does_disk_hang() && !planted::has(Mistake::HangingDiskIgnored);
         let is_stalled = stalled > limit && !planted::has(Mistake::StalledLeaderStays);
         // Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again.
-        // But if even pings do not pass this node's entries, its snapshot is stuck too.
+        // But a snapshot that stands still while entries do not pass either is stuck because of this node.
         let transport = &self.0.transport;
-        let is_jammed = |node| !self.0.peers.is_lost(node) && transport.append_silence(node) > limit;
-        let has_state =
-            |node| !transport.is_sending_snapshot(node, self.id()) || members.voter_ids().any(is_jammed);
+        let is_jammed = |node| !self.0.peers.is_lost(node) && transport.is_append_jammed(node, limit);
+        let is_stuck = |node| transport.snapshot_idle(node) > limit && members.voter_ids().any(is_jammed);
+        let has_state = |node| !transport.is_sending_snapshot(node, self.id()) || is_stuck(node);
         if is_to_blame && disk_hangs {
             Remedy::Resign("its disk hangs")
         } else if is_to_blame && is_stalled && self.could_others_commit(members, has_state) {

@@ -25,6 +25,7 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 mod budget;
+pub mod outline;
 mod window;
 
 pub use budget::LogBudget;
@@ -40,8 +41,6 @@ const LOG_BYTES_MIN: u64 = 1 << 20;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Likewise, read at once to be applied. Every replica of a node may keep so much while it waits for a checkpoint.
 const APPLIED_BYTES_MAX: usize = 128 << 10;
-/// A replica that starts gets larger entries as outlines.
-const OUTLINED_BYTES_MIN: usize = 16 << 10;
 /// The committed index is written again when it has advanced by this much. It only shortens the replay after
 /// a restart.
 const COMMITTED_STEP: u64 = 64;
@@ -156,19 +155,6 @@ impl LogStore {
     pub fn read_from(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let entries = self.0.read(from, to, BATCH_BYTES_MAX)?;
         self.0.check_complete(&entries[..entries.len().min(1)], from..from + 1).map(|()| entries)
-    }
-
-    /// The entry with its operations, if it is an outline.
-    ///
-    /// # Errors
-    /// When the engine fails, or the log does not have the entry.
-    pub fn fill_in(&self, entry: Entry) -> io::Result<Entry> {
-        if !matches!(&entry.payload, EntryPayload::Normal(commands) if commands.is_outline()) {
-            return Ok(entry);
-        }
-        let whole = self.read_from(entry.index(), entry.index() + 1)?.pop();
-        let missing = || broken(format!("{}: the log no longer has entry {}", self.0.group, entry.log_id));
-        whole.filter(|whole| whole.log_id == entry.log_id).ok_or_else(missing)
     }
 
     /// What the log has at this index. May block the thread.
@@ -418,27 +404,19 @@ impl RaftLogReader<TypeConfig> for LogStore {
         pieces.try_flatten()
     }
 
-    /// openraft calls this only while it starts: to find memberships, and to apply what is committed. It asks for 64
-    /// entries, which may have 4 MiB each. So large ones lack their operations, and the state machine reads those itself.
+    /// openraft calls this only while it starts: to find memberships, and to apply what is committed.
     async fn try_get_log_entries<R>(&mut self, range: R) -> Result<Vec<Entry>, io::Error>
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
-        let outline = |mut entry: Entry| {
-            if let EntryPayload::Normal(commands) = &mut entry.payload
-                && commands.ops.len() >= OUTLINED_BYTES_MIN
-                && commands.count > 0
-                && !planted::has(Mistake::StartReadsWholeEntries)
-            {
-                commands.ops = Bytes::new();
-            }
-            entry
-        };
-        self.entries_stream(bounds(&range)).await.map_ok(outline).try_collect().await
+        self.entries_stream(bounds(&range)).await.map_ok(outline::for_start).try_collect().await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.0.read(start, end, BATCH_BYTES_MAX)
+        match self.outline_for_follower(start).filter(|_| start < end) {
+            Some(outline) => Ok(vec![outline]),
+            None => self.0.read(start, end, BATCH_BYTES_MAX),
+        }
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -26,6 +26,9 @@ const SAMPLES: u32 = 3;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let facts = draft.facts;
+    if draft.cluster().identity.bootstrapped && facts.is_frozen() {
+        return OperationState::Idle;
+    }
     let now = draft.cluster().now;
     draft.memory.back_off.retain(|_, until| *until > now);
     draft.memory.moves.retain(|group, _| facts.groups.contains_key(group));
@@ -117,9 +120,9 @@ fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, 
     let now = draft.cluster().now;
     let mut learners = leader.config.learners.clone();
     learners.remove(&note.add);
-    // An unloaded learner keeps up with the log, but would replace a replica that serves.
-    let too_late =
-        now >= note.since + draft.cluster().policy.rebalance.catch_up || group.is_unloaded(note.add);
+    // An unloaded learner keeps up with the log, but must not replace a replica that serves.
+    let is_worse = group.is_unloaded(note.add) && note.remove.is_some_and(|old| group.healthy.contains(&old));
+    let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up || is_worse;
     if too_late || !is_wanted(draft, leader, &note) {
         if note.reason != MoveReason::Found || now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {
             give_up(draft, id, group, leader, &note, learners, too_late);

@@ -16,7 +16,7 @@ use crate::step::Step;
 const AFTER_OOM_KILL: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    if draft.facts.without_leader().any(|(id, _)| !draft.facts.groups[&id].fits_nowhere()) {
+    if draft.facts.is_frozen() {
         return OperationState::Idle;
     }
     if let Some(node) = current(draft) {
@@ -121,9 +121,8 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
     if !away.is_empty() {
         return Some(format!("nodes to be back: {}", list(away)));
     }
-    if !draft.memory.moves.is_empty()
-        || facts.groups.values().any(|group| !group.is_at_rest() && !group.fits_nowhere())
-    {
+    let mut groups = facts.groups.iter().filter(|(_, group)| !group.fits_nowhere());
+    if groups.any(|(id, group)| draft.memory.moves.contains_key(id) || !group.is_at_rest()) {
         return Some("moves to finish".into());
     }
     let min_ready = draft.cluster().policy.upgrade.min_ready;
@@ -322,8 +321,8 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_move_to_a_full_node_does_not_hold_up_its_restart() {
+    /// A fourth node is behind as a learner of the returned group.
+    fn moving() -> (World, Operator, u32) {
         let (mut world, mut operator) = settled(policy(3, 6, 3));
         (world.policy.nodes, world.policy.rebalance.catch_up) = (4, 100_000);
         let learning = |world: &World| {
@@ -333,11 +332,23 @@ mod tests {
             world.tick(3);
             operator.reconcile(&mut world, usize::MAX);
         }
-        world.fall_behind(4, learning(&world).unwrap());
-        world.full = world.pods.values().map(|pod| pod.uid.clone()).collect();
-        world.policy.revision = "more memory".into();
-        settle(&mut world, &mut operator);
-        assert_eq!(updated(&world), [1, 2, 3, 4]);
+        let group = learning(&world).unwrap();
+        world.fall_behind(4, group);
+        (world, operator, group)
+    }
+
+    #[test]
+    fn a_move_to_a_full_node_does_not_hold_up_its_restart() {
+        // How many voters are unloaded, in the group that moves and in another one.
+        for (own, other) in [(0, 0), (2, 0), (0, 3)] {
+            let (mut world, mut operator, group) = moving();
+            (1..=own).for_each(|node| world.unload(node, group));
+            (1..=other).for_each(|node| world.unload(node, group % 6 + 1));
+            world.full = world.pods.values().map(|pod| pod.uid.clone()).collect();
+            world.policy.revision = "more memory".into();
+            settle(&mut world, &mut operator);
+            assert_eq!(updated(&world), [1, 2, 3, 4], "{own} {other}");
+        }
     }
 
     #[test]

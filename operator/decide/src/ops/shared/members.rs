@@ -48,7 +48,9 @@ pub fn change(
         |node: &&NodeId| group.healthy.contains(node) || keeps_up(leader, **node) && !group.doubts(**node);
     let new = voters.iter().filter(comes).count();
     let old = if leader.config.outgoing.is_empty() { &leader.config.voters } else { &leader.config.outgoing };
-    if new < majority(voters.len()) || group.healthy_of(old) < majority(old.len()) {
+    if new < majority(voters.len())
+        || old.iter().filter(|node| group.counts(**node)).count() < majority(old.len())
+    {
         return false;
     }
     draft.take(Step::ChangeMembership {

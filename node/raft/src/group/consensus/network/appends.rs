@@ -2,14 +2,15 @@
 
 use super::{NetworkClient, RpcError, protocol_error, vote_of};
 use crate::group::consensus::types::{
-    Entry, LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
+    LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
 };
+use crate::group::storage::log_store::LogStore;
+use crate::group::storage::log_store::outline::{is_outline, with_outlines};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_net::transport::Session;
 use futures::{Stream, StreamExt};
-use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::error::NetworkError;
 use openraft::network::{RPCOption, RPCTypes};
@@ -60,6 +61,9 @@ pub(super) struct AppendStream<'c, S> {
     client: &'c NetworkClient,
     session: Session,
     input: Option<S>,
+    /// The first request of the input, until it is sent, and the log if it has an outline.
+    first: Option<AppendEntriesRequest<TypeConfig>>,
+    outlined_by: Option<LogStore>,
     sent: VecDeque<Sent>,
     /// Whether anything was sent in this session. The first request may be a question whether the logs match.
     has_sent: bool,
@@ -84,19 +88,16 @@ where
     ) -> Result<AppendStream<'c, S>, RpcError> {
         let patience = option.soft_ttl().max(PROGRESS_MIN);
         let network = &client.network;
-        let session = match network.transport.session(client.target, network.group, network.generation) {
-            Ok(session) => session,
-            Err(failure) => {
-                // openraft waits out its backoff in the stream of requests and nowhere else. Without this
-                // read, it would try an unreachable peer a hundred thousand times a second.
-                input.next().await;
-                return Err(client.error(RPCTypes::AppendEntries, patience, &failure));
-            }
-        };
+        // openraft waits out its backoff in the stream of requests and nowhere else. Without this read, it would try an
+        // unreachable peer a hundred thousand times a second.
+        let (first, outlined_by) = with_outlines(input.next()).await;
+        let session = network.transport.session(client.target, network.group, network.generation);
         Ok(AppendStream {
             client,
-            session,
-            input: Some(input),
+            session: session.map_err(|failure| client.error(RPCTypes::AppendEntries, patience, &failure))?,
+            input: first.is_some().then_some(input),
+            first,
+            outlined_by,
             sent: VecDeque::new(),
             has_sent: false,
             patience,
@@ -113,8 +114,17 @@ where
             if self.session.poll_room(cx).is_pending() {
                 return Ok(());
             }
-            match input.poll_next_unpin(cx) {
-                Poll::Ready(Some(rpc)) => {
+            match self
+                .first
+                .take()
+                .map_or_else(|| input.poll_next_unpin(cx), |first| Poll::Ready(Some(first)))
+            {
+                Poll::Ready(Some(mut rpc)) => {
+                    if let Some(log) = self.outlined_by.take() {
+                        let whole = rpc.entries.into_iter().map(|entry| log.fill_in(entry));
+                        let whole = whole.collect::<Result<_, _>>();
+                        rpc.entries = whole.map_err(|error| Failure::internal(error.to_string()))?;
+                    }
                     if self.sent.is_empty() {
                         self.progress = clock::now();
                     }
@@ -199,12 +209,7 @@ where
 
 /// The request as a message.
 pub(super) fn append_to_pb(rpc: &AppendEntriesRequest<TypeConfig>, lease_ms: u32) -> pb::AppendRequest {
-    let is_outline =
-        |entry: &Entry| matches!(&entry.payload, EntryPayload::Normal(commands) if commands.is_outline());
-    assert!(
-        !rpc.entries.iter().any(is_outline),
-        "openraft reads entries for followers with limited_get_log_entries"
-    );
+    assert!(!rpc.entries.iter().any(is_outline), "an outline must be filled in before it is sent");
     pb::AppendRequest {
         vote: Some(vote_to_pb(&rpc.vote)),
         prev_log_id: rpc.prev_log_id.as_ref().map(log_id_to_pb),

@@ -209,7 +209,7 @@ struct Node {
 struct Door(OnceLock<(GroupInbound<State>, TestRaft, State)>);
 
 impl Inbound for Door {
-    fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
+    fn message(&self, _from: NodeId, message: pb::Message, reply: ReplySender) {
         if let Some((inbound, ..)) = self.0.get() {
             inbound.message(message, reply, None);
         }

@@ -149,6 +149,23 @@ async fn a_start_gets_large_entries_as_outlines_that_can_be_filled_in() {
 }
 
 #[tokio::test]
+async fn a_follower_that_may_be_dead_costs_no_read_from_the_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = LogStore::open(engine(dir.path()), GROUP, budget(150_000)).unwrap();
+    let entries: Vec<_> = (0..4).map(|index| entry(1, index, 100_000)).collect();
+    append(&mut store, entries.clone()).await;
+    settle(&store).await;
+    let (on_disk, log) = outline::with_outlines(store.limited_get_log_entries(1, 4)).await;
+    let [first] = <[Entry; 1]>::try_from(on_disk.unwrap()).unwrap();
+    assert!(outline::is_outline(&first));
+    assert_eq!(log.unwrap().fill_in(first).unwrap(), entries[1]);
+    assert_eq!(outline::with_outlines(store.limited_get_log_entries(3, 4)).await.0.unwrap(), entries[3..]);
+    assert_eq!(store.limited_get_log_entries(1, 4).await.unwrap(), entries[1..]);
+    let _planted = Mistake::EntriesKeptDuringBackoff.plant();
+    assert_eq!(outline::with_outlines(store.limited_get_log_entries(1, 4)).await.0.unwrap(), entries[1..]);
+}
+
+#[tokio::test]
 async fn memory_is_bounded_and_old_entries_are_read_from_the_disk() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(50_000)).unwrap();

@@ -83,6 +83,11 @@ impl Window {
         self.evicted.get(offset as usize).map(|gone| LogId::new(CommittedLeaderId { term: gone.term }, index))
     }
 
+    /// Whether the entry at this index is only on disk.
+    pub(super) fn is_evicted(&self, index: u64) -> bool {
+        (self.first..self.first_in_memory()).contains(&index)
+    }
+
     /// Bytes of all entries.
     pub(super) fn bytes(&self) -> u64 {
         (self.entry_bytes + self.evicted_bytes) as u64
