@@ -35,6 +35,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+/// A node that asks for so long a pause is full, not busy, and still accepts some writes.
+const FULL_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Resolution of deadlines and pauses.
 const TICK: Duration = Duration::from_millis(10);
 /// The timer stops after this number of ticks without operations in flight.
@@ -270,13 +272,15 @@ impl Shared {
             }
         };
         let is_overloaded = error.reason() == Reason::Overloaded;
+        let is_full = error.retry_after().is_some_and(|after| after >= FULL_RETRY_AFTER);
         frame.note(error);
         if !is_overloaded || lane.kind.is_read() || frame.is_unknown() {
             return self.give_back(lane, frame, pause);
         }
         // Renewals must neither share the fate of growing writes, nor wait for the numbers that these would keep in use.
         let (urgent, sequence) = frame.take_urgent();
-        self.give_back(lane, frame, pause);
+        frame.paused_until = is_full.then(|| Instant::now() + pause);
+        self.give_back(lane, frame, if is_full { Duration::ZERO } else { pause });
         if let Some(urgent) = urgent {
             self.give_back(lane, urgent, Duration::ZERO);
         }

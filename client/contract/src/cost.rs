@@ -107,6 +107,20 @@ fn shared_len(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
 
+/// Whether a well-formed operation can make the tree grow.
+pub fn grows(op: &Op<'_>) -> bool {
+    let any = |ops| packed::ops(ops).flatten().any(|op| grows(&op));
+    match op.kind.operation().growth {
+        Growth::None => false,
+        Growth::Grows => true,
+        Growth::WithNewValue => op.has_new_value,
+        Growth::AsContents if op.kind == Kind::Txn => {
+            Txn::read(op.value).is_ok_and(|txn| any(txn.then_ops) || any(txn.else_ops))
+        }
+        Growth::AsContents => any(op.value),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

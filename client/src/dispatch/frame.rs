@@ -8,7 +8,7 @@ use crate::packed::{self, Kind, Malformed, Op, PackedResult, Results};
 use crate::v1::failure::Reason;
 use crate::v1::{Code, FrameReply};
 use bytes::Bytes;
-use dtkv_contract::operation::Growth;
+use dtkv_contract::cost::grows;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -80,6 +80,8 @@ pub(crate) struct Frame {
     pub units: usize,
     pub deadline: Instant,
     pub attempts: u32,
+    /// A full node has refused it, so it waits until then while later frames are sent.
+    pub paused_until: Option<Instant>,
     /// Counts as one of the lane's unanswered small frames.
     pub is_small: bool,
     pub timeout: Duration,
@@ -113,6 +115,7 @@ impl Frame {
             units: contents.units,
             deadline: contents.deadline,
             attempts: 0,
+            paused_until: None,
             is_small: false,
             timeout: contents.timeout,
             place,
@@ -212,6 +215,7 @@ impl Frame {
             units: self.units - units,
             deadline: self.deadline,
             attempts: self.attempts,
+            paused_until: None,
             is_small: false,
             timeout: self.timeout,
             place: self.place,
@@ -302,11 +306,8 @@ impl Frame {
 
 /// How much memory a write needs, from 0: removes and renewals, then locks and temporary nodes, then the rest.
 fn need(op: &Op<'_>) -> u8 {
-    match op.kind.operation().growth {
-        Growth::None => 0,
-        _ if op.kind == Kind::TryLock || op.ttl_ms.is_some() => 1,
-        _ => 2,
-    }
+    let keeps_alive = op.kind == Kind::TryLock || op.ttl_ms.is_some();
+    if grows(op) { 2 - u8::from(keeps_alive) } else { 0 }
 }
 
 fn answer_entry(

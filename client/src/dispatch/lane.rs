@@ -156,10 +156,8 @@ impl Lane {
     }
 
     fn has_sendable(&self, state: &State) -> bool {
-        match state.closed.front() {
-            Some(frame) => frame.sequence.is_some() || state.has_number(),
-            None => state.open.is_some() && self.may_send_small(state) && state.has_number(),
-        }
+        state.next_closed().is_some()
+            || state.open.is_some() && self.may_send_small(state) && state.has_number()
     }
 
     fn may_send_small(&self, state: &State) -> bool {
@@ -192,11 +190,11 @@ impl Lane {
         if !self.has_sendable(state) {
             return None;
         }
-        if let Some(frame) = state.closed.pop_front() {
-            return Some(frame);
+        if let Some(at) = state.next_closed() {
+            return state.closed.remove(at);
         }
         state.close_open();
-        let mut frame = state.closed.pop_front()?;
+        let mut frame = state.closed.pop_back()?;
         frame.is_small = true;
         state.small_frames += 1;
         Some(frame)
@@ -267,6 +265,10 @@ impl Lane {
         if state.paused_until.is_some_and(|until| until <= now) {
             state.paused_until = None;
         }
+        state
+            .closed
+            .iter_mut()
+            .for_each(|frame| frame.paused_until = frame.paused_until.filter(|until| *until > now));
         let destination = self.schedule(&mut state);
         (expired, destination)
     }
@@ -334,6 +336,13 @@ fn is_stale(open: &Contents, now: Instant) -> bool {
 }
 
 impl State {
+    /// The position of the first closed frame that can be sent.
+    fn next_closed(&self) -> Option<usize> {
+        let is_ready =
+            |frame: &Frame| frame.paused_until.is_none() && (frame.sequence.is_some() || self.has_number());
+        self.closed.iter().position(is_ready)
+    }
+
     fn take_expired(&mut self, now: Instant) -> Vec<Frame> {
         if self.closed.iter().all(|frame| frame.deadline > now) {
             return Vec::new();

@@ -77,7 +77,7 @@ async fn a_full_node_that_refuses_puts_still_gets_the_removes_between_them() {
     group.put("old", "v").await.unwrap();
     nodes[0].script(|frame| {
         match dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Put) {
-            true => Act::Fail(failure(Reason::Overloaded)),
+            true => Act::Fail(Failure { retry_after_ms: 3_600_000, ..failure(Reason::Overloaded) }),
             false => Act::Serve,
         }
     });

@@ -11,9 +11,7 @@ pub mod validate;
 use crate::admission::validate::check_op;
 use bytes::Bytes;
 use dtkv_contract::limits::FRAME_OPS_MAX;
-use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::scope::Scope;
-use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Malformed, Op};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::failure::Failure;
@@ -204,15 +202,7 @@ pub fn refuse_all(ops: &[u8], code: Code) -> Bytes {
 
 /// Whether any of these well-formed operations can make the tree grow.
 pub fn grows(ops: &[u8]) -> bool {
-    packed::ops(ops).flatten().any(|op| match op.kind.operation().growth {
-        Growth::None => false,
-        Growth::Grows => true,
-        Growth::WithNewValue => op.has_new_value,
-        Growth::AsContents if op.kind == Kind::Txn => {
-            Txn::read(op.value).is_ok_and(|txn| grows(txn.then_ops) || grows(txn.else_ops))
-        }
-        Growth::AsContents => grows(op.value),
-    })
+    packed::ops(ops).flatten().any(|op| dtkv_contract::cost::grows(&op))
 }
 
 /// Limits the bytes of requests and answers in flight on this node.

@@ -23,6 +23,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 mod budget;
 pub mod outline;
@@ -90,6 +91,8 @@ struct Shared {
     engine: Engine,
     /// Separate, because completions hold it and must not keep the engine open.
     log: Arc<RwLock<Log>>,
+    /// An outline could not be filled in. openraft must make the next read itself, so that it learns of a damaged entry.
+    has_failed_outline: AtomicBool,
 }
 
 impl LogStore {
@@ -108,7 +111,12 @@ impl LogStore {
         log.vote = vote.as_ref().map(vote_from_pb);
         log.committed = committed.and_then(|record| record.log_id).as_ref().map(log_id_from_pb);
         log.saved_committed = log.committed.map_or(0, |id| id.index());
-        Ok(LogStore(Arc::new(Shared { group, engine, log: Arc::new(RwLock::new(log)) })))
+        Ok(LogStore(Arc::new(Shared {
+            group,
+            engine,
+            log: Arc::new(RwLock::new(log)),
+            has_failed_outline: AtomicBool::new(false),
+        })))
     }
 
     /// Makes sure that the log continues the stored state, which contains everything up to `stored`. Blocks the thread.

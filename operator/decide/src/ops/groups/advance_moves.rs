@@ -120,8 +120,11 @@ fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, 
     let now = draft.cluster().now;
     let mut learners = leader.config.learners.clone();
     learners.remove(&note.add);
-    // An unloaded learner keeps up with the log, but must not replace a replica that serves.
-    let is_worse = group.is_unloaded(note.add) && note.remove.is_some_and(|old| group.healthy.contains(&old));
+    // An unloaded learner keeps up with the log, but must not replace a replica that serves, or soon will again.
+    let is_better = |old| {
+        !group.is_unloaded(old) && draft.facts.nodes.get(&old).is_some_and(|node| !node.lost && !node.offline)
+    };
+    let is_worse = group.is_unloaded(note.add) && note.remove.is_some_and(is_better);
     let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up || is_worse;
     if too_late || !is_wanted(draft, leader, &note) {
         if note.reason != MoveReason::Found || now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {

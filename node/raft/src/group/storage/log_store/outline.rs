@@ -12,6 +12,7 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use std::cell::RefCell;
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A replica that starts gets larger entries as outlines.
 const OUTLINED_BYTES_MIN: usize = 16 << 10;
@@ -49,7 +50,9 @@ impl LogStore {
     pub(super) fn outline_for_follower(&self, index: u64) -> Option<Entry> {
         let outline = |by: &RefCell<Option<LogStore>>| {
             let window = &self.0.log.read().window;
-            let is_outlined = window.is_evicted(index) && !planted::has(Mistake::EntriesKeptDuringBackoff);
+            let is_outlined = window.is_evicted(index)
+                && !self.0.has_failed_outline.swap(false, Relaxed)
+                && !planted::has(Mistake::EntriesKeptDuringBackoff);
             let log_id = window.id_at(index).filter(|_| is_outlined)?;
             by.replace(Some(self.clone()));
             Some(Entry::new(log_id, EntryPayload::Normal(Commands { count: 1, ..Commands::default() })))
@@ -65,8 +68,11 @@ impl LogStore {
         if !is_outline(&entry) {
             return Ok(entry);
         }
-        let whole = self.read_from(entry.index(), entry.index() + 1)?.pop();
         let missing = || broken(format!("{}: the log no longer has entry {}", self.0.group, entry.log_id));
-        whole.filter(|whole| whole.log_id == entry.log_id).ok_or_else(missing)
+        self.read_from(entry.index(), entry.index() + 1)
+            .and_then(|mut found| {
+                found.pop().filter(|whole| whole.log_id == entry.log_id).ok_or_else(missing)
+            })
+            .inspect_err(|_| self.0.has_failed_outline.store(true, Relaxed))
     }
 }

@@ -161,6 +161,9 @@ async fn a_follower_that_may_be_dead_costs_no_read_from_the_disk() {
     assert_eq!(log.unwrap().fill_in(first).unwrap(), entries[1]);
     assert_eq!(outline::with_outlines(store.limited_get_log_entries(3, 4)).await.0.unwrap(), entries[3..]);
     assert_eq!(store.limited_get_log_entries(1, 4).await.unwrap(), entries[1..]);
+    assert!(store.fill_in(entry(2, 1, 0)).is_err());
+    let after_failure = outline::with_outlines(store.limited_get_log_entries(1, 4)).await;
+    assert_eq!(after_failure.0.unwrap(), entries[1..], "openraft reads it, and would learn of damage");
     let _planted = Mistake::EntriesKeptDuringBackoff.plant();
     assert_eq!(outline::with_outlines(store.limited_get_log_entries(1, 4)).await.0.unwrap(), entries[1..]);
 }
