@@ -28,11 +28,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// The reserve is this fraction of the limit, or this many bytes, but at most a quarter of the limit. Accepted writes need
-/// it: they are in memory several times until they are on disk.
+/// The reserve is this fraction of the limit, or this many bytes, but at most three eighths of the limit. Accepted writes
+/// need it: they are in memory several times until they are on disk.
 const RESERVE_PART: u64 = 8;
 const RESERVE_BYTES_MIN: u64 = 64 << 20;
-const RESERVE_PART_MAX: u64 = 4;
 /// Growth is accepted again when this fraction of the reserve is free in addition to it. This prevents flapping.
 const RELIEF_PART: u64 = 8;
 /// The memory is measured whenever the data has grown by this fraction of the reserve.
@@ -229,7 +228,7 @@ impl MemoryWatch {
     fn reserve(&self) -> u64 {
         match self.limit {
             0 => u64::MAX,
-            limit => (limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(limit / RESERVE_PART_MAX),
+            limit => (limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(limit / 8 * 3),
         }
     }
 
@@ -436,7 +435,7 @@ mod tests {
 
     #[test]
     fn a_small_node_keeps_more_in_reserve() {
-        for (limit, low_at) in [(400, 336), (256, 192), (100, 75)] {
+        for (limit, low_at) in [(400, 336), (256, 192), (128, 80)] {
             let watch = node(limit);
             measure(&watch, low_at - 1, 0);
             assert_eq!(watch.room(), 1 << 20, "{low_at} of {limit}");

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// A process without data needs this much. Advice is a multiple of it, so that it does not change with every write.
 const PROCESS_BYTES: u64 = 64 << 20;
-/// The reserve of a node with 256 to 512 MiB.
+/// The reserve of a node with 171 to 512 MiB.
 const RESERVE_BYTES: u64 = 64 << 20;
 
 /// The memory of a node, in bytes.
@@ -27,11 +27,11 @@ impl Footprint {
     }
 
     /// The lowest limit under which it still accepts writes. Buffers and caches shrink with the limit, so the data
-    /// counts, with a quarter for the allocator. A node keeps a reserve: an eighth of its limit, or up to a quarter
-    /// of a small one.
+    /// counts, with a quarter for the allocator. A node keeps a reserve: an eighth of its limit, or up to three
+    /// eighths of a small one.
     fn needed(&self) -> u64 {
         let loaded = self.used.min(self.data + self.data / 4 + PROCESS_BYTES);
-        loaded + (loaded / 7).max(RESERVE_BYTES.min(loaded / 3))
+        loaded + (loaded / 7).max(RESERVE_BYTES.min(loaded / 5 * 3))
     }
 }
 
