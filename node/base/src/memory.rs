@@ -93,7 +93,9 @@ pub struct MemoryWatch {
     next_entries_at: Mutex<Instant>,
     peak: Mutex<Peak>,
     is_low: AtomicBool,
-    measured: Notify,
+    has_unloaded: AtomicBool,
+    changed: Notify,
+    short: Notify,
     /// A permit for each KiB.
     checkpoints: Semaphore,
     used_bytes: IntGauge,
@@ -210,7 +212,9 @@ impl MemoryWatch {
             next_entries_at: Mutex::new(clock::now()),
             peak: Mutex::default(),
             is_low: AtomicBool::new(false),
-            measured: Notify::new(),
+            has_unloaded: AtomicBool::new(false),
+            changed: Notify::new(),
+            short: Notify::new(),
             checkpoints: Semaphore::new(kib(limit / CHECKPOINTS_PART) as usize),
             used_bytes: gauge(
                 "dtkv_memory_used_bytes",
@@ -243,7 +247,7 @@ impl MemoryWatch {
     }
 
     fn note(&self, peak: &mut Peak, used: u64, data: u64) {
-        self.used.store(used, Relaxed);
+        let used_before = self.used.swap(used, Relaxed);
         self.used_bytes.set(as_gauge(used));
         if self.limit == 0 {
             return;
@@ -278,12 +282,33 @@ impl MemoryWatch {
                 tracing::info!(used, data, limit, "there is memory again");
             }
         }
-        self.measured.notify_one();
+        let step = (reserve / STEP_PART).max(1);
+        if used / step != used_before / step || is_low != was_low {
+            self.changed.notify_one();
+        }
+        if self.wants_pages_back() {
+            self.short.notify_one();
+        }
     }
 
-    /// Waits for the next measurement of a node with a limit. For one caller only.
-    pub async fn measured(&self) {
-        self.measured.notified().await;
+    /// Waits for a measurement that differs noticeably from the one before. For one caller only.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// Waits for a measurement after which the node [wants pages back](Self::wants_pages_back). For one caller only.
+    pub async fn short(&self) {
+        self.short.notified().await;
+    }
+
+    /// Notes that a replica is unloaded.
+    pub fn note_unloaded(&self) {
+        self.has_unloaded.store(true, Relaxed);
+    }
+
+    /// Whether a replica has ever been unloaded, so that it is worth looking for those that still are.
+    pub fn has_ever_unloaded(&self) -> bool {
+        self.has_unloaded.load(Relaxed)
     }
 
     /// Whether growth is refused.

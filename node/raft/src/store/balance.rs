@@ -93,8 +93,7 @@ impl Store {
         let (takes_leaders, priority) = (self.takes_leaders(), self.0.options.leader_priority);
         let lost = self.0.peers.watched().into_iter().filter(|node| self.0.peers.is_lost(*node));
         let candidacy = pb::Candidacy { takes_leaders, priority, lost: lost.map(|node| node.0).collect() };
-        let is_sound = || !self.0.groups.read().values().any(Group::is_damaged);
-        (takes_leaders && priority >= PRIORITY_DEFAULT && is_sound(), candidacy)
+        (takes_leaders && priority >= PRIORITY_DEFAULT && !self.roles().is_any_damaged, candidacy)
     }
 
     /// One round.

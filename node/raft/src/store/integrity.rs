@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Replicas that may begin work in one round. After an upgrade all groups are due, and each comparison wakes one.
 const BEGUN_PER_ROUND: usize = 16;
 /// Parked replicas are asked once in this many rounds.
-const PARKED_ROUNDS: u32 = 4;
+const PARKED_ROUNDS: u32 = 8;
 /// The reader waits this many rounds between two passes.
 const READ_BACK_ROUNDS: u32 = 8;
 

@@ -112,6 +112,9 @@ impl Store {
     }
 
     fn unloaded_groups(&self) -> Vec<Group> {
+        if !self.memory().has_ever_unloaded() {
+            return Vec::new();
+        }
         self.0.groups.read().values().filter(|group| group.unloaded_bytes().is_some()).cloned().collect()
     }
 
@@ -204,12 +207,12 @@ fn is_short(report: &MemoryReport) -> bool {
     report.room_bytes <= REPORTED_ROOM_BYTES_MAX || !report.unloaded_groups.is_empty()
 }
 
-/// After each measurement, fits the caches to the room and reports it, until the store is dropped.
+/// Regularly, and when the memory changes, fits the caches to the room and reports it, until the store is dropped.
 pub(super) async fn report(store: Weak<Inner>) {
     let Some(memory) = store.upgrade().map(|inner| inner.options.memory.clone()) else { return };
     let (mut sent, mut sent_at) = (MemoryReport::default(), clock::now());
     loop {
-        let _ = tokio::time::timeout(REPORT_INTERVAL, memory.measured()).await;
+        let _ = tokio::time::timeout(REPORT_INTERVAL, memory.changed()).await;
         let Some(store) = store.upgrade().map(Store) else { return };
         let (room, options) = (memory.room(), &store.0.options.group);
         options.log_budget.fit(room / CACHE_PART);
@@ -239,6 +242,7 @@ pub(super) async fn release(store: Weak<Inner>) {
     while let Some((memory, interval)) =
         store.upgrade().map(|inner| (inner.options.memory.clone(), inner.options.tick_interval))
     {
+        memory.short().await;
         // Large entries leave many pages behind, so a node that takes more and more does not wait.
         let used = memory.state().used_bytes;
         if memory.wants_pages_back() && (used > released.0 || released.1.elapsed() >= RECOVERY_INTERVAL) {

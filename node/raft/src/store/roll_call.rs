@@ -42,6 +42,8 @@ pub(super) struct Roles {
     led: FxHashMap<GroupId, (u64, BTreeMap<NodeId, bool>)>,
     /// For each leader of the others, the question whether it still leads.
     followed: BTreeMap<NodeId, pb::RollCall>,
+    /// Whether a replica was damaged or unloaded when the roles were read.
+    pub is_any_damaged: bool,
 }
 
 impl Roles {
@@ -100,6 +102,7 @@ impl Store {
         *roles =
             Roles { changes: Some(changes), read_at: Some(dtkv_node_base::clock::now()), ..Roles::default() };
         for group in self.0.groups.read().values() {
+            roles.is_any_damaged |= group.is_damaged();
             if let Some((leader, term)) = group.follows() {
                 let roll = roles.followed.entry(leader).or_default();
                 roll.groups.push(group.id().0);

@@ -21,16 +21,19 @@ const PARKED_TURNS: u32 = 256;
 /// Ticks all replicas, those that are parked rarely, until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>) {
     let Some(interval) = store.upgrade().map(|inner| inner.options.tick_interval) else { return };
-    let mut interval = tokio::time::interval(interval);
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut eviction: Option<tokio::task::JoinHandle<()>> = None;
-    for turn in (0..PARKED_TURNS).cycle() {
-        interval.tick().await;
+    let (mut turns, mut idle_turns) = ((0..PARKED_TURNS).cycle(), 0);
+    loop {
+        // Waking up is most of what an idle node costs.
+        let at_once = if idle_turns >= TURNS { TURNS } else { 1 };
+        tokio::time::sleep(interval * at_once).await;
         let Some(inner) = store.upgrade() else { return };
         let store = Store(inner);
         store.0.engine.look_for_stall();
-        store.0.options.memory.look();
-        store.tick(turn);
+        store.memory().look();
+        let busy_turns = turns.by_ref().take(at_once as usize).filter(|turn| store.tick(*turn)).count();
+        idle_turns =
+            if busy_turns > 0 || store.memory().wants_pages_back() { 0 } else { TURNS.min(idle_turns + 1) };
         if store.is_evicting_leaders() && eviction.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
             eviction = Some(tokio::spawn(evict_leaders(store)));
         }
@@ -38,16 +41,19 @@ pub(super) async fn run(store: Weak<Inner>) {
 }
 
 impl Store {
-    fn tick(&self, turn: u32) {
-        let groups = self.0.groups.read();
+    /// Returns whether any replica of this turn is awake.
+    fn tick(&self, turn: u32) -> bool {
+        let (groups, mut is_any_awake) = (self.0.groups.read(), false);
         let share = self.0.options.group.log_tail_bytes / groups.len().max(1) as u64;
         for (id, group) in groups.iter().filter(|(id, _)| id.0 % TURNS == turn % TURNS) {
             if !group.is_parked() {
+                is_any_awake = true;
                 group.tick(share.min(LOG_TAIL_BYTES_MAX));
             } else if id.0 % PARKED_TURNS == turn {
                 group.trim_history();
             }
         }
+        is_any_awake
     }
 }
 

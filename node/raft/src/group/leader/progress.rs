@@ -154,9 +154,7 @@ impl Group {
             let is_in_touch = |node| !self.0.peers.is_lost(node) || self.0.peers.is_mute(node);
             return match members.voter_ids().any(|node| node != self.node_id() && is_in_touch(node)) {
                 true => Remedy::Resign("no quorum answers its calls"),
-                false
-                    if self.0.replica.has_ttls_in_outage() && !planted::has(Mistake::TermOutlastsOutage) =>
-                {
+                false if self.0.replica.outages().is_out() && !planted::has(Mistake::TermOutlastsOutage) => {
                     Remedy::EndTerm
                 }
                 false if stalled > limit => Remedy::GiveUpWrites,

@@ -344,9 +344,9 @@ impl Replica {
         self.outages.note(quorum, &self.clock, clock::now());
     }
 
-    /// See [`Outages::is_out`].
-    pub fn has_ttls_in_outage(&self) -> bool {
-        self.outages.is_out()
+    /// The outages that this replica has seen.
+    pub fn outages(&self) -> &Outages {
+        &self.outages
     }
 
     /// The format that the entries of this replica name when it leads.

@@ -51,6 +51,8 @@ const TICK_AFTER: Duration = Duration::from_secs(30);
 const FIRST_TICK_AFTER: Duration = Duration::from_millis(500);
 /// Shortest time between two checks of the quorum.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Time between two checks in a parked group whose next deadline is far off. A node may have thousands of those.
+const CHECK_INTERVAL_IDLE: Duration = Duration::from_secs(15);
 /// How long a leader that hands over waits for its clock to be in the log.
 const LAST_TICK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Nothing to do until something changes.
@@ -138,6 +140,10 @@ impl Group {
             _ => (Quorum::Electing, Duration::ZERO),
         };
         self.0.replica.note_quorum(Some(quorum));
+        if self.is_parked() && next >= CHECK_INTERVAL_IDLE && matches!(quorum, Quorum::Heard(_)) {
+            self.0.replica.outages().rest(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);
+            return CHECK_INTERVAL_IDLE;
+        }
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 

@@ -11,7 +11,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// A replica checks on its group at least this often.
+/// A replica checks on its group at least this often, unless it [rests](Outages::rest).
 pub const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// A longer gap between two checks means that the process, and perhaps the whole cluster, was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -116,6 +116,11 @@ impl Outages {
                 record.note_work(now.checked_sub(silence).unwrap_or(now), now);
             }
         }
+    }
+
+    /// The next check comes this much later than usual, which is no sign of a pause.
+    pub fn rest(&self, longer: Duration) {
+        self.0.lock().iter_mut().for_each(|record| record.checked_at += longer);
     }
 
     /// To be called with the first entry of a term, before any operation of that term is proposed or applied.
@@ -232,6 +237,18 @@ mod tests {
         }
         replica.pass(100, WORKS);
         assert_eq!(replica.outages.delay(replica.now), Duration::from_millis(2 * 1_600));
+    }
+
+    #[test]
+    fn a_rest_is_no_outage_but_a_pause_beyond_it_is() {
+        for (away_s, expected_ms) in [(15, 20_000), (60, 5_000)] {
+            let mut replica = Replica::new();
+            replica.pass(5_000, WORKS);
+            replica.outages.rest(Duration::from_secs(14));
+            replica.now += Duration::from_secs(away_s);
+            replica.elect(0);
+            assert_eq!(replica.clock.at(replica.now), expected_ms);
+        }
     }
 
     #[test]

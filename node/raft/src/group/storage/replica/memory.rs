@@ -75,6 +75,7 @@ impl Replica {
         state.mark_damaged(Remedy::Room, &detail);
         (state.is_dropped, state.frozen) = (true, None);
         self.unsaved_bytes.store(0, Ordering::Relaxed);
+        self.memory().note_unloaded();
         self.unloaded_bytes.store(bytes.max(1), Ordering::Release);
         self.is_damaged.store(true, Ordering::Release);
     }
