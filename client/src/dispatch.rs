@@ -279,8 +279,11 @@ impl Shared {
         }
         // Renewals must neither share the fate of growing writes, nor wait for the numbers that these would keep in use.
         let (urgent, sequence) = frame.take_urgent();
-        frame.paused_until = is_full.then(|| Instant::now() + pause);
-        self.give_back(lane, frame, if is_full { Duration::ZERO } else { pause });
+        if !is_full || self.is_closed() {
+            self.give_back(lane, frame, pause);
+        } else if let Some(destination) = lane.set_aside(frame, pause) {
+            self.schedule(lane.clone(), destination);
+        }
         if let Some(urgent) = urgent {
             self.give_back(lane, urgent, Duration::ZERO);
         }

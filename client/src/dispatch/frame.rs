@@ -80,8 +80,6 @@ pub(crate) struct Frame {
     pub units: usize,
     pub deadline: Instant,
     pub attempts: u32,
-    /// A full node has refused it, so it waits until then while later frames are sent.
-    pub paused_until: Option<Instant>,
     /// Counts as one of the lane's unanswered small frames.
     pub is_small: bool,
     pub timeout: Duration,
@@ -115,7 +113,6 @@ impl Frame {
             units: contents.units,
             deadline: contents.deadline,
             attempts: 0,
-            paused_until: None,
             is_small: false,
             timeout: contents.timeout,
             place,
@@ -215,7 +212,6 @@ impl Frame {
             units: self.units - units,
             deadline: self.deadline,
             attempts: self.attempts,
-            paused_until: None,
             is_small: false,
             timeout: self.timeout,
             place: self.place,

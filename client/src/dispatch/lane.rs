@@ -83,6 +83,8 @@ struct State {
     generation: u64,
     /// Full frames and frames to repeat, in order.
     closed: VecDeque<Frame>,
+    /// Frames that a full node has refused, each with the end of its pause. Later frames do not wait for them.
+    refused: Vec<(Instant, Frame)>,
     route: Destination,
     /// The lane is in exactly one queue: that of a pipe, or the one for routing.
     is_scheduled: bool,
@@ -247,11 +249,18 @@ impl Lane {
         let mut state = self.state.lock();
         state.small_frames -= usize::from(frame.is_small);
         frame.is_small = false;
-        let place = state.closed.partition_point(|other| other.place < frame.place);
-        state.closed.insert(place, frame);
+        state.put_back(frame);
         if !pause.is_zero() {
             state.paused_until = state.paused_until.max(Some(Instant::now() + pause));
         }
+        self.schedule(&mut state)
+    }
+
+    /// Like [`Lane::give_back`], but only this frame pauses.
+    pub fn set_aside(&self, mut frame: Frame, pause: Duration) -> Option<Destination> {
+        let mut state = self.state.lock();
+        state.small_frames -= usize::from(std::mem::take(&mut frame.is_small));
+        state.refused.push((frame.deadline.min(Instant::now() + pause), frame));
         self.schedule(&mut state)
     }
 
@@ -261,14 +270,12 @@ impl Lane {
         if state.open.as_ref().is_some_and(|open| is_stale(open, now)) {
             state.close_open();
         }
+        let due: Vec<_> = state.refused.extract_if(.., |(until, _)| *until <= now).collect();
+        due.into_iter().for_each(|(_, frame)| state.put_back(frame));
         let expired = state.take_expired(now);
         if state.paused_until.is_some_and(|until| until <= now) {
             state.paused_until = None;
         }
-        state
-            .closed
-            .iter_mut()
-            .for_each(|frame| frame.paused_until = frame.paused_until.filter(|until| *until > now));
         let destination = self.schedule(&mut state);
         (expired, destination)
     }
@@ -311,7 +318,8 @@ impl Lane {
         let mut state = self.state.lock();
         state.close_open();
         state.is_scheduled = false;
-        std::mem::take(&mut state.closed).into()
+        let refused = std::mem::take(&mut state.refused).into_iter().map(|(_, frame)| frame);
+        state.closed.drain(..).chain(refused).collect()
     }
 }
 
@@ -338,9 +346,12 @@ fn is_stale(open: &Contents, now: Instant) -> bool {
 impl State {
     /// The position of the first closed frame that can be sent.
     fn next_closed(&self) -> Option<usize> {
-        let is_ready =
-            |frame: &Frame| frame.paused_until.is_none() && (frame.sequence.is_some() || self.has_number());
-        self.closed.iter().position(is_ready)
+        self.closed.iter().position(|frame| frame.sequence.is_some() || self.has_number())
+    }
+
+    fn put_back(&mut self, frame: Frame) {
+        let place = self.closed.partition_point(|other| other.place < frame.place);
+        self.closed.insert(place, frame);
     }
 
     fn take_expired(&mut self, now: Instant) -> Vec<Frame> {

@@ -135,15 +135,17 @@ impl Service {
             .keep_alive(!is_late)
             .serve_connection(TokioIo::new(connection), answer);
         let mut served = std::pin::pin!(served);
-        if is_late {
+        let until_stopped = async {
+            // An error means that the client has gone, or has sent something other than HTTP.
+            if self.0.stop.run_until_cancelled(served.as_mut()).await.is_none() {
+                served.as_mut().graceful_shutdown();
+                let _ = served.await;
+            }
+        };
+        match is_late {
             // A stream of events must not keep one of the few places.
-            let limited = tokio::time::timeout(LATE_AGE_MAX + LATE_GRACE, served);
-            return drop(self.0.stop.run_until_cancelled(limited).await);
-        }
-        // An error means that the client has gone, or has sent something other than HTTP.
-        if self.0.stop.run_until_cancelled(served.as_mut()).await.is_none() {
-            served.as_mut().graceful_shutdown();
-            let _ = served.await;
+            true => drop(tokio::time::timeout(LATE_AGE_MAX + LATE_GRACE, until_stopped).await),
+            false => until_stopped.await,
         }
     }
 

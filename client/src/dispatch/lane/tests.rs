@@ -110,6 +110,19 @@ fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
 }
 
 #[test]
+fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
+    let (lane, pipe) = lane_and_pipe(1);
+    let (_first, second) = (put(&lane, TIMEOUT), Duration::from_secs(1));
+    lane.set_aside(cut(&lane, &pipe).unwrap(), second);
+    let _next = put(&lane, TIMEOUT);
+    lane.set_aside(cut(&lane, &pipe).unwrap(), 100 * TIMEOUT);
+    assert!(cut(&lane, &pipe).is_none());
+    assert!(lane.tick(Instant::now() + second).1.is_some());
+    assert_eq!(cut(&lane, &pipe).map(|frame| frame.place), Some(0));
+    assert_eq!(lane.tick(Instant::now() + TIMEOUT).0.len(), 1);
+}
+
+#[test]
 fn paused_lane_sends_nothing() {
     let (lane, pipe) = lane_and_pipe(4);
     let _first = put(&lane, TIMEOUT);

@@ -65,6 +65,8 @@ impl Group {
         if self.0.leader_view.forget_leader(leader) {
             self.find_leader();
         }
+        // A parked group with TTLs rarely checks its quorum by itself.
+        self.0.replica.earlier_deadline().notify_one();
     }
 
     /// The node is back after it was lost.

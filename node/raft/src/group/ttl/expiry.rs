@@ -140,8 +140,10 @@ impl Group {
             _ => (Quorum::Electing, Duration::ZERO),
         };
         self.0.replica.note_quorum(Some(quorum));
-        if self.is_parked() && next >= CHECK_INTERVAL_IDLE && matches!(quorum, Quorum::Heard(_)) {
-            self.0.replica.outages().rest(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);
+        let outages = self.0.replica.outages();
+        let is_calm = matches!(quorum, Quorum::Heard(_)) && outages.delay(clock::now()).is_zero();
+        if is_calm && self.is_parked() && next >= CHECK_INTERVAL_IDLE {
+            outages.rest(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);
             return CHECK_INTERVAL_IDLE;
         }
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
