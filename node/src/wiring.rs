@@ -16,7 +16,7 @@ use dtkv_node_api::watch::packed::WatchLimits;
 use dtkv_node_api::{Service, ServiceOptions};
 use dtkv_node_base::config::{Config, Durability};
 use dtkv_node_base::ids::NodeId;
-use dtkv_node_base::memory::{MemoryWatch, is_small};
+use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::telemetry;
 use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions};
 use dtkv_node_machine::watch::{NodeHistory, WatchMetrics, WatchOptions};
@@ -125,11 +125,8 @@ impl Node {
         let plan = MemoryPlan::take(&mut config, nodes);
         let memory = Arc::new(MemoryWatch::new(plan.limit, nodes, &registry)?);
 
-        let options = EngineOptions {
-            open_tables_max: files.tables,
-            maps_tables: is_small(plan.limit),
-            ..EngineOptions::of(&config)
-        };
+        let options =
+            plan.fit_engine(EngineOptions { open_tables_max: files.tables, ..EngineOptions::of(&config) });
         let engine = open_engine(options, EngineMetrics::register(&registry)).await?;
         // The identity is durable before a port is bound, so other nodes never see one that is lost in a
         // crash.

@@ -21,6 +21,8 @@ pub struct EngineOptions {
     pub durability: Durability,
     /// Size of the log's memtable in bytes. Write-ahead log files become about as large.
     pub write_buffer_bytes: usize,
+    /// Number of the log's memtables, at least 2. Writes wait while all are full.
+    pub write_buffers_max: u8,
     /// Maximum size of a batch. A single write may be larger.
     pub batch_bytes_max: usize,
     /// With more bytes than this in the queue, [`Engine::room`](super::Engine::room) waits.
@@ -55,6 +57,7 @@ impl EngineOptions {
             path: node.data_dir.clone(),
             durability: node.durability,
             write_buffer_bytes: engine.write_buffer_bytes.0,
+            write_buffers_max: 4,
             batch_bytes_max: engine.batch_bytes_max.0,
             queue_bytes_max: engine.queue_bytes_max.0,
             disk_reserve_bytes: node.disk_reserve_bytes.map(|size| size.0 as u64),

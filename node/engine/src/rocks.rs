@@ -252,9 +252,9 @@ fn layout(
         Family::State => (state, tuning::state_database(options, &threads), &[Family::State][..]),
         _ => (log, tuning::log_database(options, &threads), &Family::LOGGED[..]),
     };
-    let families = families.iter().map(|family| {
-        ColumnFamilyDescriptor::new(family.name(), tuning::family(*family, options.write_buffer_bytes, cache))
-    });
+    let families = families
+        .iter()
+        .map(|family| ColumnFamilyDescriptor::new(family.name(), tuning::family(*family, options, cache)));
     Ok((options.path.join(name), database, families.collect()))
 }
 

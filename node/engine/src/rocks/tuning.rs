@@ -85,7 +85,8 @@ fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
 }
 
 /// Options of a family. The sizes follow from the size of the log's memtable.
-pub(crate) fn family(family: Family, log_buffer_bytes: usize, cache: &Cache) -> Options {
+pub(crate) fn family(family: Family, engine: &EngineOptions, cache: &Cache) -> Options {
+    let log_buffer_bytes = engine.write_buffer_bytes;
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(BLOCK_BYTES);
@@ -93,7 +94,7 @@ pub(crate) fn family(family: Family, log_buffer_bytes: usize, cache: &Cache) -> 
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::None);
     match family {
-        Family::Log => log_options(&mut options, log_buffer_bytes),
+        Family::Log => log_options(&mut options, log_buffer_bytes, engine.write_buffers_max),
         Family::State1 => {
             options.set_write_buffer_size(log_buffer_bytes / STATE_PART);
             options.set_max_write_buffer_number(3);
@@ -106,9 +107,9 @@ pub(crate) fn family(family: Family, log_buffer_bytes: usize, cache: &Cache) -> 
 
 /// Entries are short-lived: most are purged before their memtable is flushed, and nearly all before a
 /// compaction would pay off.
-fn log_options(options: &mut Options, buffer_bytes: usize) {
+fn log_options(options: &mut Options, buffer_bytes: usize, buffers_max: u8) {
     options.set_write_buffer_size(buffer_bytes);
-    options.set_max_write_buffer_number(4);
+    options.set_max_write_buffer_number(buffers_max.into());
     options.set_compaction_style(DBCompactionStyle::Universal);
     options.set_universal_compaction_options(&UniversalCompactOptions::default());
     options.set_level_zero_file_num_compaction_trigger(8);
