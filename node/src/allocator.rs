@@ -5,7 +5,7 @@
 //! buffers costs page faults, so nodes with much memory keep the default.
 
 use dtkv_node_base::config::Config;
-use dtkv_node_base::memory::{is_small, memory_limit};
+use dtkv_node_base::memory::{is_small, is_tiny, memory_limit};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::{env, io};
@@ -20,5 +20,9 @@ pub(crate) fn tune(config: &Config) -> io::Result<()> {
     }
     let (mut command, mut args) = (Command::new(env::current_exe()?), env::args_os());
     command.arg0(args.next().unwrap_or_default()).args(args);
+    if is_tiny(limit) {
+        // mimalloc would keep the pages of large entries for a moment, which is too long here.
+        command.env("MIMALLOC_PURGE_DELAY", "0");
+    }
     Err(command.env(THRESHOLD, "262144").env("MALLOC_ARENA_MAX", "2").exec())
 }

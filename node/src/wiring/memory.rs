@@ -2,7 +2,7 @@
 //! data.
 
 use dtkv_node_base::config::{ByteSize, Config};
-use dtkv_node_base::memory::{is_small, memory_limit};
+use dtkv_node_base::memory::{is_small, is_tiny, memory_limit};
 use dtkv_node_engine::EngineOptions;
 use dtkv_node_net::transport::TransportOptions;
 
@@ -12,8 +12,6 @@ const LOG_BYTES_MIN: u64 = 8 << 20;
 const LOG_BYTES_MAX: u64 = 128 << 20;
 /// A checkpoint begins after this many bytes of changes if the node has much memory.
 const CHECKPOINT_BYTES_MAX: u64 = 32 << 20;
-/// Below this limit, four memtables with an entry of the largest size each would take most of the reserve.
-const TINY_BYTES: u64 = 256 << 20;
 
 /// The memory limits of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +53,7 @@ impl MemoryPlan {
 
     /// Makes the engine of a small node use fewer buffers.
     pub(super) fn fit_engine(&self, options: EngineOptions) -> EngineOptions {
-        let is_tiny = (1..TINY_BYTES).contains(&self.limit);
-        let write_buffers_max = if is_tiny { 2 } else { options.write_buffers_max };
+        let write_buffers_max = if is_tiny(self.limit) { 2 } else { options.write_buffers_max };
         EngineOptions { maps_tables: is_small(self.limit), write_buffers_max, ..options }
     }
 

@@ -8,6 +8,11 @@ pub fn is_small(limit: u64) -> bool {
     (1..=2 << 30).contains(&limit)
 }
 
+/// Whether a node with this limit has a reserve that a few entries of the largest size can use up.
+pub fn is_tiny(limit: u64) -> bool {
+    (1..256 << 20).contains(&limit)
+}
+
 /// The limit of the container, or else the memory of the machine. None if neither can be read.
 pub fn memory_limit() -> Option<u64> {
     let root = Path::new("/");
