@@ -279,7 +279,7 @@ impl Shared {
         }
         // Renewals must neither share the fate of growing writes, nor wait for the numbers that these would keep in use.
         let (urgent, sequence) = frame.take_urgent();
-        if !is_full || self.is_closed() {
+        if !is_full {
             self.give_back(lane, frame, pause);
         } else if let Some(destination) = lane.set_aside(frame, pause) {
             self.schedule(lane.clone(), destination);
@@ -289,6 +289,10 @@ impl Shared {
         }
         if let Some(destination) = lane.settle(false, sequence) {
             self.schedule(lane.clone(), destination);
+        }
+        // Checked last: a client that closed meanwhile has missed the frame that was set aside.
+        if self.is_closed() {
+            self.fail_unsent(lane, &dropped());
         }
     }
 

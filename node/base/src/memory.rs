@@ -47,7 +47,7 @@ const UNSAVED_BYTES_MIN: u64 = 256 << 10;
 const ENTRIES_PART: u64 = 8;
 /// When the memory is critical, RocksDB and the allocator get this long to return what entries took ...
 const CRITICAL_PAUSE: Duration = Duration::from_millis(250);
-/// ... for each this many bytes. The same holds for a request that is larger than its part of the free memory.
+/// ... after each request of this size. Smaller ones share a pause, so that many groups can renew and remove.
 const CRITICAL_BYTES: u64 = 1 << 20;
 /// However full a node is, it accepts a client connection for each of this many bytes of its limit.
 const CONNECTION_BYTES: u64 = 512 << 10;
@@ -368,7 +368,7 @@ impl MemoryWatch {
             self.look();
         }
         let (others, room) = (self.entries.fetch_add(bytes, Relaxed), EntryRoom(self.clone(), bytes));
-        let fits = match self.is_critical() || self.free() / ENTRIES_PART < bytes {
+        let fits = match self.is_critical() {
             true => (others == 0 || others + bytes <= CRITICAL_BYTES) && self.is_turn_of_entries(bytes),
             false => others == 0 || others + bytes <= self.free() / ENTRIES_PART,
         };
@@ -383,7 +383,8 @@ impl MemoryWatch {
         let (mut next, now) = (self.next_entries_at.lock(), clock::now());
         let is_due = *next <= now + CRITICAL_PAUSE / 2;
         if is_due {
-            *next = (*next).max(now) + CRITICAL_PAUSE.mul_f64(bytes as f64 / CRITICAL_BYTES as f64);
+            *next =
+                (*next).max(now) + CRITICAL_PAUSE.mul_f64((bytes as f64 / CRITICAL_BYTES as f64).min(1.0));
         }
         is_due
     }
@@ -519,11 +520,11 @@ mod tests {
             measure(&watch, used, used);
             (0..10).map_while(|_| watch.room_for_entries(4 << 20)).collect::<Vec<_>>().len()
         };
-        assert_eq!([0, 192, 224, 300].map(accepted), [8, 2, 1, 1]);
+        assert_eq!([0, 192, 230, 300].map(accepted), [8, 2, 1, 1]);
         *watch.next_entries_at.lock() = clock::now();
         assert_eq!((0..16).map_while(|_| watch.room_for_entries(8 << 10)).collect::<Vec<_>>().len(), 16);
         *watch.next_entries_at.lock() += Duration::from_secs(3_600);
-        assert_eq!([224, 225].map(accepted), [1, 0]);
+        assert_eq!([230, 250].map(accepted), [1, 0]);
         let _planted = Mistake::EntriesNotCounted.plant();
         assert_eq!(accepted(250), 10);
     }
