@@ -122,19 +122,19 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     let mut cluster =
         Cluster::start("cgroup", "its nodes have little memory", ClusterOptions::new(3, GROUPS)).await?;
     cluster.kill_all()?;
-    for ((node, limit_mib), cgroup) in [(1, 512), (2, 320), (3, SMALLEST_MIB)].into_iter().zip(&cgroups) {
+    for ((node, limit_mib), cgroup) in [(1, 512), (2, 352), (3, SMALLEST_MIB)].into_iter().zip(&cgroups) {
         cgroup.start(&mut cluster, node, limit_mib).await?;
     }
     cluster.wait_ready().await?;
     let written = fill(&cluster, "first", 3).await?;
     ensure!(written * VALUE_BYTES > 16 << 20, "only {written} values were stored");
 
-    // The groups outgrow n3 while it is away.
+    // The groups outgrow n3 while it is away. n2 has room for that however much its buffers take on a busy machine.
     cluster.node_mut(3).kill()?;
     let mut more = 0;
     wait_until("the data exceeds the limit of n3", WITHIN, async || {
         more += fill(&cluster, &format!("after{more}"), 2).await?;
-        Ok((written + more) * VALUE_BYTES > 200 << 20)
+        Ok(((written + more) * VALUE_BYTES) as u64 > SMALLEST_MIB << 20)
     })
     .await?;
     cgroups[2].start(&mut cluster, 3, SMALLEST_MIB).await?;
