@@ -73,7 +73,7 @@ impl Channels {
         let endpoint = self.endpoint(address)?;
         Ok(match self.connector(address) {
             Some(connector) => endpoint.connect_with_connector_lazy(connector),
-            None => endpoint.connect_lazy(),
+            None => dtkv_host::network::connect_lazily(&endpoint),
         })
     }
 

@@ -91,6 +91,8 @@ pub enum NodeError {
     },
 }
 
+type OpenEngine = Box<dyn FnOnce(EngineOptions, EngineMetrics) -> Result<Engine, EngineError> + Send>;
+
 /// A node that is ready to serve.
 pub struct Node {
     config: Config,
@@ -115,7 +117,23 @@ impl Node {
     }
 
     /// As [`Node::build`], for one of several `nodes` in this process.
-    pub(crate) async fn open(nodes: usize, mut config: Config) -> Result<Node, NodeError> {
+    pub(crate) async fn open(nodes: usize, config: Config) -> Result<Node, NodeError> {
+        Node::open_with(nodes, config, Box::new(Engine::open)).await
+    }
+
+    /// For the simulation: as [`Node::build`], with another engine.
+    #[doc(hidden)]
+    pub fn build_on(config: Config, open_engine: OpenEngine) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(Node::open_with(1, config, open_engine))
+    }
+
+    /// For the simulation: the parts that it checks.
+    #[doc(hidden)]
+    pub fn parts(&self) -> (Service, Store, Transport, Engine) {
+        (self.service.clone(), self.store.clone(), self.transport.clone(), self.engine.clone())
+    }
+
+    async fn open_with(nodes: usize, mut config: Config, open_engine: OpenEngine) -> Result<Node, NodeError> {
         let files = OpenFiles::share(&config, nodes)?;
         let mut notices = notices(&config);
         notices.extend(files.notice(&config));
@@ -127,7 +145,10 @@ impl Node {
 
         let options =
             plan.fit_engine(EngineOptions { open_tables_max: files.tables, ..EngineOptions::of(&config) });
-        let engine = open_engine(options, EngineMetrics::register(&registry)).await?;
+        let engine_metrics = EngineMetrics::register(&registry);
+        // Recovery blocks on file reads.
+        let opened = dtkv_host::thread::spawn_blocking(move || open_engine(options, engine_metrics)).await;
+        let engine = opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
         // The identity is durable before a port is bound, so other nodes never see one that is lost in a
         // crash.
         let identity = identity::load(&engine, NodeId(config.node.id.unwrap_or_default())).await?;
@@ -211,9 +232,9 @@ impl Node {
         }
         transport.shutdown().await;
         ports.shutdown().await;
-        let _ = tokio::task::spawn_blocking(move || access.entrance.audit.flush()).await;
+        let _ = dtkv_host::thread::spawn_blocking(move || access.entrance.audit.flush()).await;
         // The shutdown waits for the engine's threads and must not block the runtime.
-        let _ = tokio::task::spawn_blocking(move || engine.shutdown()).await;
+        let _ = dtkv_host::thread::spawn_blocking(move || engine.shutdown()).await;
         tracing::info!("stopped");
         failed
     }
@@ -236,14 +257,6 @@ pub(crate) fn notices(config: &Config) -> Vec<String> {
     notices.extend(security::notices(config));
     notices.extend(config.log.level.notice());
     notices
-}
-
-async fn open_engine(options: EngineOptions, metrics: EngineMetrics) -> Result<Engine, EngineError> {
-    // Recovery blocks on file reads.
-    match tokio::task::spawn_blocking(move || Engine::open(options, metrics)).await {
-        Ok(opened) => opened,
-        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
-    }
 }
 
 fn learn_addresses(config: &Config, book: &AddressBook) {

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 const PIPE_BUSY_FRAMES: usize = 16;
 
 /// The operations in a lane. A frame never mixes kinds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum LaneKind {
     Write,
     Read(Consistency),

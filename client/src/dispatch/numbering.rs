@@ -10,7 +10,6 @@
 use crate::limits::SESSION_ANSWERS_MAX;
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Maximum distance from the oldest unanswered frame to the next one. It is well below the number of answers that the
 /// store remembers, so that it keeps every answer that the client may still need.
@@ -41,8 +40,7 @@ impl Identity {
         if !self.is_shared {
             return 1;
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX >> RANDOM_BITS);
+        let ms = u64::try_from(dtkv_host::wall_clock().as_millis()).unwrap_or(u64::MAX >> RANDOM_BITS);
         ms << RANDOM_BITS | rand::random_range(1..1 << RANDOM_BITS)
     }
 }

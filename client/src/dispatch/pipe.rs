@@ -159,7 +159,8 @@ impl Pipe {
         let mut lanes: Vec<Arc<Lane>> =
             state.sent.values().filter(is_silent).map(|sent| &sent.lane).chain(unsent).cloned().collect();
         drop(state);
-        lanes.sort_unstable_by_key(Arc::as_ptr);
+        // Not by address alone, which would make a simulation differ from run to run.
+        lanes.sort_unstable_by_key(|lane| (lane.group, lane.kind, Arc::as_ptr(lane)));
         lanes.dedup_by(|one, other| Arc::ptr_eq(one, other));
         lanes
     }

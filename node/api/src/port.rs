@@ -10,6 +10,7 @@ use crate::port::gate::Gate;
 use crate::service::Service;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::kv_server::KvServer;
+use dtkv_host::network::Listener;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::accept::{AcceptLimits, Connection, Port};
 use dtkv_node_net::tls::PortKind;
@@ -21,7 +22,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
@@ -69,7 +69,7 @@ impl Service {
     ///
     /// # Errors
     /// When the listener fails.
-    pub async fn serve(self, listener: TcpListener) -> Result<(), tonic::transport::Error> {
+    pub async fn serve(self, listener: impl Into<Listener>) -> Result<(), tonic::transport::Error> {
         let (stop, options) = (&self.0.stop, &self.0.options);
         let limits = AcceptLimits {
             connections_max: options.connections_max,

@@ -1,6 +1,6 @@
 //! The only place that reads a clock.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 /// Monotonic time.
 #[expect(clippy::disallowed_methods, reason = "only this module reads the clock")]
@@ -13,7 +13,7 @@ pub fn now() -> Instant {
 /// entries, never to measure durations.
 #[inline]
 pub fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_millis() as u64
+    dtkv_host::wall_clock().as_millis() as u64
 }
 
 /// Wall clock in seconds since the Unix epoch, for the expiry of certificates and tokens.

@@ -183,7 +183,8 @@ impl MemoryWatch {
     /// # Errors
     /// When the registry already has these metrics.
     pub fn new(limit: u64, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryWatch> {
-        MemoryWatch::register(limit, Some(nodes.max(1) as u64), registry)
+        let nodes = Some(nodes.max(1) as u64).filter(|_| !dtkv_host::is_simulated());
+        MemoryWatch::register(limit, nodes, registry)
     }
 
     /// For tests, which share their process: a node in which only the data takes memory.

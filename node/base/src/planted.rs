@@ -10,9 +10,22 @@ use std::time::Duration;
 /// Whether this build has planted mistakes and the other hooks for tests.
 pub const ENABLED: bool = cfg!(debug_assertions);
 
-/// A mistake that a programmer could make.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mistake {
+macro_rules! mistakes {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A mistake that a programmer could make.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Mistake {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Mistake {
+            /// All mistakes.
+            pub const ALL: &[Mistake] = &[$(Mistake::$name),*];
+        }
+    };
+}
+
+mistakes! {
     /// Writes are acknowledged without having been synced.
     SyncSkipped,
     /// A lease read does not check the lease again after the read.
@@ -225,6 +238,14 @@ pub enum Mistake {
     DetachedNodeSaved,
     /// openraft is started again while the one before still applies entries.
     StartedTooEarly,
+    /// openraft rests before its entries are on disk, and takes them for durable when it is woken.
+    RestsBeforeSync,
+    /// A replica is parked in the middle of a checkpoint, and cannot be woken until that ends.
+    ParkedInCheckpoint,
+    /// A replica that has never had members keeps its node from being ready.
+    EmptyReplicaAwaited,
+    /// A replica whose disk hangs promises its vote, so a candidate that cannot win stays a term ahead of one that could.
+    HangingDiskPromisesVote,
     /// A watch goes on although the rules no longer allow it.
     WatchNotJudgedAgain,
 }
@@ -350,6 +371,7 @@ pub fn has(mistake: Mistake) -> bool {
 /// Waits here if a test has asked for it.
 #[inline(always)]
 pub fn pause(spot: Spot) {
+    dtkv_host::thread::may_lose_processor();
     if ENABLED && let Some(gate) = look(|parts| parts.gate.lock().take_if(|gate| gate.spot == spot)) {
         let _ = gate.reached.send(());
         let _ = gate.released.recv();

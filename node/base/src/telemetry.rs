@@ -109,6 +109,9 @@ impl Collector for ProcessCollector {
 }
 
 fn process_status() -> String {
+    if dtkv_host::is_simulated() {
+        return String::new();
+    }
     std::fs::read_to_string("/proc/self/status").unwrap_or_default()
 }
 

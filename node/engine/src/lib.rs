@@ -3,22 +3,25 @@
 //! notified, in order. State becomes durable later; see [`Engine::settled`].
 
 use bytes::Bytes;
+use dtkv_host::thread::{self, Thread};
 use dtkv_node_base::disk_format::Family;
 use dtkv_node_base::ids::GroupId;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 
 pub mod crash;
+pub mod databases;
 mod directory;
 mod error;
 mod health;
+mod housekeeping;
 mod metrics;
 mod options;
 mod rocks;
 mod write;
 
+pub use databases::{Cursor, SnapshotScan};
 pub use directory::advice::advice;
 pub use directory::foreign::foreign_files;
 pub use dtkv_node_base::config::Durability;
@@ -26,18 +29,16 @@ pub use error::EngineError;
 pub use health::space::{DiskProbe, DiskSize, DiskSpace, disk_size};
 pub use metrics::EngineMetrics;
 pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
-pub use rocks::cursor::Cursor;
-pub use rocks::scan::SnapshotScan;
 pub use write::settle::Mark;
 
-use directory::watermark::{self, WatermarkKeeper};
-use directory::{foreign, format, inspect};
+use databases::{Databases, Scan, StateBatch};
+use directory::{foreign, format, inspect, watermark};
 use health::space::SpaceWatch;
 use health::stall::StallWatch;
+use housekeeping::Housekeeping;
 use rocks::Rocks;
 use write::commit::{self, Commit};
-use write::flush::{self, Flusher};
-use write::reclaim::{self, Reclaimer};
+use write::flush::Flusher;
 use write::settle::{self, Settler};
 
 /// Called when a write is done, on a thread of the engine, in the order of the writes. Must be
@@ -129,15 +130,14 @@ struct Inner {
     format: AtomicU32,
     /// Held while the format changes.
     upgrading: parking_lot::Mutex<()>,
-    rocks: Arc<Rocks>,
+    databases: Arc<dyn Databases>,
     commit: Arc<Commit>,
-    flusher: Arc<Flusher>,
     settler: Arc<Settler>,
-    reclaimer: Arc<Reclaimer>,
-    keeper: Arc<WatermarkKeeper>,
+    /// None in a simulation.
+    housekeeping: Option<Housekeeping>,
     space: Arc<SpaceWatch>,
     stall: StallWatch,
-    threads: parking_lot::Mutex<Vec<JoinHandle<()>>>,
+    threads: parking_lot::Mutex<Vec<Thread>>,
     stopped: AtomicBool,
 }
 
@@ -171,47 +171,26 @@ impl Engine {
         if format.is_none() {
             format::write(&options.path, format::FIRST).map_err(|e| EngineError::io(&options.path, e))?;
         }
-        Ok(Engine::start(options, format.unwrap_or(format::FIRST), metrics, rocks, file))
+        let (flusher, durable) = (Arc::new(Flusher::new(rocks.clone())), file.stored().durable);
+        let commit = Commit::new(&options, rocks.clone(), Some(flusher.clone()), metrics.clone(), durable);
+        let mut inner =
+            Inner::start(options, format.unwrap_or(format::FIRST), &metrics, rocks.clone(), commit);
+        let (commit, space) = (inner.commit.clone(), inner.space.clone());
+        inner.housekeeping = Some(Housekeeping::start(rocks, file, flusher, commit, space, metrics));
+        Ok(Engine(Arc::new(inner)))
     }
 
-    fn start(
-        options: EngineOptions,
+    /// For the simulation: an engine on other databases, which have this format. It measures the free space only in
+    /// [`Engine::look_at_space`].
+    pub fn on(
+        databases: Arc<dyn Databases>,
         format: u32,
-        metrics: EngineMetrics,
-        rocks: Arc<Rocks>,
-        file: watermark::WatermarkFile,
+        options: EngineOptions,
+        metrics: &EngineMetrics,
     ) -> Engine {
-        let flusher = Arc::new(Flusher::new(rocks.clone()));
-        let commit =
-            Commit::new(&options, rocks.clone(), flusher.clone(), metrics.clone(), file.stored().durable);
-        let commit = Arc::new(commit);
-        let (probe, reserve) = (options.disk_probe.clone(), options.disk_reserve_bytes);
-        let space = Arc::new(SpaceWatch::new(&options.path, probe, reserve, metrics.clone()));
-        let stall = StallWatch::new(options.disk_stall, metrics.clone());
-        let keeper = WatermarkKeeper::new(commit.clone(), rocks.clone(), space.clone(), metrics);
-        let keeper = Arc::new(keeper);
-        let reclaimer = Arc::new(Reclaimer::new(rocks.clone()));
-        let settler = Arc::new(Settler::new(&options, rocks.clone()));
-        let mut threads = commit::spawn(&commit);
-        threads.push(flush::spawn(&flusher));
-        threads.push(settle::spawn(&settler, &commit));
-        threads.push(reclaim::spawn(&reclaimer));
-        threads.push(watermark::spawn(&keeper, file));
-        Engine(Arc::new(Inner {
-            options,
-            format: AtomicU32::new(format),
-            upgrading: parking_lot::Mutex::default(),
-            rocks,
-            commit,
-            flusher,
-            settler,
-            reclaimer,
-            keeper,
-            space,
-            stall,
-            threads: parking_lot::Mutex::new(threads),
-            stopped: AtomicBool::new(false),
-        }))
+        let durable = databases.latest_sequence(Family::Log);
+        let commit = Commit::new(&options, databases.clone(), None, metrics.clone(), durable);
+        Engine(Arc::new(Inner::start(options, format, metrics, databases, commit)))
     }
 
     /// Queues a write from any thread, without waiting. Writes are done in the order of these calls.
@@ -237,12 +216,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::write`].
     pub fn write_blocking(&self, ops: Vec<WriteOp>) -> io::Result<()> {
-        let (send, receive) = std::sync::mpsc::sync_channel(1);
-        let done: Completion = Box::new(move |result| {
-            let _ = send.send(result);
-        });
-        self.submit(Write { ops, done: Some(done) });
-        receive.recv().unwrap_or_else(|_| Err(commit::stopped()))
+        thread::block_on(self.write(ops))
     }
 
     /// Writes state, all of it or nothing. Readers see it at once; it is durable when [`Engine::settled`] has reached the
@@ -251,7 +225,7 @@ impl Engine {
     /// # Errors
     /// When the disk failed or the engine was shut down.
     pub fn write_state_blocking(&self, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
-        self.write_state_batch(self.0.rocks.state_batch(ops))
+        self.write_state_batch(self.0.databases.state_batch(&mut ops.into_iter()))
     }
 
     /// Like [`Engine::write_state_blocking`], but only when everything is done that was queued before the last operation
@@ -260,13 +234,13 @@ impl Engine {
     /// # Errors
     /// When the disk failed or the engine was shut down.
     pub fn write_state_after_log(&self, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
-        let batch = self.0.rocks.state_batch(ops);
+        let batch = self.0.databases.state_batch(&mut ops.into_iter());
         self.write_blocking(Vec::new())?;
         self.write_state_batch(batch)
     }
 
-    fn write_state_batch(&self, batch: rocksdb::WriteBatch) -> io::Result<Mark> {
-        let written = self.0.rocks.write_state(batch);
+    fn write_state_batch(&self, batch: StateBatch<'_>) -> io::Result<Mark> {
+        let written = batch();
         // RocksDB interrupts what waits when it stops. That is no failure of the disk.
         if self.0.stopped.load(Ordering::SeqCst) {
             return Err(commit::stopped());
@@ -289,7 +263,7 @@ impl Engine {
     /// When the disk failed or the engine was shut down.
     pub async fn write_state(&self, ops: Vec<WriteOp>) -> io::Result<Mark> {
         let engine = self.clone();
-        let write = tokio::task::spawn_blocking(move || engine.write_state_blocking(ops));
+        let write = thread::spawn_blocking(move || engine.write_state_blocking(ops));
         write.await.map_err(io::Error::other)?
     }
 
@@ -308,7 +282,7 @@ impl Engine {
 
     /// A number that is higher after every write.
     pub fn sequence(&self) -> u64 {
-        self.0.rocks.latest_sequence(Family::Log)
+        self.0.databases.latest_sequence(Family::Log)
     }
 
     /// The number of the last write whose caller has learned that it is done. With `fsync`, no crash can lose it.
@@ -328,7 +302,7 @@ impl Engine {
     pub fn upgrade_format(&self, format: u32) -> io::Result<()> {
         let _alone = self.0.upgrading.lock();
         if format > self.format() {
-            format::write(&self.0.options.path, format)?;
+            self.0.databases.write_format(format)?;
             self.0.format.store(format, Ordering::Release);
             tracing::info!(format, "writing a newer data format from now on");
         }
@@ -337,7 +311,9 @@ impl Engine {
 
     /// Gives the disk space of a group back in the background, after its records were deleted.
     pub fn reclaim(&self, group: GroupId) {
-        self.0.reclaimer.destroyed(group);
+        if let Some(housekeeping) = &self.0.housekeeping {
+            housekeeping.reclaimer.destroyed(group);
+        }
     }
 
     /// Bytes that were submitted and are not durable yet.
@@ -358,6 +334,11 @@ impl Engine {
     /// Free space of the disk, measured a few 100 ms ago at most.
     pub fn disk_space(&self) -> DiskSpace {
         self.0.space.state()
+    }
+
+    /// Measures the free space now.
+    pub fn look_at_space(&self) {
+        self.0.space.look();
     }
 
     /// Checks whether the disk is stalled, that is, busy with one write or sync for longer than `disk_stall`.
@@ -397,7 +378,7 @@ impl Engine {
     /// # Errors
     /// When RocksDB cannot read.
     pub fn get(&self, family: Family, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.0.rocks.get(family, key)
+        self.0.databases.get(family, key)
     }
 
     /// The data directory.
@@ -407,17 +388,12 @@ impl Engine {
 
     /// The records of a range as they are now, to be read in any order.
     pub fn cursor(&self, family: Family, range: &dtkv_node_base::disk_format::KeyRange) -> Cursor<'_> {
-        self.0.rocks.cursor(family, range)
+        self.0.databases.cursor(family, range)
     }
 
     /// The records `from..to` in key order, as they are at this call.
-    pub fn scan(
-        &self,
-        family: Family,
-        from: &[u8],
-        to: &[u8],
-    ) -> impl Iterator<Item = io::Result<rocks::scan::Record>> + use<'_> {
-        self.0.rocks.scan(family, from, to)
+    pub fn scan(&self, family: Family, from: &[u8], to: &[u8]) -> Scan<'_> {
+        self.0.databases.scan(family, from, to)
     }
 
     /// The records `from..to` in key order as they are now, however long the reading takes.
@@ -425,7 +401,7 @@ impl Engine {
     /// # Errors
     /// When no thread can be started for it.
     pub fn snapshot_scan(&self, family: Family, from: Vec<u8>, to: Vec<u8>) -> io::Result<SnapshotScan> {
-        SnapshotScan::start(self.0.rocks.clone(), family, from, to)
+        self.0.databases.clone().snapshot_scan(family, from, to)
     }
 
     /// Completes the queued writes, syncs and stops. Later writes are refused.
@@ -435,33 +411,54 @@ impl Engine {
 }
 
 impl Inner {
+    fn start(
+        options: EngineOptions,
+        format: u32,
+        metrics: &EngineMetrics,
+        databases: Arc<dyn Databases>,
+        commit: Commit,
+    ) -> Inner {
+        let (probe, reserve) = (options.disk_probe.clone(), options.disk_reserve_bytes);
+        let (commit, settler) = (Arc::new(commit), Arc::new(Settler::new(&options, databases.clone())));
+        let mut threads = commit::spawn(&commit);
+        threads.push(settle::spawn(&settler, &commit));
+        Inner {
+            format: AtomicU32::new(format),
+            upgrading: parking_lot::Mutex::default(),
+            databases,
+            commit,
+            settler,
+            housekeeping: None,
+            space: Arc::new(SpaceWatch::new(&options.path, probe, reserve, metrics.clone())),
+            stall: StallWatch::new(options.disk_stall, metrics.clone()),
+            threads: parking_lot::Mutex::new(threads),
+            stopped: AtomicBool::new(false),
+            options,
+        }
+    }
+
     fn shutdown(&self) {
         if self.stopped.swap(true, Ordering::SeqCst) {
             return;
         }
         self.commit.stop();
-        self.flusher.stop();
         self.settler.stop();
-        let mut threads = std::mem::take(&mut *self.threads.lock());
-        let (keeper_thread, reclaimer_thread) = (threads.pop(), threads.pop());
-        let own = std::thread::current().id();
-        let join = |thread: JoinHandle<()>| {
-            // A completion can drop the last handle on a thread of the engine itself.
-            if thread.thread().id() != own && thread.join().is_err() {
-                tracing::error!("a thread of the engine panicked");
-            }
-        };
-        threads.into_iter().for_each(join);
-        self.reclaimer.stop();
-        reclaimer_thread.into_iter().for_each(join);
-        self.keeper.stop();
-        keeper_thread.into_iter().for_each(join);
+        let threads = std::mem::take(&mut *self.threads.lock());
+        threads.into_iter().for_each(housekeeping::join);
+        self.housekeeping.iter().for_each(Housekeeping::stop);
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
         self.shutdown();
+    }
+}
+
+#[cfg(test)]
+impl Engine {
+    fn rocks(&self) -> &Rocks {
+        &self.0.housekeeping.as_ref().expect("an engine on RocksDB").rocks
     }
 }
 

@@ -1,13 +1,12 @@
-//! The engine's two databases, and the conversion of RocksDB's errors.
-//!
-//! One has the log and everything else that must be durable at once, behind a write-ahead log. The other has the state
-//! of the groups and no such log: until it is in table files, the log of the group can produce it again.
+//! The engine's two databases on RocksDB, and the conversion of its errors.
 
 pub(crate) mod cursor;
 pub(crate) mod scan;
 pub(crate) mod tuning;
 
-use super::{Cursor, EngineError, EngineOptions, Write, WriteOp};
+use super::{EngineError, EngineOptions, Write, WriteOp};
+use crate::databases::{Cursor, Databases, Record, Scan, SnapshotScan, StateBatch};
+use crate::directory::format;
 use crate::directory::inspect::incomplete;
 use crate::directory::manifest::DATABASES;
 use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
@@ -15,9 +14,9 @@ use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
     Options, ReadOptions, WriteBatch,
 };
-use scan::Record;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// For snapshots, which are large. Other scans often find a single record; RocksDB itself reads ahead for them
@@ -26,6 +25,7 @@ const SNAPSHOT_READAHEAD_BYTES: usize = 1 << 20;
 
 /// The open databases.
 pub(super) struct Rocks {
+    path: PathBuf,
     log: DB,
     state: DB,
     log_buffer_bytes: usize,
@@ -40,6 +40,7 @@ impl Rocks {
             DB::open_cf_descriptors(&database, path, families).map_err(|e| open_error(&options.path, e))
         };
         Ok(Rocks {
+            path: options.path.clone(),
             log: open(Family::Log)?,
             state: open(Family::State)?,
             log_buffer_bytes: options.write_buffer_bytes,
@@ -55,65 +56,10 @@ impl Rocks {
         self.database(family).cf_handle(family.name()).expect("the family was opened with its database")
     }
 
-    /// Sequence number of the last operation that was written to the database of a family.
-    pub(super) fn latest_sequence(&self, family: Family) -> u64 {
-        self.database(family).latest_sequence_number()
-    }
-
-    /// Bytes that were written to the write-ahead log.
-    pub(super) fn logged_bytes(&self) -> u64 {
-        self.logged_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Collects operations for [`Rocks::write_state`].
-    pub(super) fn state_batch(&self, ops: impl IntoIterator<Item = WriteOp>) -> WriteBatch {
-        let handle = self.family(Family::State);
-        let mut batch = WriteBatch::default();
-        for op in ops {
-            debug_assert_eq!(op.family(), Family::State);
-            add(&mut batch, handle, &op);
-        }
-        batch
-    }
-
-    /// Writes state in one batch, so that a reader and a table file have all of it or nothing. It becomes durable with
-    /// the next [`Rocks::flush_state`]. Returns its sequence number or a later one.
-    pub(super) fn write_state(&self, batch: WriteBatch) -> io::Result<u64> {
-        self.state.write_without_wal(batch).map_err(io_error)?;
-        Ok(self.latest_sequence(Family::State))
-    }
-
-    /// Memory of the state that has not begun its way to the disk.
-    pub(super) fn unflushed_state_bytes(&self) -> io::Result<u64> {
-        self.active_memtable_bytes(Family::State)
-    }
-
-    /// Makes all state durable that has been written.
-    pub(super) fn flush_state(&self) -> io::Result<()> {
-        self.state.flush_cf(self.family(Family::State)).map_err(io_error)
-    }
-
     fn active_memtable_bytes(&self, family: Family) -> io::Result<u64> {
         let name = rocksdb::properties::CUR_SIZE_ACTIVE_MEM_TABLE;
         let bytes = self.database(family).property_int_value_cf(self.family(family), name);
         Ok(bytes.map_err(io_error)?.unwrap_or(0))
-    }
-
-    /// Writes to the memtables and the log's buffer. Nothing is durable before a sync. Returns the size of
-    /// the batch.
-    pub(super) fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
-        // Three lookups instead of one for each of thousands of operations.
-        let handles = Family::LOGGED.map(|family| self.family(family));
-        let mut batch = WriteBatch::with_capacity_bytes(bytes + 64);
-        for op in writes.iter().flat_map(|write| &write.ops) {
-            add(&mut batch, handles[op.family() as usize], op);
-        }
-        let size = batch.size_in_bytes();
-        if !batch.is_empty() {
-            self.log.write(batch).map_err(io_error)?;
-        }
-        self.logged_bytes.fetch_add(size as u64, Ordering::Relaxed);
-        Ok(size)
     }
 
     /// Starts to flush the memtable of the log if it is mostly full. Right after a purge, the least of its
@@ -126,33 +72,6 @@ impl Rocks {
         let mut options = FlushOptions::default();
         options.set_wait(false);
         self.log.flush_cf_opt(self.family(Family::Log), &options).map_err(io_error)
-    }
-
-    /// Passes written data to the operating system and, with `sync`, to the disk.
-    pub(super) fn flush_log(&self, sync: bool) -> io::Result<()> {
-        self.log.flush_wal(sync).map_err(io_error)
-    }
-
-    pub(super) fn get(&self, family: Family, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.database(family).get_cf(self.family(family), key).map_err(io_error)
-    }
-
-    pub(super) fn scan(
-        &self,
-        family: Family,
-        from: &[u8],
-        to: &[u8],
-    ) -> impl Iterator<Item = io::Result<Record>> + use<'_> {
-        let mode = IteratorMode::From(from, Direction::Forward);
-        let records =
-            self.database(family).iterator_cf_opt(self.family(family), range_options(from, to), mode);
-        // RocksDB treats a range that ends before it begins as the whole family.
-        let empty = from >= to;
-        records.take_while(move |_| !empty).map(|record| record.map_err(io_error))
-    }
-
-    pub(super) fn cursor(&self, family: Family, (from, to): &KeyRange) -> Cursor<'_> {
-        Cursor(self.database(family).raw_iterator_cf_opt(self.family(family), range_options(from, to)))
     }
 
     /// Calls `each` for the records as they are now, after calling `ready` when this view is fixed.
@@ -238,6 +157,87 @@ impl Rocks {
         let options =
             [("level0_file_num_compaction_trigger", compact), ("level0_slowdown_writes_trigger", slow)];
         self.log.set_options_cf(self.family(Family::Log), &options).unwrap();
+    }
+}
+
+impl Databases for Rocks {
+    fn latest_sequence(&self, family: Family) -> u64 {
+        self.database(family).latest_sequence_number()
+    }
+
+    fn logged_bytes(&self) -> u64 {
+        self.logged_bytes.load(Ordering::Relaxed)
+    }
+
+    fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
+        // Three lookups instead of one for each of thousands of operations.
+        let handles = Family::LOGGED.map(|family| self.family(family));
+        let mut batch = WriteBatch::with_capacity_bytes(bytes + 64);
+        for op in writes.iter().flat_map(|write| &write.ops) {
+            add(&mut batch, handles[op.family() as usize], op);
+        }
+        let size = batch.size_in_bytes();
+        if !batch.is_empty() {
+            self.log.write(batch).map_err(io_error)?;
+        }
+        self.logged_bytes.fetch_add(size as u64, Ordering::Relaxed);
+        Ok(size)
+    }
+
+    fn flush_log(&self, sync: bool) -> io::Result<()> {
+        self.log.flush_wal(sync).map_err(io_error)
+    }
+
+    fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
+        let handle = self.family(Family::State);
+        let mut batch = WriteBatch::default();
+        for op in ops {
+            debug_assert_eq!(op.family(), Family::State);
+            add(&mut batch, handle, &op);
+        }
+        Box::new(move || {
+            self.state.write_without_wal(batch).map_err(io_error)?;
+            Ok(self.latest_sequence(Family::State))
+        })
+    }
+
+    fn unflushed_state_bytes(&self) -> io::Result<u64> {
+        self.active_memtable_bytes(Family::State)
+    }
+
+    fn flush_state(&self) -> io::Result<()> {
+        self.state.flush_cf(self.family(Family::State)).map_err(io_error)
+    }
+
+    fn write_format(&self, version: u32) -> io::Result<()> {
+        format::write(&self.path, version)
+    }
+
+    fn get(&self, family: Family, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.database(family).get_cf(self.family(family), key).map_err(io_error)
+    }
+
+    fn scan(&self, family: Family, from: &[u8], to: &[u8]) -> Scan<'_> {
+        let mode = IteratorMode::From(from, Direction::Forward);
+        let records =
+            self.database(family).iterator_cf_opt(self.family(family), range_options(from, to), mode);
+        // RocksDB treats a range that ends before it begins as the whole family.
+        let empty = from >= to;
+        Box::new(records.take_while(move |_| !empty).map(|record| record.map_err(io_error)))
+    }
+
+    fn snapshot_scan(
+        self: Arc<Self>,
+        family: Family,
+        from: Vec<u8>,
+        to: Vec<u8>,
+    ) -> io::Result<SnapshotScan> {
+        Ok(Box::new(scan::ThreadScan::start(self, family, from, to)?))
+    }
+
+    fn cursor(&self, family: Family, (from, to): &KeyRange) -> Cursor<'_> {
+        let records = self.database(family).raw_iterator_cf_opt(self.family(family), range_options(from, to));
+        Box::new(cursor::RawCursor(records))
     }
 }
 

@@ -192,7 +192,7 @@ fn the_watermark_follows_and_stays_true_over_many_memtables() {
         watermark::WatermarkFile::open(after.path(), false).unwrap().stored().durable
     };
     eventually_blocking("the watermark is stored", || stored() == 600);
-    assert_eq!(open(after.path()).0.rocks.latest_sequence(Family::Log), 600);
+    assert_eq!(open(after.path()).sequence(), 600);
 }
 
 #[test]
@@ -310,8 +310,8 @@ fn writes_go_on_while_rocksdb_has_no_room_for_a_flush_of_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     engine.write_blocking(vec![put(1, b"x")]).unwrap();
-    engine.0.rocks.flush_tables();
-    engine.0.rocks.hold_log_flushes(true);
+    engine.rocks().flush_tables();
+    engine.rocks().hold_log_flushes(true);
     let (sender, receiver) = channel();
     // Almost a full memtable, then a purge, which triggers a flush, and more writes.
     let purge = WriteOp::delete_range(Family::Log, dtkv_node_base::disk_format::group_log_range(GroupId(2)));
@@ -323,7 +323,7 @@ fn writes_go_on_while_rocksdb_has_no_room_for_a_flush_of_the_log() {
         engine.submit(super::Write { ops, done: Some(done) });
     }
     let done: Vec<_> = (0..4).map(|_| receiver.recv_timeout(Duration::from_secs(20))).collect();
-    engine.0.rocks.hold_log_flushes(false);
+    engine.rocks().hold_log_flushes(false);
     assert_eq!(done, [Ok(true); 4]);
 }
 
@@ -377,7 +377,7 @@ fn a_snapshot_scan_shows_its_moment_however_late_it_is_read() {
     let (from, to) = dtkv_node_base::disk_format::group_log_range(GroupId(1));
     let scan = engine.snapshot_scan(Family::State, from.clone(), to.clone()).unwrap();
     write(&engine, vec![WriteOp::delete_range(Family::State, (from, to))]);
-    engine.0.rocks.flush_tables();
+    engine.rocks().flush_tables();
     let seen: Vec<_> = scan.map(|record| record.unwrap().0).collect();
     assert!(seen.iter().map(|key| &key[..]).eq(keys.iter().map(|key| &key[..])));
     assert_eq!(engine.scan(Family::State, b"", b"\xff").count(), 0);
@@ -502,8 +502,8 @@ fn the_disk_space_of_a_destroyed_group_is_given_back() {
     };
     (0..40).for_each(|index| fill(group, index));
     fill(GroupId(4), 1);
-    engine.0.rocks.flush_tables();
-    let bytes = || families.map(|family| engine.0.rocks.sizes(family).1);
+    engine.rocks().flush_tables();
+    let bytes = || families.map(|family| engine.rocks().sizes(family).1);
     assert!(bytes().iter().all(|bytes| *bytes > 20_000_000), "{:?}", bytes());
     // The keys of log and state are alike.
     let range = dtkv_node_base::disk_format::group_log_range(group);

@@ -15,13 +15,13 @@ pub use entrance::Entrance;
 pub use origin::{CallerCertificate, EXPIRY_GRACE_SECONDS, Origin};
 
 use crate::tls::PortKind;
+use dtkv_host::network::{Accepted, Listener};
 use futures::Stream;
 use prometheus::{IntCounter, IntGauge};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
@@ -52,7 +52,7 @@ pub struct AcceptMetrics {
 
 /// A listener and the connections in their handshake.
 pub struct Port {
-    listener: TcpListener,
+    listener: Listener,
     kind: PortKind,
     entrance: Arc<Entrance>,
     limits: AcceptLimits,
@@ -66,7 +66,7 @@ pub struct Port {
 impl Port {
     /// Accepts nothing before it is asked for a connection.
     pub fn new(
-        listener: TcpListener,
+        listener: impl Into<Listener>,
         kind: PortKind,
         entrance: Arc<Entrance>,
         limits: AcceptLimits,
@@ -74,7 +74,7 @@ impl Port {
     ) -> Port {
         let late = Arc::new(Semaphore::new(limits.late_max as usize));
         Port {
-            listener,
+            listener: listener.into(),
             kind,
             entrance,
             limits,
@@ -114,7 +114,7 @@ impl Port {
         }
     }
 
-    fn begin(&mut self, stream: TcpStream, remote: SocketAddr) {
+    fn begin(&mut self, stream: Accepted, remote: SocketAddr) {
         let has_room = self.handshakes.len() < self.limits.handshakes_max as usize;
         let Some(permit) = self.permit().filter(|_| has_room) else { return self.refused("limit") };
         let (entrance, kind, timeout) = (self.entrance.clone(), self.kind, self.limits.handshake_timeout);

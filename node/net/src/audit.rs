@@ -86,6 +86,9 @@ impl Audit {
     /// Starts the thread that writes. It ends when the audit is dropped.
     pub fn start(config: &AuditConfig, node: u64, registry: &Registry) -> Audit {
         let (audit, tasks) = Audit::new(registry);
+        if dtkv_host::is_simulated() {
+            return audit;
+        }
         let (held, sink) = (audit.held.clone(), Sink::new(config, node, audit.held.lost.clone()));
         let thread = std::thread::Builder::new().name("audit".into());
         thread

@@ -32,6 +32,7 @@ pub use snapshot_stream::{Records, StreamSum, unpack_records};
 use crate::accept::Port;
 use crate::tls::PortKind;
 use bytes::Bytes;
+use dtkv_host::network::Listener;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -50,7 +51,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -169,6 +169,12 @@ impl Transport {
     /// Sets the receiver of what peers send. Until then, peers get the answer that the node is starting.
     pub fn set_inbound(&self, inbound: Arc<dyn Inbound>) {
         *self.0.inbound.write() = Some(inbound);
+    }
+
+    /// For tests: puts another receiver in front of the present one.
+    pub fn tap_inbound(&self, tap: impl FnOnce(Arc<dyn Inbound>) -> Arc<dyn Inbound>) {
+        let mut inbound = self.0.inbound.write();
+        *inbound = inbound.take().map(tap);
     }
 
     /// The identity of this node.
@@ -298,7 +304,7 @@ impl Transport {
     ///
     /// # Errors
     /// When the listener fails.
-    pub async fn serve(&self, listener: TcpListener) -> Result<(), tonic::transport::Error> {
+    pub async fn serve(&self, listener: impl Into<Listener>) -> Result<(), tonic::transport::Error> {
         let options = &self.0.options;
         let (entrance, metrics) = (options.entrance.clone(), self.0.metrics.accept.clone());
         let incoming = Port::new(listener, PortKind::Peer, entrance, options.accept, metrics).incoming();

@@ -47,6 +47,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery, Tree};
 use dtkv_node_machine::watch::WatchOptions;
 use dtkv_node_net::transport::Transport;
@@ -386,7 +387,15 @@ impl Group {
     pub fn is_orphaned(&self) -> bool {
         let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
         let is_alone = || self.0.contact.is_orphaned(patience) && !self.was_group_leaderless(patience);
-        self.fatal_error().is_none() && (self.unfed() == Some(Unfed::LeftOut) || is_alone())
+        // Left over from an attempt to create a group or to add a learner, unless it replaces a voter that the disk has lost.
+        let is_unused = || {
+            self.0.contact.age() > patience
+                && self.member_nodes().is_empty()
+                && !self.has_gone_back()
+                && self.unfed().is_none()
+                && !planted::has(Mistake::EmptyReplicaAwaited)
+        };
+        self.fatal_error().is_none() && (self.unfed() == Some(Unfed::LeftOut) || is_alone() || is_unused())
     }
 
     /// Drops history for watches and cached log that exceed their limits. To be called for parked replicas as well.

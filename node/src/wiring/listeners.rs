@@ -1,6 +1,7 @@
 //! The ports of a node. They are bound before its replicas start, so that an address in use is reported at once.
 
 use super::NodeError;
+use dtkv_host::network::Listener;
 use dtkv_node_base::config::Config;
 use dtkv_node_net::accept::{AcceptLimits, AcceptMetrics, Entrance, Port};
 use dtkv_node_net::tls::PortKind;
@@ -14,8 +15,8 @@ use tokio::net::{TcpListener, TcpSocket};
 const BACKLOG: u32 = 1024;
 
 /// The ports of a node. Those for clients are reserved first, and listen when the replicas have been started.
-pub(super) struct Listeners<Client = TcpListener> {
-    pub peer: TcpListener,
+pub(super) struct Listeners<Client = Listener> {
+    pub peer: Listener,
     pub client: Client,
     pub external: Option<Client>,
     pub http: Port,
@@ -66,11 +67,15 @@ impl Listeners<Reserved> {
 pub(super) struct Reserved {
     setting: &'static str,
     address: SocketAddr,
-    socket: TcpSocket,
+    /// None in a simulation.
+    socket: Option<TcpSocket>,
 }
 
 impl Reserved {
     fn bind(setting: &'static str, address: SocketAddr) -> Result<Reserved, NodeError> {
+        if dtkv_host::is_simulated() {
+            return Ok(Reserved { setting, address, socket: None });
+        }
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
         let bound = socket.and_then(|socket| {
             socket.set_reuseaddr(true)?;
@@ -78,17 +83,28 @@ impl Reserved {
             Ok(socket)
         });
         let socket = bound.map_err(|cause| NodeError::Bind { setting, address, cause })?;
-        Ok(Reserved { setting, address, socket })
+        Ok(Reserved { setting, address, socket: Some(socket) })
     }
 
-    fn listen(self) -> Result<TcpListener, NodeError> {
+    fn listen(self) -> Result<Listener, NodeError> {
         let Reserved { setting, address, socket } = self;
-        socket.listen(BACKLOG).map_err(|cause| NodeError::Bind { setting, address, cause })
+        let listener = match socket {
+            Some(socket) => socket.listen(BACKLOG).map(Listener::Tcp),
+            None => Listener::simulated(address).ok_or_else(|| std::io::ErrorKind::Unsupported.into()),
+        };
+        listener.map_err(|cause| NodeError::Bind { setting, address, cause })
     }
 }
 
-async fn bind(setting: &'static str, address: SocketAddr) -> Result<TcpListener, NodeError> {
-    TcpListener::bind(address).await.map_err(|cause| NodeError::Bind { setting, address, cause })
+async fn bind(setting: &'static str, address: SocketAddr) -> Result<Listener, NodeError> {
+    if let Some(listener) = Listener::simulated(address) {
+        return Ok(listener);
+    }
+    TcpListener::bind(address).await.map(Listener::Tcp).map_err(|cause| NodeError::Bind {
+        setting,
+        address,
+        cause,
+    })
 }
 
 fn http_metrics(registry: &Registry) -> Result<AcceptMetrics, prometheus::Error> {

@@ -35,7 +35,7 @@ async fn every(interval_ms: u64, work: impl FnOnce() + Clone + Send + 'static) -
     loop {
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
         // A panic has been logged, and the next files may not cause it.
-        let _ = tokio::task::spawn_blocking(work.clone()).await;
+        let _ = dtkv_host::thread::spawn_blocking(work.clone()).await;
     }
 }
 

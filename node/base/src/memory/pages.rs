@@ -16,6 +16,9 @@ const BLOCKING_THREADS: usize = 4;
 
 /// Takes a fraction of a millisecond on each thread of the runtime. It may miss some threads, so call it regularly.
 pub async fn release_pages() {
+    if dtkv_host::is_simulated() {
+        return;
+    }
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
     let mut tasks: JoinSet<()> = (0..2 * threads).map(|_| async { release_own_pages() }).collect();
     (0..BLOCKING_THREADS).for_each(|_| drop(tasks.spawn_blocking(release_own_pages)));

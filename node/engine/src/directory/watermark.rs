@@ -8,6 +8,7 @@ use crate::health::space::SpaceWatch;
 use crate::rocks::Rocks;
 use crate::write::commit::Commit;
 use crate::{EngineError, EngineMetrics};
+use dtkv_host::thread::Thread;
 use dtkv_node_base::disk_format::Family;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
@@ -16,7 +17,6 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 const FILE: &str = "WATERMARK";
@@ -221,12 +221,9 @@ impl WatermarkKeeper {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(keeper: &Arc<WatermarkKeeper>, file: WatermarkFile) -> JoinHandle<()> {
+pub(crate) fn spawn(keeper: &Arc<WatermarkKeeper>, file: WatermarkFile) -> Thread {
     let keeper = keeper.clone();
-    let thread = std::thread::Builder::new().name("engine-mark".into());
-    thread
-        .spawn(move || keeper.run(file))
-        .expect("the operating system starts a thread at the start of the node")
+    Thread::spawn("engine-mark", move || keeper.run(file))
 }
 
 #[cfg(test)]

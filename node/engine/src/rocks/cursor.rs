@@ -1,17 +1,14 @@
 //! A consistent view of a range of keys that can be read in any order.
 
+use crate::databases::Seek;
 use rocksdb::DBRawIterator;
 use std::io;
 
 /// The records of a range as they were when the cursor was created.
-pub struct Cursor<'a>(pub(crate) DBRawIterator<'a>);
+pub(super) struct RawCursor<'a>(pub(crate) DBRawIterator<'a>);
 
-impl Cursor<'_> {
-    /// The first record at or after a key.
-    ///
-    /// # Errors
-    /// When RocksDB cannot read.
-    pub fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
+impl Seek for RawCursor<'_> {
+    fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         let is_before = |records: &DBRawIterator<'_>| records.key().is_some_and(|at| at < key);
         // It is usually the next one, and a step costs a fraction of a search.
         let has_stepped = is_before(&self.0) && {

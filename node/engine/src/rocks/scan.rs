@@ -1,13 +1,11 @@
 //! A consistent view of a range of keys that outlives the call which created it.
 
+use crate::databases::Record;
 use crate::rocks::Rocks;
 use crossbeam_channel::{Receiver, bounded};
 use dtkv_node_base::disk_format::Family;
 use std::io;
 use std::sync::Arc;
-
-/// Key and value.
-pub type Record = (Box<[u8]>, Box<[u8]>);
 
 type Chunk = Vec<io::Result<Record>>;
 
@@ -17,18 +15,18 @@ const CHUNKS_AHEAD: usize = 2;
 
 /// Records of a range as they were when the scan was created. A separate thread holds RocksDB's snapshot
 /// until the scan is dropped or read to the end.
-pub struct SnapshotScan {
+pub(super) struct ThreadScan {
     chunks: Receiver<Chunk>,
     current: std::vec::IntoIter<io::Result<Record>>,
 }
 
-impl SnapshotScan {
+impl ThreadScan {
     pub(crate) fn start(
         rocks: Arc<Rocks>,
         family: Family,
         from: Vec<u8>,
         to: Vec<u8>,
-    ) -> io::Result<SnapshotScan> {
+    ) -> io::Result<ThreadScan> {
         let (chunks_in, chunks) = bounded(CHUNKS_AHEAD);
         let (send_ready, ready) = bounded(1);
         std::thread::Builder::new().name("engine-scan".into()).spawn(move || {
@@ -50,11 +48,11 @@ impl SnapshotScan {
             let _ = chunks_in.send(chunk);
         })?;
         ready.recv().map_err(|_| io::Error::other("the scan's thread ended before it began"))?;
-        Ok(SnapshotScan { chunks, current: Vec::new().into_iter() })
+        Ok(ThreadScan { chunks, current: Vec::new().into_iter() })
     }
 }
 
-impl Iterator for SnapshotScan {
+impl Iterator for ThreadScan {
     type Item = io::Result<Record>;
 
     fn next(&mut self) -> Option<io::Result<Record>> {

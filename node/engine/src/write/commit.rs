@@ -3,19 +3,19 @@
 //! what has been written so far. So the next batch is built while the disk syncs. With a single write in
 //! flight, the same thread writes it, syncs it and notifies the caller.
 
-use crate::rocks::Rocks;
+use crate::databases::Databases;
 use crate::write::flush::Flusher;
 use crate::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Write, WriteOp};
+use dtkv_host::thread::{Condvar, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::Family;
 use dtkv_node_base::planted::{self, Mistake, Plot};
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const THREADS: usize = 2;
@@ -23,8 +23,8 @@ const THREADS: usize = 2;
 const BATCHES_AHEAD: usize = 4;
 
 pub(crate) struct Commit {
-    rocks: Arc<Rocks>,
-    flusher: Arc<Flusher>,
+    databases: Arc<dyn Databases>,
+    flusher: Option<Arc<Flusher>>,
     metrics: EngineMetrics,
     durability: Durability,
     batch_bytes_max: usize,
@@ -86,13 +86,13 @@ fn failed(cause: &str) -> io::Error {
 impl Commit {
     pub(crate) fn new(
         options: &EngineOptions,
-        rocks: Arc<Rocks>,
-        flusher: Arc<Flusher>,
+        databases: Arc<dyn Databases>,
+        flusher: Option<Arc<Flusher>>,
         metrics: EngineMetrics,
         durable: u64,
     ) -> Commit {
         Commit {
-            rocks,
+            databases,
             flusher,
             metrics,
             durability: options.durability,
@@ -100,7 +100,7 @@ impl Commit {
             queue_bytes_max: options.queue_bytes_max,
             fail_stop: options.fail_stop.clone(),
             state: Mutex::default(),
-            wake: Condvar::new(),
+            wake: Condvar::default(),
             completing: Mutex::new(()),
             queue_bytes: AtomicUsize::new(0),
             durable: AtomicU64::new(durable),
@@ -263,15 +263,17 @@ impl Commit {
     /// Returns the sequence number of the last operation.
     fn write_batch(&self, batch: &[Write], bytes: usize) -> io::Result<u64> {
         self.faults.write()?;
-        let size = self.rocks.write(batch, bytes)?;
+        let size = self.databases.write(batch, bytes)?;
         self.metrics.wal_bytes.inc_by(size as u64);
-        if batch.iter().flat_map(|write| &write.ops).any(is_purge) {
-            self.flusher.purged();
+        if let Some(flusher) = &self.flusher
+            && batch.iter().flat_map(|write| &write.ops).any(is_purge)
+        {
+            flusher.purged();
         }
-        let sequence = self.rocks.latest_sequence(Family::Log);
+        let sequence = self.databases.latest_sequence(Family::Log);
         match self.durability {
             Durability::Fsync => Ok(sequence),
-            Durability::Os => self.rocks.flush_log(false).map(|()| sequence),
+            Durability::Os => self.databases.flush_log(false).map(|()| sequence),
         }
     }
 
@@ -302,7 +304,7 @@ impl Commit {
         if planted::has(Mistake::SyncSkipped) {
             return Ok(());
         }
-        self.rocks.flush_log(true)
+        self.databases.flush_log(true)
     }
 
     /// The other thread may sync while this one is still notifying callers.
@@ -351,7 +353,7 @@ fn complete(done: Option<Completion>, result: impl FnOnce() -> io::Result<()>) {
 }
 
 /// Starts the threads.
-pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<JoinHandle<()>> {
+pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<Thread> {
     let one = |number| {
         let (commit, plot) = (commit.clone(), Plot::here());
         let run = move || {
@@ -360,8 +362,7 @@ pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<JoinHandle<()>> {
                 commit.fail("a thread of the engine panicked", Vec::new());
             }
         };
-        let thread = std::thread::Builder::new().name(format!("engine-{number}"));
-        thread.spawn(run).expect("the operating system starts a thread at the start of the node")
+        Thread::spawn(&format!("engine-{number}"), run)
     };
     (0..THREADS).map(one).collect()
 }

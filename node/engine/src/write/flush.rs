@@ -4,9 +4,9 @@
 //! separate thread flushes, and no write waits for it.
 
 use crate::rocks::Rocks;
+use dtkv_host::thread::Thread;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 pub(crate) struct Flusher {
     rocks: Arc<Rocks>,
@@ -59,10 +59,7 @@ impl Flusher {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(flusher: &Arc<Flusher>) -> JoinHandle<()> {
+pub(crate) fn spawn(flusher: &Arc<Flusher>) -> Thread {
     let flusher = flusher.clone();
-    let thread = std::thread::Builder::new().name("engine-flush".into());
-    thread
-        .spawn(move || flusher.run())
-        .expect("the operating system starts a thread at the start of the node")
+    Thread::spawn("engine-flush", move || flusher.run())
 }

@@ -5,15 +5,16 @@
 //!
 //! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet; a busy one needs them.
 
+use crate::databases::Databases;
 use crate::rocks::Rocks;
 use crate::rocks::tuning::RECYCLED_FILES;
+use dtkv_host::thread::Thread;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, group_log_range, group_state_range};
 use dtkv_node_base::ids::GroupId;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Less than this is left to RocksDB: a compaction also rewrites the neighbours in the same tables.
@@ -105,10 +106,7 @@ impl Reclaimer {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(reclaimer: &Arc<Reclaimer>) -> JoinHandle<()> {
+pub(crate) fn spawn(reclaimer: &Arc<Reclaimer>) -> Thread {
     let reclaimer = reclaimer.clone();
-    let thread = std::thread::Builder::new().name("engine-reclaim".into());
-    thread
-        .spawn(move || reclaimer.run())
-        .expect("the operating system starts a thread at the start of the node")
+    Thread::spawn("engine-reclaim", move || reclaimer.run())
 }

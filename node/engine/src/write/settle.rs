@@ -2,15 +2,15 @@
 //! files, and until then the log of its group must stay. Nobody waits for that, except at the end of a snapshot.
 
 use crate::EngineOptions;
-use crate::rocks::Rocks;
+use crate::databases::Databases;
 use crate::rocks::tuning::STATE_PART;
 use crate::write::commit::{self, Commit};
+use dtkv_host::thread::{Condvar, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::Family;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 pub struct Mark(pub(crate) u64);
 
 pub(crate) struct Settler {
-    rocks: Arc<Rocks>,
+    databases: Arc<dyn Databases>,
     /// The memtable is flushed when it has this many bytes, or when the log has grown by as many: most of a log that is
     /// purged soon is never written to a table file.
     bytes: u64,
@@ -49,14 +49,14 @@ struct Progress {
 }
 
 impl Settler {
-    pub(crate) fn new(options: &EngineOptions, rocks: Arc<Rocks>) -> Settler {
-        let settled = Mark(rocks.latest_sequence(Family::State));
+    pub(crate) fn new(options: &EngineOptions, databases: Arc<dyn Databases>) -> Settler {
+        let settled = Mark(databases.latest_sequence(Family::State));
         Settler {
-            rocks,
+            databases,
             bytes: (options.write_buffer_bytes / STATE_PART) as u64,
             interval: options.settle_interval,
             state: Mutex::default(),
-            wake: Condvar::new(),
+            wake: Condvar::default(),
             progress: watch::Sender::new(Progress { settled, has_ended: false }),
         }
     }
@@ -97,9 +97,9 @@ impl Settler {
         loop {
             let (has_news, stopping) = self.wait(logged)?;
             if has_news {
-                logged = self.rocks.logged_bytes();
-                let settled = Mark(self.rocks.latest_sequence(Family::State));
-                self.rocks.flush_state()?;
+                logged = self.databases.logged_bytes();
+                let settled = Mark(self.databases.latest_sequence(Family::State));
+                self.databases.flush_state()?;
                 self.progress.send_modify(|progress| progress.settled = settled);
             }
             if stopping {
@@ -118,8 +118,8 @@ impl Settler {
                 Some(since) => {
                     state.is_wanted
                         || since.elapsed() >= self.interval
-                        || self.rocks.logged_bytes() - logged >= self.bytes
-                        || self.rocks.unflushed_state_bytes()? >= self.bytes
+                        || self.databases.logged_bytes() - logged >= self.bytes
+                        || self.databases.unflushed_state_bytes()? >= self.bytes
                 }
                 None => false,
             };
@@ -138,7 +138,7 @@ impl Settler {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>) -> JoinHandle<()> {
+pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>) -> Thread {
     let (settler, commit) = (settler.clone(), commit.clone());
     let run = move || {
         if let Err(cause) = settler.run() {
@@ -146,6 +146,5 @@ pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>) -> JoinHandle<
         }
         settler.progress.send_modify(|progress| progress.has_ended = true);
     };
-    let thread = std::thread::Builder::new().name("engine-settle".into());
-    thread.spawn(run).expect("the operating system starts a thread at the start of the node")
+    Thread::spawn("engine-settle", run)
 }

@@ -53,10 +53,6 @@ struct Subscriber {
     ids: BTreeSet<u32>,
 }
 
-fn address(outbox: &Arc<Outbox>) -> usize {
-    Arc::as_ptr(outbox).addr()
-}
-
 impl Hub {
     /// The hub of a replica that has applied everything up to `applied`.
     pub fn new(group: GroupId, applied: u64, options: &WatchOptions) -> Hub {
@@ -174,7 +170,7 @@ impl Hub {
         work::add(1);
         let subscribers = registry.by_key.or_default(key);
         let new = || Subscriber { outbox: outbox.clone(), ids: BTreeSet::new() };
-        subscribers.entry(address(outbox)).or_insert_with(new).ids.insert(id);
+        subscribers.entry(outbox.id).or_insert_with(new).ids.insert(id);
         Ok((applied, must_start))
     }
 
@@ -183,10 +179,10 @@ impl Hub {
         let mut registry = self.registry.lock();
         let Some(subscribers) = registry.by_key.get_mut(key) else { return };
         work::add(1);
-        let Some(known) = subscribers.get_mut(&address(outbox)) else { return };
+        let Some(known) = subscribers.get_mut(&outbox.id) else { return };
         known.ids.remove(&id);
         if known.ids.is_empty() {
-            subscribers.remove(&address(outbox));
+            subscribers.remove(&outbox.id);
         }
         if subscribers.is_empty() {
             registry.by_key.remove(key);

@@ -28,6 +28,7 @@ use queue::{Queue, Queued};
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -69,6 +70,8 @@ const NEWS_WAITING_MAX: usize = 16_384;
 
 /// The deliveries of one stream that wait to be sent.
 pub struct Outbox {
+    /// Orders the streams of a key, in the same way in every run of a simulation.
+    pub(super) id: usize,
     options: OutboxOptions,
     state: Mutex<State>,
     /// Notified when some answers have been sent.
@@ -137,7 +140,9 @@ impl Outbox {
     /// Creates an empty outbox.
     pub fn new(options: OutboxOptions) -> Arc<Outbox> {
         let (state, news_sent) = (Mutex::default(), Notify::new());
-        Arc::new(Outbox { options, state, news_sent, waker: AtomicWaker::new() })
+        static CREATED: AtomicUsize = AtomicUsize::new(0);
+        let id = CREATED.fetch_add(1, Ordering::Relaxed);
+        Arc::new(Outbox { id, options, state, news_sent, waker: AtomicWaker::new() })
     }
 
     /// Keeps the events of different watches in the order of the log. The watches must belong to one group, share no

@@ -3,6 +3,7 @@
 use super::census::Member;
 use super::{ConnectionPermit, Origin};
 use bytes::Bytes;
+use dtkv_host::network::Duplex;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,10 +11,6 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
-
-pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// A connection that has completed its handshake.
 pub struct Connection {

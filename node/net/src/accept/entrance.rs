@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dtkv_credentials::Socket;
 use dtkv_credentials::access_file::ANYONE;
 use dtkv_credentials::connect::tls_error;
+use dtkv_host::network::Accepted;
 use dtkv_node_base::config::Config;
 use dtkv_node_base::telemetry::registered;
 use prometheus::{IntCounterVec, Opts, Registry};
@@ -72,12 +73,20 @@ impl Entrance {
     /// The error is the reason for the metric.
     pub(super) async fn handshake(
         &self,
-        mut socket: TcpStream,
+        accepted: Accepted,
         port: PortKind,
         from: IpAddr,
         permit: ConnectionPermit,
         patience: Duration,
     ) -> Result<Connection, &'static str> {
+        let mut socket = match accepted {
+            Accepted::Tcp(socket) => socket,
+            Accepted::Simulated(mut stream) => {
+                let (replay, is_http1) = read_opening(&mut stream, port).await?;
+                let member = self.census.enter(Origin::new(port, from, false, None));
+                return Ok(Connection { stream, replay, awaited: None, is_http1, member, permit });
+            }
+        };
         let mut first = [0];
         if socket.set_nodelay(true).is_err() || !matches!(socket.peek(&mut first).await, Ok(1)) {
             return Err("closed");

@@ -49,7 +49,7 @@ pub(super) async fn dial(
         .keep_alive_while_idle(true);
     let (channel, is_tls) = match dial_tls(options, peer, &endpoint).await? {
         Some(channel) => (channel, true),
-        None => (endpoint.connect().await.map_err(|e| Obstacle::of(&e))?, false),
+        None => (dtkv_host::network::connect(&endpoint).await.map_err(|e| Obstacle::of(&e))?, false),
     };
     let client = PeerClient::new(channel)
         .max_decoding_message_size(options.message_bytes_max)

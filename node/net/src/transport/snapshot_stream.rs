@@ -118,17 +118,18 @@ impl RateLimit {
 
 /// Packs records into chunks, on a thread for blocking work. It ends when the receiver is gone.
 fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
+    let send = |chunk| dtkv_host::thread::block_on(chunks.send(chunk));
     let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
     let mut count = 0;
     for record in records {
         let (key, value) = match record {
             Ok(record) => record,
-            Err(error) => return drop(chunks.blocking_send(Err(error))),
+            Err(error) => return drop(send(Err(error))),
         };
         let size = RECORD_HEAD + key.len() + value.len();
         if count > 0 && chunk.len() + size > CHUNK_BYTES {
             let full = std::mem::replace(&mut chunk, BytesMut::with_capacity(CHUNK_BYTES));
-            if chunks.blocking_send(Ok(Chunk { bytes: full.freeze(), records: count })).is_err() {
+            if send(Ok(Chunk { bytes: full.freeze(), records: count })).is_err() {
                 return;
             }
             count = 0;
@@ -142,7 +143,7 @@ fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
     }
     if count > 0 {
         // An error means that the receiver is gone and does not need the chunk.
-        drop(chunks.blocking_send(Ok(Chunk { bytes: chunk.freeze(), records: count })));
+        drop(send(Ok(Chunk { bytes: chunk.freeze(), records: count })));
     }
 }
 
@@ -252,7 +253,7 @@ pub(super) async fn send(
         dial(&shared.options, to, &address).await.map_err(|why| unreachable(to, why.text))?;
     let _marked = Marked::new(&shared, (to, group));
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
-    tokio::task::spawn_blocking(move || pack(records, &sender));
+    dtkv_host::thread::spawn_blocking(move || pack(records, &sender));
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
     let stop = shared.stop.clone();

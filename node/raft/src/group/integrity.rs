@@ -281,7 +281,7 @@ impl Group {
     /// Reads the records from the disk, with pauses. The replica is damaged if they are not those that it wrote.
     pub async fn read_back(&self) {
         let replica = self.0.replica.clone();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || replica.read_back()).await {
+        if let Ok(Err(error)) = dtkv_host::thread::spawn_blocking(move || replica.read_back()).await {
             tracing::warn!(group = %self.id(), %error, "reading the records back has failed");
         }
     }
@@ -301,7 +301,7 @@ impl Group {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten().map_err(internal)
+    dtkv_host::thread::spawn_blocking(work).await.map_err(io::Error::other).flatten().map_err(internal)
 }
 
 fn internal(error: io::Error) -> Failure {

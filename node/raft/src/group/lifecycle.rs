@@ -87,7 +87,7 @@ impl Group {
         let (first_epoch, watch, metrics) =
             (parts.first_epoch, parts.options.watch.clone(), parts.metrics.clone());
         let (set_aside, memory) = (parts.set_aside.clone(), parts.options.memory.clone());
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = dtkv_host::thread::spawn_blocking(move || {
             let replica = Replica::open(engine.clone(), id, first_epoch, &watch, memory, metrics)?;
             let log = LogStore::open(engine.clone(), id, log_budget)?;
             log.fit_to_stored_state(replica.applied_state().0)?;
@@ -230,7 +230,14 @@ impl Group {
             let report = Body::TallyReport(pb::TallyReport { is_damaged: true, ..Default::default() });
             return reply.send(pb::Message { call: message.call, ..self.message_of(report) });
         }
-        if self.has_gone_back() && matches!(message.body, Some(Body::PreVote(_))) {
+        // Such a promise would let a candidate with a shorter log raise its term for ever, ahead of one that could win.
+        let cannot_store = || {
+            self.does_disk_hang()
+                && self.0.contact.leader().is_none_or(|leader| leader == from)
+                && self.member_nodes().contains(&from)
+                && !planted::has(Mistake::HangingDiskPromisesVote)
+        };
+        if matches!(message.body, Some(Body::PreVote(_))) && (self.has_gone_back() || cannot_store()) {
             // A bare refusal would let the candidate think that it was removed.
             let answer = pb::VoteReply { lacks_leader: !self.has_leader(), ..Default::default() };
             return reply

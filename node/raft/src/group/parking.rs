@@ -142,10 +142,16 @@ impl Group {
     async fn rest(self) {
         self.0.proposals.pause();
         let is_used = || !self.is_parked();
-        match self.0.raft.rest(is_used, self.0.log.settle()).await {
+        // Usually there is nothing to wait for, and a slow disk must not keep reads from waking the replica.
+        let settle = async { if self.0.log.is_synced() { Ok(()) } else { self.0.log.settle().await } };
+        match self.0.raft.rest(is_used, settle).await {
             Rest::Begun => {}
             Rest::NotBegun => self.0.proposals.resume(),
-            Rest::Over => self.begin_again(),
+            Rest::Over => {
+                // It may have been parked again in the meantime.
+                self.wake();
+                self.begin_again();
+            }
         }
     }
 
@@ -165,6 +171,7 @@ impl Group {
     fn is_at_rest(&self) -> bool {
         self.0.replica.unsaved_bytes() == 0
             && self.0.replica.is_settled()
+            && self.0.log.is_synced()
             && !self.is_purge_due()
             && self.0.proposals.in_flight() == 0
             && self.0.reads.is_idle()

@@ -23,7 +23,8 @@ pub(super) async fn run(store: Weak<Inner>) {
         }
         let known = store.format_known_to_all().await;
         if known > own
-            && let Ok(Err(failure)) = tokio::task::spawn_blocking(move || store.reach_format(known)).await
+            && let Ok(Err(failure)) =
+                dtkv_host::thread::spawn_blocking(move || store.reach_format(known)).await
         {
             tracing::warn!("{failure}; trying again");
         }

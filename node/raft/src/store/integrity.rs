@@ -132,7 +132,7 @@ impl Store {
     ) -> Result<T, Failure> {
         let files = self.0.set_aside.clone();
         let done =
-            tokio::task::spawn_blocking(move || work(&files)).await.map_err(io::Error::other).flatten();
+            dtkv_host::thread::spawn_blocking(move || work(&files)).await.map_err(io::Error::other).flatten();
         done.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Failure::precondition(format!(
                 "{} has set no state of this name aside; list them first",

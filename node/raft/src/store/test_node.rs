@@ -160,7 +160,7 @@ async fn open_engine(directory: &Path, options: &NodeOptions) -> Result<Engine, 
             ..EngineOptions::new(directory)
         };
         let open = move || Engine::open(options, EngineMetrics::register(&Registry::new()));
-        match tokio::task::spawn_blocking(open).await.expect("a thread") {
+        match dtkv_host::thread::spawn_blocking(open).await.expect("a thread") {
             Err(locked @ EngineError::Locked { .. }) => Err(locked),
             opened => Ok(opened),
         }

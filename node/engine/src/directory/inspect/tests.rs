@@ -20,7 +20,7 @@ fn used_directory() -> TempDir {
     engine.write_blocking(vec![WriteOp::put(Family::Meta, MetaKey::Identity.encode(), "n1")]).unwrap();
     for key in 0..3 {
         engine.write_state_blocking([WriteOp::put(Family::State, [key], "state")]).unwrap();
-        engine.0.rocks.flush_tables();
+        engine.rocks().flush_tables();
         engine.write_blocking(vec![WriteOp::put(Family::Log, [key], "entry")]).unwrap();
     }
     directory

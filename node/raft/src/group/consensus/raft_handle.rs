@@ -162,23 +162,13 @@ where
         if !planted::has(Mistake::StartedTooEarly) {
             let _ = let_go.await;
         }
-        {
-            let mut state = self.state.write();
-            if state.phase != (Phase::Stopping { is_wanted: true }) {
-                if state.phase != Phase::Ended {
-                    state.phase = Phase::Resting;
-                }
-                return Rest::Begun;
-            }
-        }
-        // openraft takes everything in the log for durable when it starts.
-        let settled = settle.await;
+        // openraft takes everything in the log for durable when it starts, and would acknowledge it.
+        let is_settled = settle.await.is_ok();
         let mut state = self.state.write();
-        if state.phase == Phase::Ended {
-            return Rest::Begun;
-        }
-        state.phase = Phase::Resting;
-        if settled.is_ok() && self.start(&mut state) { Rest::Over } else { Rest::Begun }
+        let Phase::Stopping { is_wanted } = state.phase else { return Rest::Begun };
+        // After a failure of the disk, the node ends.
+        state.phase = if is_settled { Phase::Resting } else { Phase::Ended };
+        if is_settled && is_wanted && self.start(&mut state) { Rest::Over } else { Rest::Begun }
     }
 
     fn begin_rest(&self, is_used: impl Fn() -> bool) -> Option<Started<SM>> {

@@ -68,7 +68,7 @@ impl Group {
 
     async fn mark_at(&self, index: u64) -> Result<EntryMark, Failure> {
         let log = self.0.log.clone();
-        let mark = tokio::task::spawn_blocking(move || log.mark_at(index)).await;
+        let mark = dtkv_host::thread::spawn_blocking(move || log.mark_at(index)).await;
         mark.map_err(|_| Failure::stopping(self.id()))?.map_err(|error| Failure::internal(error.to_string()))
     }
 }

@@ -346,10 +346,10 @@ mod tests {
     fn silence_counts_from_the_first_look_and_from_a_pause_of_this_process() {
         let peers = PeerLiveness::default();
         peers.watch(N2);
-        std::thread::sleep(Duration::from_millis(5));
+        dtkv_host::thread::sleep(Duration::from_millis(5));
         assert_eq!(peers.find_lost(Duration::from_millis(2)), [N2]);
         peers.note_call(N2);
-        std::thread::sleep(Duration::from_millis(5));
+        dtkv_host::thread::sleep(Duration::from_millis(5));
         let before = clock::now();
         peers.excuse();
         let silence = peers.silence(N2).expect("it was heard");

@@ -23,7 +23,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 mod budget;
 pub mod outline;
@@ -93,6 +93,8 @@ struct Shared {
     log: Arc<RwLock<Log>>,
     /// An outline could not be filled in. openraft must make the next read itself, so that it learns of a damaged entry.
     has_failed_outline: AtomicBool,
+    /// Number of appends that the engine has not completed.
+    unsynced: Arc<AtomicUsize>,
 }
 
 impl LogStore {
@@ -116,6 +118,7 @@ impl LogStore {
             engine,
             log: Arc::new(RwLock::new(log)),
             has_failed_outline: AtomicBool::new(false),
+            unsynced: Arc::default(),
         })))
     }
 
@@ -154,6 +157,11 @@ impl LogStore {
     /// When the disk failed or the engine was shut down.
     pub async fn settle(&self) -> io::Result<()> {
         self.0.engine.write(Vec::new()).await
+    }
+
+    /// Whether all entries are durable.
+    pub fn is_synced(&self) -> bool {
+        self.0.unsynced.load(Ordering::SeqCst) == 0 || planted::has(Mistake::RestsBeforeSync)
     }
 
     /// The first of the entries `from..to`, at least one.
@@ -481,9 +489,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ops.extend(shared.committed_op(&mut log));
             (log.window.next_index().saturating_sub(1), log.window.truncations())
         };
-        let log = shared.log.clone();
+        let (log, unsynced) = (shared.log.clone(), shared.unsynced.clone());
+        unsynced.fetch_add(1, Ordering::SeqCst);
         let done: Completion = Box::new(move |result| {
             if result.is_ok() {
+                unsynced.fetch_sub(1, Ordering::SeqCst);
                 evict_written(&log, last, truncations);
             }
             callback.io_completed(result);

@@ -114,7 +114,7 @@ impl SnapshotReceiver {
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
         self.engine.settle(self.mark).await?;
         let (engine, database, id, epoch) = (self.engine.clone(), self.database, self.group.id(), self.epoch);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = dtkv_host::thread::spawn_blocking(move || {
             let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
             for item in database.records(&engine, id, epoch) {
                 let (key, record) = item?;

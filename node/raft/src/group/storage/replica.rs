@@ -318,10 +318,11 @@ impl Replica {
         self.engine.settle(last.unwrap_or_default()).await
     }
 
-    /// Whether every checkpoint is durable.
+    /// Whether every checkpoint that has begun is durable.
     pub fn is_settled(&self) -> bool {
+        let is_writing = self.state.read().frozen.is_some() || self.disk.try_lock().is_err();
         self.settled_index();
-        self.settling.lock().waiting.is_empty()
+        self.settling.lock().waiting.is_empty() && (!is_writing || planted::has(Mistake::ParkedInCheckpoint))
     }
 
     /// Bytes of commands applied since the last checkpoint began.
@@ -485,7 +486,10 @@ impl Replica {
     /// # Errors
     /// When the engine fails.
     pub async fn current_snapshot(self: &Arc<Self>) -> io::Result<Option<(SnapshotMeta, SnapshotHandle)>> {
-        let _disk = match planted::has(Mistake::SnapshotBetweenPieces) {
+        // A replica that is woken cannot wait, and needs no records.
+        let is_loaded = self.is_loaded.load(Ordering::Acquire);
+        let is_waking = !is_loaded && !planted::has(Mistake::ParkedInCheckpoint);
+        let _disk = match is_waking || planted::has(Mistake::SnapshotBetweenPieces) {
             true => None,
             false => Some(self.disk.lock().await),
         };
@@ -494,7 +498,7 @@ impl Replica {
         if meta.last_log_id.is_none() {
             return Ok(None);
         }
-        if !self.is_loaded.load(Ordering::Acquire) || self.check_stored_state().is_err() {
+        if !is_loaded || self.check_stored_state().is_err() {
             return Ok(Some((meta, SnapshotHandle::Checkpointed)));
         }
         let (from, to) = disk_format::state_range(self.id, epoch);

@@ -226,7 +226,7 @@ impl Cluster {
         let life = self.lives.fetch_add(1, Ordering::SeqCst) + 1;
         let copy = self.root.path().join(format!("n{id}-{life}"));
         let (from, to) = (node.directory.clone(), copy.clone());
-        tokio::task::spawn_blocking(move || copy_unsynced_lost(&from, &to)).await.expect("a copy");
+        dtkv_host::thread::spawn_blocking(move || copy_unsynced_lost(&from, &to)).await.expect("a copy");
         self.directories.lock().insert(id, copy);
         let TestNode { store, server } = node.running;
         server.stop().await;

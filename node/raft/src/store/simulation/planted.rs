@@ -1,6 +1,7 @@
 //! Proves that the simulation finds mistakes. Every mistake of [`dtkv_node_base::planted`] has a script that provokes
 //! it: with the mistake there must be a violation, and none without it.
 
+mod busy_disks;
 mod disks;
 mod integrity;
 mod leases;
@@ -156,7 +157,7 @@ fn a_lease_that_is_not_checked_again_is_found() {
         let (cluster, reached, runtime) =
             (play.cluster.clone(), is_paused.clone(), tokio::runtime::Handle::current());
         // On a separate thread, because it will be paused.
-        let reader = tokio::task::spawn_blocking(move || {
+        let reader = dtkv_host::thread::spawn_blocking(move || {
             loop {
                 let _ = runtime.block_on(cluster.get(1, "key", Consistency::Linearizable));
                 let read = runtime.block_on(cluster.get(1, "key", Consistency::Lease));
@@ -165,7 +166,8 @@ fn a_lease_that_is_not_checked_again_is_found() {
                 }
             }
         });
-        let pause = tokio::task::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
+        let pause =
+            dtkv_host::thread::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
         is_paused.store(true, Ordering::SeqCst);
         play.overtake().await;
         pause.1.release();
@@ -395,7 +397,7 @@ async fn pause_between_pieces(play: &Play, members: &[u64]) -> Pause {
 }
 
 async fn reached(pause: Pause) -> Pause {
-    let waiting = tokio::task::spawn_blocking(move || pause.reached().then_some(pause));
+    let waiting = dtkv_host::thread::spawn_blocking(move || pause.reached().then_some(pause));
     waiting.await.expect("a thread").expect("a thread pauses")
 }
 

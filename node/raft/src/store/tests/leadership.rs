@@ -285,3 +285,15 @@ async fn the_tail_behind_a_checkpoint_is_bounded_however_large_its_entries_are()
         cluster.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_was_never_completed_does_not_keep_a_node_from_being_ready() {
+    let cluster = Cluster::start(3, Options::parking()).await;
+    // The preferred leader, which would write the first configuration, never gets the request.
+    let request =
+        v1::BootstrapRequest { preferred_leader: 1, ..cluster.bootstrap_request(1, &[1, 2, 3], "layout") };
+    cluster.store(2).bootstrap(request).await.unwrap();
+    eventually("n2 is ready", || async { cluster.store(2).is_ready() }).await;
+    assert!(!cluster.status(2, 1).ready);
+    cluster.stop().await;
+}

@@ -115,7 +115,7 @@ impl Replica {
         self.move_stored_state().await?;
         let replica = self.clone();
         // On a blocking thread, because this work would delay clients on a thread of the runtime.
-        let written = tokio::task::spawn_blocking(move || replica.write_frozen());
+        let written = dtkv_host::thread::spawn_blocking(move || replica.write_frozen());
         let (mark, checkpointed) = written.await.map_err(io::Error::other)??;
         self.metrics.checkpoints.inc();
         self.settling.lock().waiting.push_back((mark, checkpointed.position.index()));
@@ -157,7 +157,7 @@ impl Replica {
                 planted::pause(Spot::Checkpoint);
                 // Unless changes arrive faster than they are written, or entries wait for this checkpoint.
                 if self.unsaved_bytes() < frozen_bytes && frozen_bytes < self.memory().unsaved_bytes_max() {
-                    std::thread::sleep(worked * REST);
+                    dtkv_host::thread::sleep(worked * REST);
                 }
             }
             let (began, mut changes) = (clock::now(), Changes::default());
@@ -192,7 +192,7 @@ impl Replica {
         if let Some(progress) = database.progress(&self.engine, self.id)? {
             tracing::debug!(group = %self.id, "moving the state to its own database");
             let (engine, id) = (self.engine.clone(), self.id);
-            let copy = tokio::task::spawn_blocking(move || {
+            let copy = dtkv_host::thread::spawn_blocking(move || {
                 stored_state::copy_to_state_database(&engine, id, epoch)?;
                 engine.write_state_blocking([Database::State.progress_op(id, &progress)])
             });

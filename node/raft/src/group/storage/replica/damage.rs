@@ -125,7 +125,7 @@ impl Replica {
     /// # Errors
     /// When the engine fails, or the machine is not the remedy any more.
     pub fn store_machine(&self) -> io::Result<(SnapshotMeta, Received)> {
-        let _disk = self.disk.blocking_lock();
+        let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let mut state = self.state.write();
         let damage = state.damage.as_mut().filter(|damage| damage.remedy == Remedy::Memory);
         let damage = damage.ok_or_else(|| io::Error::other("the state in memory is not trusted"))?;
@@ -147,7 +147,7 @@ impl Replica {
     /// # Errors
     /// When the engine fails.
     pub fn copy_stored_state(&self) -> io::Result<(SnapshotMeta, Received)> {
-        let _disk = self.disk.blocking_lock();
+        let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let (old_database, old_epoch) = self.location();
         let (epoch, database) = (self.allocate_epoch(), Database::of_new(&self.engine));
         let records = old_database.records(&self.engine, self.id, old_epoch);

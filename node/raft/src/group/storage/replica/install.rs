@@ -78,7 +78,7 @@ impl Replica {
             }
         };
         let replica = self.clone();
-        let replay = tokio::task::spawn_blocking(move || {
+        let replay = dtkv_host::thread::spawn_blocking(move || {
             let mut at = from;
             loop {
                 let mut state = replica.state.write();
@@ -127,7 +127,7 @@ impl Replica {
             switch.push(WriteOp::delete_range(database.family(), disk_format::epochs_after(id, epoch)));
         }
         let account = self.account.clone();
-        let load = tokio::task::spawn_blocking(move || {
+        let load = dtkv_host::thread::spawn_blocking(move || {
             planted::pause(Spot::Installation);
             if received.database != database {
                 stored_state::copy_to_state_database(&engine, id, epoch)?;

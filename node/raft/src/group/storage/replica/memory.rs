@@ -57,7 +57,7 @@ impl Replica {
             machine
         };
         self.close_hub();
-        tokio::task::spawn_blocking(move || drop(machine)).await.map_err(io::Error::other)?;
+        dtkv_host::thread::spawn_blocking(move || drop(machine)).await.map_err(io::Error::other)?;
         self.account.set(0);
         self.memory().look();
         Ok(())

@@ -68,7 +68,7 @@ impl SortedRecords for InEpoch<'_> {
 impl Replica {
     /// The records of the stored state, however long the reading takes. Blocks the thread while the stored state changes.
     pub fn view(&self) -> (Viewed, impl Iterator<Item = io::Result<(Bytes, Bytes)>>) {
-        let _disk = self.disk.blocking_lock();
+        let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let (database, epoch) = self.location();
         (self.viewed(), database.records(&self.engine, self.id, epoch))
     }
@@ -97,7 +97,7 @@ impl Replica {
                 if self.is_closed() {
                     return Ok(());
                 }
-                std::thread::sleep(WORK * REST);
+                dtkv_host::thread::sleep(WORK * REST);
                 began = clock::now();
             }
         }
@@ -109,7 +109,7 @@ impl Replica {
     /// # Errors
     /// When the engine fails, or the records are not those that were written.
     pub fn digest_of_stored_state(&self) -> io::Result<(u64, Walked)> {
-        let disk = self.disk.blocking_lock();
+        let disk = dtkv_host::thread::block_on(self.disk.lock());
         let ((database, epoch), viewed) = (self.location(), self.viewed());
         let range = disk_format::state_range(self.id, epoch);
         let cursor = self.engine.cursor(database.family(), &range);

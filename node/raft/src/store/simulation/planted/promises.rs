@@ -132,7 +132,8 @@ fn an_expiry_that_ends_what_was_renewed_in_front_of_it_is_found() {
         play.plant();
         let pause = cluster.plot.pause_next(Spot::Expiry);
         write_temporary(cluster, Kind::Put, Duration::from_millis(300)).await;
-        let pause = tokio::task::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
+        let pause =
+            dtkv_host::thread::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
         let renewed = write_temporary(cluster, Kind::UpdateTtl, Duration::from_secs(60)).await;
         pause.1.release();
         // Nothing reports when the expiry is applied. If it comes later than this, the test does not notice

@@ -1,0 +1,108 @@
+//! Queues, logs and histories stay within their settings, and nothing is left over in the end.
+
+use super::replicas::Replicas;
+use crate::cluster::Cluster;
+use crate::machine::disk::Disk;
+use crate::time::{self, Ms};
+use crate::trace::{ProcessId, require};
+use dtkv_client::v1::{GroupStatus, Integrity};
+use dtkv_node_base::disk_format::{self, Family, KeyRange};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::databases::Databases;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The largest entry of the clients. A limit may be exceeded by one of them.
+const ENTRY_BYTES_MAX: usize = 128 << 10;
+/// A replica appends up to this much at once.
+const APPEND_BYTES_MAX: usize = 1 << 20;
+/// A node with a working disk stops within this time.
+const STOPPED_WITHIN: Ms = 20_000;
+/// After this time, an applied entry is in a durable checkpoint, and counts against `raft.log_bytes_max`.
+const PURGED_WITHIN: Ms = 40_000;
+
+#[derive(Default)]
+pub(super) struct Bounds {
+    /// For each replica that is free to purge: since when, and what it had applied then.
+    purging: BTreeMap<(u32, ProcessId), (Ms, u64)>,
+    /// Since when each node has been stopping.
+    stopping: BTreeMap<ProcessId, Ms>,
+}
+
+fn bytes_of(disk: &Disk, family: Family, (from, to): &KeyRange) -> usize {
+    disk.scan(family, from, to).flatten().map(|(_, value)| value.len()).sum()
+}
+
+/// A damaged replica keeps its log, and so does a leader for a member that catches up after a snapshot.
+fn may_purge(status: &GroupStatus) -> bool {
+    status.integrity() != Integrity::Damaged
+        && status.unloaded_bytes == 0
+        && !status.peers.iter().any(|peer| peer.snapshot_in_flight)
+}
+
+impl Bounds {
+    pub fn check(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        let (now, setup, before) = (time::tick(), &cluster.records.setup, std::mem::take(&mut self.purging));
+        for (node, machine) in cluster.nodes() {
+            let since = self.stopping.remove(&node).unwrap_or(now);
+            if machine.is_stopping() && machine.is_running() && !machine.disk.has(|_| true) {
+                require!(
+                    now - since < STOPPED_WITHIN,
+                    "nodes stop",
+                    "n{node} is stopping since {}",
+                    time::show(since)
+                );
+                self.stopping.insert(node, since);
+            }
+            let Some(queued) = machine.inspect(|(.., engine)| engine.queue_bytes()) else { continue };
+            let (queue_max, log_max) =
+                (setup.config(node).engine.queue_bytes_max.0, setup.config(node).raft.log_bytes_max.0);
+            require!(
+                queued <= queue_max + APPEND_BYTES_MAX,
+                "queues are bounded",
+                "n{node} has queued {queued} bytes"
+            );
+            for group in (1..=setup.groups()).filter(|_| !machine.disk.has(|_| true)) {
+                let Some(status) = replicas.get(group, node).filter(|status| may_purge(status)) else {
+                    continue;
+                };
+                let (since, index) =
+                    before.get(&(group, node)).copied().unwrap_or((now, status.applied_index));
+                if now - since < PURGED_WITHIN {
+                    self.purging.insert((group, node), (since, index));
+                    continue;
+                }
+                let index = index.min(status.applied_index);
+                let kept =
+                    bytes_of(&machine.disk, Family::Log, &disk_format::log_range(GroupId(group), 0, index));
+                require!(
+                    kept <= log_max + ENTRY_BYTES_MAX,
+                    "logs are bounded",
+                    "n{node} keeps {kept} bytes of g{group} that it had applied at {}; the limit is {log_max}",
+                    time::show(since)
+                );
+            }
+        }
+    }
+}
+
+pub(super) fn unsettled(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
+    let setup = &cluster.records.setup;
+    for (node, machine) in cluster.nodes() {
+        for group in 1..=setup.groups() {
+            let Some(status) = replicas.get(group, node) else { continue };
+            if status.history_bytes > setup.config(node).watch.history_group_bytes_max.0 as u64 {
+                return Some(format!("n{node} keeps {} bytes of history for g{group}", status.history_bytes));
+            }
+            let (from, to) = disk_format::group_state_range(GroupId(group));
+            let records =
+                [Family::State1, Family::State].into_iter().flat_map(|it| machine.disk.scan(it, &from, &to));
+            let epochs =
+                records.flatten().filter_map(|(key, _)| Some(disk_format::decode_state_key(&key)?.1));
+            let epochs: BTreeSet<u64> = epochs.filter(|epoch| *epoch > 0).collect();
+            if epochs.len() > 1 {
+                return Some(format!("n{node} keeps the states of the epochs {epochs:?} of g{group}"));
+            }
+        }
+    }
+    None
+}

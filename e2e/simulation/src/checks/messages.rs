@@ -1,0 +1,183 @@
+//! The rules of Raft, checked in every message between replicas.
+
+use crate::machine::disk::Disk;
+use crate::time::{self, Ms};
+use crate::trace::{self, reach, require};
+use dtkv_node_base::disk_format::{Family, log_key, record_body};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{self as pb, entry::Payload};
+use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
+use futures::future::BoxFuture;
+use prost::Message;
+use rustc_hash::FxHashMap;
+use std::cell::RefCell;
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::sync::Arc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// A group and its generation.
+pub(super) type Life = (u32, u64);
+
+#[derive(Default)]
+struct Seen {
+    /// By term.
+    leaders: FxHashMap<(Life, u64), u64>,
+    /// By term and voter.
+    votes: FxHashMap<(Life, u64, u64), u64>,
+    /// The hash of each entry, by term and index.
+    entries: FxHashMap<(Life, u64, u64), u64>,
+    /// The last term in which an entry was sent, by index.
+    sent: FxHashMap<(Life, u64), u64>,
+    /// The term of the committed entry, by index.
+    committed: FxHashMap<(Life, u64), u64>,
+    /// By follower: the term of the last leader that it accepted, and until when that one may rely on it.
+    leases: FxHashMap<(Life, u64), (u64, Ms)>,
+}
+
+thread_local! {
+    static SEEN: RefCell<Seen> = RefCell::default();
+}
+
+/// Requires that a key always has the same value. Returns whether it is new.
+pub(super) fn always<K: Copy + Eq + Hash + Debug, V: PartialEq + Debug>(
+    rule: &str,
+    known: &mut FxHashMap<K, V>,
+    key: K,
+    value: V,
+) -> bool {
+    let Some(first) = known.get(&key) else { return known.insert(key, value).is_none() };
+    require!(*first == value, rule, "{key:?}: first {first:?}, then {value:?}");
+    false
+}
+
+pub(super) fn note_leader(life: Life, term: u64, node: u64) {
+    if SEEN.with_borrow_mut(|seen| always("a term has one leader", &mut seen.leaders, (life, term), node)) {
+        trace::event(&format!("n{node} leads g{} in term {term}", life.0));
+        trace::reach_on(node as trace::ProcessId, reach::LEADER_ELECTED);
+    }
+}
+
+fn note_vote(life: Life, term: u64, voter: u64, candidate: u64) {
+    SEEN.with_borrow_mut(|seen| {
+        always("a node has one vote in a term", &mut seen.votes, (life, term, voter), candidate)
+    });
+}
+
+fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
+    let commit = append.leader_commit.unwrap_or_default();
+    for entry in &append.entries {
+        let id = entry.log_id.unwrap_or_default();
+        let hash = match &entry.payload {
+            Some(Payload::Commands(commands)) => {
+                xxh3_64_with_seed(&commands.ops, commands.clock_ms ^ commands.time_ms)
+            }
+            other => xxh3_64(format!("{other:?}").as_bytes()),
+        };
+        let is_new = always("entries never change", &mut seen.entries, (life, id.term, id.index), hash);
+        if is_new && matches!(&entry.payload, Some(Payload::Membership(members)) if members.configs.len() > 1)
+        {
+            trace::reach(reach::MEMBERS_CHANGING);
+        }
+        if is_new && seen.sent.insert((life, id.index), id.term).is_some() {
+            trace::reach(reach::ENTRY_REPLACED);
+        }
+    }
+    let ids = append.entries.iter().filter_map(|entry| entry.log_id).chain([commit]);
+    for id in ids.filter(|id| (1..=commit.index).contains(&id.index)) {
+        always("committed entries never change", &mut seen.committed, (life, id.index), id.term);
+    }
+}
+
+fn check_durable(disk: &Disk, group: GroupId, acknowledged: pb::LogId) {
+    let unsynced = disk.unsynced_value(Family::Log, &log_key(group, acknowledged.index));
+    let id = unsynced.and_then(|entry| pb::Entry::decode(record_body(&entry).ok()?).ok()?.log_id);
+    require!(
+        id != Some(acknowledged),
+        "entries are durable when they are acknowledged",
+        "{group}: {acknowledged:?}"
+    );
+}
+
+pub(crate) fn tap(node: Arc<dyn Inbound>, disk: Arc<Disk>) -> Arc<dyn Inbound> {
+    Arc::new(Tapped(node, disk))
+}
+
+struct Tapped(Arc<dyn Inbound>, Arc<Disk>);
+
+impl Inbound for Tapped {
+    fn message(&self, from: NodeId, message: pb::Message, mut reply: ReplySender) {
+        let (life, me) = ((message.group_id, message.generation), trace::running() as u64);
+        let (mut lease, mut is_transfer) = (None, false);
+        let vote_in = match &message.body {
+            Some(Body::Append(append)) => {
+                note_leader(life, append.vote.unwrap_or_default().term, from.0);
+                lease = Some((append.vote.unwrap_or_default().term, time::now() + Ms::from(append.lease_ms)));
+                SEEN.with_borrow_mut(|seen| note_entries(seen, life, append));
+                None
+            }
+            Some(Body::Vote(request)) => {
+                is_transfer = request.leader_transfer;
+                request.vote.map(|vote| vote.term)
+            }
+            Some(Body::Transfer(_)) => {
+                trace::reach(reach::LEADERSHIP_OFFERED);
+                None
+            }
+            Some(Body::PreVote(_)) => None,
+            _ => return self.0.message(from, message, reply),
+        };
+        vote_in.inspect(|term| note_vote(life, *term, from.0, from.0));
+        let (sender, disk) = (reply.clone(), self.1.clone());
+        reply = reply.tapped(move |answer| {
+            let is_refused = matches!(answer.body, Some(Body::Refused(_)));
+            require!(
+                is_refused || answer.generation == life.1,
+                "a destroyed group never returns",
+                "{answer:?}"
+            );
+            if let (Some(term), Some(Body::VoteReply(pb::VoteReply { granted: true, .. }))) =
+                (vote_in, &answer.body)
+            {
+                note_vote(life, term, me, from.0);
+                trace::reach(reach::VOTE_GRANTED);
+                let held = SEEN.with_borrow(|seen| seen.leases.get(&(life, me)).copied());
+                let held = held.filter(|(of, until)| *of < term && *until > time::now() && !is_transfer);
+                require!(
+                    held.is_none(),
+                    "votes respect leases",
+                    "g{}: n{me} has promised the term and time {held:?}",
+                    life.0
+                );
+            }
+            if let Some(Body::AppendReply(pb::AppendReply { log_id: Some(id), .. })) = &answer.body {
+                check_durable(&disk, GroupId(life.0), *id);
+                SEEN.with_borrow_mut(|seen| seen.leases.extend(lease.map(|lease| ((life, me), lease))));
+            }
+            sender.send(answer);
+        });
+        self.0.message(from, message, reply);
+    }
+
+    fn snapshot(
+        &self,
+        from: NodeId,
+        header: pb::SnapshotHeader,
+    ) -> BoxFuture<'static, Result<Box<dyn SnapshotSink>, Failure>> {
+        self.0.snapshot(from, header)
+    }
+
+    fn peer_lost(&self, peer: NodeId) {
+        self.0.peer_lost(peer);
+    }
+
+    fn peer_found(&self, peer: NodeId) {
+        self.0.peer_found(peer);
+    }
+
+    fn address_changed(&self, node: NodeAddress) {
+        self.0.address_changed(node);
+    }
+}

@@ -1,0 +1,165 @@
+//! Progress and honesty, while faults last. The simulation knows which nodes could work together, and the nodes must find
+//! that out too.
+
+use super::INTERVAL;
+use super::replicas::{Replicas, describe};
+use crate::cluster::{Cluster, Machine};
+use crate::machine::disk::{DiskFault, Part};
+use crate::machine::network::{self, ProcessSet};
+use crate::time::{self, Ms};
+use crate::trace::{self, ADMIN, ProcessId, reach, require};
+use dtkv_client::v1::Integrity;
+use std::collections::BTreeMap;
+
+/// A write succeeds within this time if a majority can work: ten times the longest election timeout.
+const WRITE_WITHIN: Ms = 20_000;
+/// A group without a quorum has no ready voter after this time.
+const REPORTED_WITHIN: Ms = 10_000;
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// For each group with a waiting probe: the majorities that can work, and since when.
+    working: BTreeMap<u32, BTreeMap<ProcessSet, Ms>>,
+    /// Since when a probe has waited on a node that says that it is ready.
+    claimed: BTreeMap<(u32, ProcessId), Ms>,
+    /// Since when a voter has been ready although the processes of a majority are gone.
+    unaware: BTreeMap<(u32, ProcessId), Ms>,
+    /// The longest time for which a probe has waited although a majority could work.
+    pub longest_wait: Ms,
+}
+
+fn is_majority(nodes: ProcessSet, voters: ProcessSet) -> bool {
+    2 * (nodes.0 & voters.0).count_ones() > voters.0.count_ones()
+}
+
+/// The sets of flawless nodes with flawless links that are a quorum, and that the prober can reach.
+fn working_majorities(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec<ProcessSet> {
+    let is_flawless = |(node, machine): &(ProcessId, &Machine)| {
+        let replica = replicas.get(group, *node).filter(|_| replicas.seen.contains(*node));
+        machine.is_up()
+            && machine.is_running()
+            && !machine.disk.has(|_| true)
+            && replica.is_some_and(|it| {
+                !it.gone_back && it.unloaded_bytes == 0 && it.integrity() != Integrity::Damaged
+            })
+    };
+    let flawless: ProcessSet = cluster.nodes().filter(is_flawless).map(|(node, _)| node).collect();
+    let electorates = replicas.electorates(group);
+    let is_quorum = |nodes: &ProcessSet| electorates.iter().all(|voters| is_majority(*nodes, *voters));
+    let is_connected = |nodes: &ProcessSet| {
+        let is_clean = |a, b| network::with(|network| network.rules.is_clean(a, b));
+        nodes.iter().all(|a| nodes.iter().all(|b| a >= b || is_clean(a, b)))
+            && nodes.iter().any(|a| is_clean(ADMIN, a))
+    };
+    let subsets = (1..=flawless.0).filter(|nodes| nodes & !flawless.0 == 0).map(ProcessSet);
+    subsets.filter(is_quorum).filter(is_connected).collect()
+}
+
+/// Whether no voter could get anything to the disks of a majority.
+fn is_without_quorum(cluster: &Cluster, voters: ProcessSet) -> bool {
+    let stalls =
+        |fault| matches!(fault, DiskFault::SyncsStall(Part::Log) | DiskFault::WritesStall(Part::Log));
+    let running = cluster.nodes().filter(|(_, machine)| machine.is_running());
+    let running: Vec<_> = running.map(|(node, machine)| (node, !machine.disk.has(stalls))).collect();
+    !running.iter().any(|(leader, _)| {
+        let is_reached =
+            |node| node == *leader || !network::with(|network| network.rules.is_cut(*leader, node));
+        is_majority(
+            running.iter().filter(|(node, stores)| *stores && is_reached(*node)).map(|it| it.0).collect(),
+            voters,
+        )
+    })
+}
+
+fn describe_group(replicas: &Replicas, group: u32) -> String {
+    replicas.of(group).map(|(node, status)| format!("\n  n{node}: {}", describe(status))).collect()
+}
+
+impl Progress {
+    pub(super) fn check(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        self.check_writes(cluster, replicas);
+        self.check_ready_nodes(cluster, replicas);
+        (1..=cluster.records.setup.groups()).for_each(|group| self.check_outage(cluster, replicas, group));
+    }
+
+    fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        let (now, probes) = (time::tick(), &cluster.records.probes.borrow().of_groups);
+        self.working.retain(|group, majorities| {
+            if !probes.contains_key(group) && majorities.len() == 1 {
+                trace::reach(reach::BARE_MAJORITY);
+            }
+            probes.contains_key(group)
+        });
+        for (&group, &began) in probes {
+            let before = self.working.remove(&group).unwrap_or_default();
+            let since = |nodes| (nodes, before.get(&nodes).copied().unwrap_or(now).max(began));
+            let working: BTreeMap<_, _> =
+                working_majorities(cluster, replicas, group).into_iter().map(since).collect();
+            if let Some((nodes, since)) = working.iter().min_by_key(|(_, since)| **since) {
+                self.longest_wait = self.longest_wait.max(now - since);
+                require!(
+                    now - since < WRITE_WITHIN,
+                    "a majority that can work serves",
+                    "g{group}: no write since {}, although {nodes} can work{}",
+                    time::show(*since),
+                    describe_group(replicas, group)
+                );
+            }
+            self.working.insert(group, working);
+        }
+    }
+
+    fn check_ready_nodes(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        let (now, before) = (time::tick(), std::mem::take(&mut self.claimed));
+        for (&(group, node), &began) in &cluster.records.probes.borrow().of_nodes {
+            let is_ready =
+                |node| replicas.seen.contains(node) && replicas.get(group, node).is_some_and(|it| it.ready);
+            // A group that cannot commit is reported by its leader. Its followers stay ready for other groups.
+            let claims = replicas.ready.contains(node)
+                && is_ready(node)
+                && replicas.leader(group).is_some_and(is_ready);
+            if claims && network::with(|network| network.rules.is_clean(ADMIN, node)) {
+                let since = before.get(&(group, node)).copied().unwrap_or(now).max(began);
+                self.claimed.insert((group, node), since);
+                require!(
+                    now - since < WRITE_WITHIN,
+                    "a ready node can serve",
+                    "n{node} has been ready since {}, but took no write for g{group}{}",
+                    time::show(since),
+                    describe_group(replicas, group)
+                );
+            }
+        }
+    }
+
+    fn check_outage(&mut self, cluster: &Cluster, replicas: &Replicas, group: u32) {
+        let (now, before): (_, BTreeMap<_, _>) =
+            (time::tick(), self.unaware.extract_if(.., |(of, _), _| *of == group).collect());
+        let [voters] = replicas.electorates(group)[..] else { return };
+        if is_without_quorum(cluster, voters) {
+            let mut outages = cluster.records.outages.borrow_mut();
+            match outages.entry(group).or_default() {
+                outages if outages.last().is_none_or(|(_, to)| to + INTERVAL < now) => {
+                    outages.push((now, now))
+                }
+                outages => outages.last_mut().expect("it has one").1 = now,
+            }
+        }
+        let running =
+            cluster.nodes().filter(|(_, machine)| machine.is_running()).map(|(node, _)| node).collect();
+        let is_ready = |node: &ProcessId| {
+            replicas.seen.contains(*node) && replicas.get(group, *node).is_some_and(|it| it.ready)
+        };
+        for node in voters.iter().filter(is_ready).filter(|_| !is_majority(running, voters)) {
+            let since = before.get(&(group, node)).copied().unwrap_or(now);
+            self.unaware.insert((group, node), since);
+            require!(
+                now - since < REPORTED_WITHIN,
+                "a group without a quorum is not ready",
+                "g{group} has had none since {}, but is ready on n{node}{}",
+                time::show(since),
+                describe_group(replicas, group)
+            );
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The programs that use the cluster, through the real client. Each records what it was told, and checks it.
+
+mod accounts;
+pub(crate) mod admin;
+mod leases;
+mod locks;
+pub(crate) mod probes;
+mod registers;
+mod watches;
+
+use crate::plan::{Load, Setup, WORK_END};
+use crate::time::{self, Ms};
+use crate::trace::{self, CLIENTS, ProcessId};
+use dtkv_client::v1::kv_client::KvClient;
+use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group, metadata};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use tokio::task::spawn_local;
+use tonic::Request;
+use tonic::transport::Channel;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// A group is used, or left alone, for this long at a time.
+const PHASE: Ms = 25_000;
+
+/// What all clients have seen. It outlives their processes.
+pub(crate) struct Records {
+    pub setup: Setup,
+    /// Whether the groups exist, with their directories.
+    pub is_set_up: Cell<bool>,
+    /// Whether no node has a reason to refuse more data.
+    pub may_grow: Cell<bool>,
+    /// Calls that have been answered and checked.
+    pub operations: Cell<u64>,
+    /// By group: the first and last time of each period in which it was seen to have no quorum.
+    pub outages: RefCell<BTreeMap<u32, Vec<(Ms, Ms)>>>,
+    pub probes: RefCell<probes::Probes>,
+    pub admin: RefCell<admin::State>,
+    registers: RefCell<registers::Registers>,
+    watches: RefCell<watches::Watches>,
+    leases: RefCell<Vec<leases::Lease>>,
+    locks: RefCell<locks::Locks>,
+    accounts: RefCell<accounts::Accounts>,
+}
+
+impl Records {
+    pub fn new(setup: Setup) -> Rc<Records> {
+        Rc::new(Records {
+            setup,
+            is_set_up: Cell::default(),
+            may_grow: Cell::default(),
+            operations: Cell::default(),
+            outages: RefCell::default(),
+            probes: RefCell::default(),
+            admin: RefCell::default(),
+            registers: RefCell::default(),
+            watches: RefCell::default(),
+            leases: RefCell::default(),
+            locks: RefCell::default(),
+            accounts: RefCell::default(),
+        })
+    }
+
+    /// Checks everything, after the last call.
+    pub fn verify(&self) {
+        let registers = self.registers.borrow();
+        registers.verify();
+        self.watches.borrow().verify(&registers);
+        leases::verify(&self.leases.borrow(), &self.outages.borrow());
+        self.locks.borrow_mut().verify();
+    }
+}
+
+/// A program with its client.
+#[derive(Clone)]
+pub(crate) struct Program {
+    pub records: Rc<Records>,
+    client: Client,
+    /// For plain gRPC calls to each node, which forwards them.
+    plain: Rc<[KvClient<Channel>]>,
+}
+
+impl Program {
+    /// Must be called in its process.
+    pub fn new(records: Rc<Records>, builder: ClientBuilder) -> Program {
+        let addresses: Vec<String> =
+            records.setup.configs.iter().map(|config| config.client_address()).collect();
+        let client =
+            builder.without_credentials().connect_lazily(&addresses).expect("the addresses are valid");
+        let plain = |address: &String| KvClient::new(client.bare_channel(address).expect("it is valid"));
+        Program { plain: addresses.iter().map(plain).collect(), records, client }
+    }
+
+    fn setup(&self) -> &Setup {
+        &self.records.setup
+    }
+
+    fn any_group(&self) -> Group {
+        self.client.group(rand::random_range(1..=self.setup().groups()))
+    }
+
+    /// Waits for up to this long, and then until a group is in use. None when the work is over.
+    async fn next_turn(&self, pause_max: Ms, choose: impl Fn() -> Group) -> Option<Group> {
+        let mut pause = rand::random_range(0..=pause_max);
+        loop {
+            time::sleep(pause).await;
+            let is_used = |group: &Group| {
+                let phase = [group.id().into(), time::now() / PHASE].map(u64::to_le_bytes);
+                xxh3_64_with_seed(phase.as_flattened(), self.setup().seed) % 100 < self.setup().activity
+            };
+            let group = (0..4).map(|_| choose()).find(is_used);
+            if group.is_some() || time::now() >= WORK_END {
+                return group.filter(|_| time::now() < WORK_END);
+            }
+            pause = rand::random_range(100..2_000);
+        }
+    }
+
+    /// Like [`noted`], and counts an answer as a checked operation.
+    fn answered<T>(&self, what: &str, result: Result<T, Error>) -> Result<T, Error> {
+        self.records.operations.update(|count| count + u64::from(result.is_ok()));
+        noted(what, result)
+    }
+}
+
+/// Notes a failure. A refusal by the store is never expected here.
+fn noted<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
+    result.inspect_err(|error| match error.kind() {
+        ErrorKind::Refused(_) | ErrorKind::InvalidRequest => {
+            trace::violation("valid calls are not refused", format!("{what}: {error}"));
+        }
+        _ => trace::event(&format!("{what} failed: {error:?}")),
+    })
+}
+
+/// A plain request, as clients in other languages send it.
+fn plain_request<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(time::ms(5_000));
+    request.metadata_mut().insert(metadata::FORWARD, metadata::FORWARD_ON.parse().expect("ASCII"));
+    request
+}
+
+/// Starts all programs of a client process. The first one keeps its id through restarts.
+pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
+    let builder = match process == CLIENTS[0] {
+        true => Client::builder().client_id([1; 16]),
+        false => {
+            Client::builder().request_timeout(time::ms([1_000, 5_000, 30_000][rand::random_range(0..3)]))
+        }
+    };
+    let program = Program::new(records, builder);
+    let (workers, pause_max) = if program.setup().load == Load::Busy { (10, 110) } else { (2, 1_400) };
+    for worker in 0..workers {
+        spawn_local(registers::work(program.clone(), (process * 100 + worker) as u32, pause_max));
+    }
+    spawn_local(accounts::work(program.clone(), 8 * pause_max));
+    spawn_local(watches::watch_state(program.clone()));
+    for _ in 0..2 {
+        spawn_local(watches::watch_events(program.clone()));
+    }
+    if program.setup().has_leases {
+        spawn_local(locks::work(program.clone()));
+        for _ in 0..2 {
+            spawn_local(leases::work(program.clone()));
+        }
+    }
+}
+
+/// Reads everything once more, and makes sure that the cluster still takes new data and grants locks. Must run after all other calls.
+pub(crate) async fn read_all(program: Program) {
+    registers::read_all(&program).await;
+    watches::catch_up(&program).await;
+    leases::await_expiry(&program).await;
+    locks::take_once(&program).await;
+    probes::grow_all(&program).await;
+}

@@ -1,0 +1,219 @@
+//! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
+
+use super::{Program, accounts, leases, noted, probes, registers};
+use crate::machine::network::address;
+use crate::plan::{pick, spread};
+use crate::time::{self, Ms};
+use crate::trace::{self, ProcessId, reach, require};
+use dtkv_client::v1::NodeAddress;
+use dtkv_client::{Error, Group, PutOptions, RemoveOptions};
+use futures::future::{join_all, try_join_all};
+use rand::RngExt;
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use std::collections::BTreeSet;
+
+const CLUSTER: &str = "simulated";
+/// A node that never starts, so nobody learns which data formats it knows.
+const ABSENT: ProcessId = 15;
+const IMPORTED: &str = "imported";
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// Number of tasks that are running.
+    pub busy: usize,
+    /// The groups whose members are being changed.
+    changing: BTreeSet<u32>,
+    /// The groups in which a change has failed, and may still happen.
+    unsure: BTreeSet<u32>,
+}
+
+/// A task of the administrator.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Task {
+    Transfer {
+        group: u32,
+        to: ProcessId,
+    },
+    ChangeMembers {
+        group: u32,
+    },
+    Drain {
+        node: ProcessId,
+        lasts: Ms,
+    },
+    RecreateGroup,
+    SwitchFormat {
+        node: ProcessId,
+    },
+    /// Writes much, and removes it after some time.
+    Import {
+        group: u32,
+        lasts: Ms,
+    },
+}
+
+fn node_address(node: ProcessId) -> NodeAddress {
+    let [peer_address, client_address] = [9331, 9332].map(|port| address(node, port).to_string());
+    NodeAddress { node_id: node as u64, client_address, peer_address }
+}
+
+impl Program {
+    fn node(&self, node: ProcessId) -> dtkv_client::admin::NodeAdmin {
+        self.client.admin().node(node_address(node).client_address)
+    }
+
+    /// Creates the cluster and its groups, and then probes them.
+    pub async fn set_up(self) {
+        // The nodes are starting.
+        time::sleep(1_500).await;
+        match self.create_groups().await {
+            Ok(()) => self.records.is_set_up.set(true),
+            Err(error) => trace::violation("a cluster can be set up", error.to_string()),
+        }
+        probes::run(self).await;
+    }
+
+    async fn create_groups(&self) -> Result<(), Error> {
+        let setup = self.setup();
+        let nodes: Vec<_> =
+            setup.nodes().chain(setup.holds_format.then_some(ABSENT)).map(node_address).collect();
+        try_join_all(
+            setup.nodes().map(async |node| self.node(node).join_cluster(CLUSTER, nodes.clone()).await),
+        )
+        .await?;
+        let create = async |(id, voters): (u32, &Vec<u64>)| {
+            self.bootstrap(id, voters, "first").await?;
+            let group = self.client.group(id);
+            group.mkdir(registers::DIRECTORY).await?;
+            group.mkdir(leases::DIRECTORY).await?;
+            accounts::open(&group).await
+        };
+        try_join_all((1..).zip(&setup.layout).map(create)).await?;
+        fill(&self.client.group(1), "ballast", setup.ballast_keys, 2_000).await
+    }
+
+    async fn bootstrap(&self, group: u32, voters: &[u64], layout: &str) -> Result<(), Error> {
+        for node in voters.iter().rev() {
+            self.node(*node as ProcessId)
+                .bootstrap(CLUSTER, group, voters.to_vec(), layout, Some(voters[0]))
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub async fn perform(self, task: Task, mut rng: SmallRng) {
+        self.records.admin.borrow_mut().busy += 1;
+        let result = match task {
+            Task::Transfer { group, to } => {
+                let admin = self.client.admin().with_pin(time::ms(pick(&mut rng, &[0, 30_000])));
+                admin.transfer_leader(group, rng.random_bool(0.8).then_some(to as u64)).await.map(drop)
+            }
+            Task::ChangeMembers { group } if self.records.admin.borrow_mut().changing.insert(group) => {
+                let changed = self.change_members(group, &mut rng).await;
+                let mut state = self.records.admin.borrow_mut();
+                state.changing.remove(&group);
+                state.unsure.extend(changed.is_err().then_some(group));
+                changed
+            }
+            Task::ChangeMembers { .. } => Ok(()),
+            Task::Drain { node, lasts } => {
+                self.node(node).set_leader_eviction(time::ms(lasts)).await.map(drop)
+            }
+            Task::RecreateGroup => self.recreate_group(&mut rng).await,
+            Task::SwitchFormat { node } => self.node(node).tombstone(ABSENT as u64).await,
+            Task::Import { group, lasts } => self.import(self.client.group(group), lasts, &mut rng).await,
+        };
+        trace::event(&format!("{task:?}: {result:?}"));
+        self.records.admin.borrow_mut().busy -= 1;
+    }
+
+    fn some_nodes(&self, count: usize, rng: &mut SmallRng) -> Vec<u64> {
+        let mut nodes: Vec<u64> = self.setup().nodes().map(|node| node as u64).collect();
+        nodes.shuffle(rng);
+        nodes.truncate(count);
+        nodes
+    }
+
+    async fn change_members(&self, group: u32, rng: &mut SmallRng) -> Result<(), Error> {
+        let mut learners = self.some_nodes(rng.random_range(3..=6), rng);
+        let voters: Vec<u64> = learners.drain(..pick(rng, &[3, 3, 4, 5]).min(learners.len())).collect();
+        let admin = self.client.admin();
+        let status = admin.group_status(group, true).await?;
+        trace::event(&format!(
+            "g{group}: from voters {:?} to {voters:?} and learners {learners:?}",
+            status.voters
+        ));
+        let mut index = status.config_index;
+        let is_new = |node: &&u64| !status.voters.contains(node) && !status.learners.contains(node);
+        if let Some(node) =
+            voters.iter().find(is_new).filter(|_| !self.records.admin.borrow().unsure.contains(&group))
+        {
+            let added =
+                admin.add_learner(group, node_address(*node as ProcessId), Some(u64::MAX), false).await;
+            require!(added.is_err(), "a change needs the present configuration", "g{group} got n{node}");
+        }
+        for node in voters.iter().chain(&learners).filter(|node| !status.voters.contains(node)) {
+            index =
+                admin.add_learner(group, node_address(*node as ProcessId), Some(index), rng.random()).await?;
+        }
+        let removed_at = admin.change_membership(group, index, voters.clone(), learners.clone()).await?;
+        let is_removed =
+            |node: &ProcessId| !voters.iter().chain(&learners).any(|member| *member == *node as u64);
+        let destroy = async |node| self.node(node).destroy_replica(group, removed_at).await;
+        for destroyed in join_all(self.setup().nodes().filter(is_removed).map(destroy)).await {
+            if destroyed? {
+                trace::reach(reach::REPLICA_DESTROYED);
+            }
+        }
+        Ok(())
+    }
+
+    /// Uses a group of its own, because no history outlasts this. Nodes that are away keep their old replicas.
+    async fn recreate_group(&self, rng: &mut SmallRng) -> Result<(), Error> {
+        let id = self.setup().groups() + 1;
+        let destroy = async |node| self.node(node).destroy_group(id, CLUSTER).await.unwrap_or(false);
+        let has_existed = join_all(self.setup().nodes().map(destroy)).await.contains(&true);
+        let layout = format!("{:x}", rng.random::<u32>());
+        self.bootstrap(id, &self.some_nodes(3, rng), &layout).await?;
+        self.client.group(id).put(&layout, "v").await?;
+        if has_existed {
+            trace::reach(reach::GROUP_RECREATED);
+        }
+        Ok(())
+    }
+
+    async fn import(&self, group: Group, lasts: Ms, rng: &mut SmallRng) -> Result<(), Error> {
+        let directory = format!("{IMPORTED}.{:x}", rng.random::<u32>());
+        let filled =
+            fill(&group, &directory, spread(rng, 32, 400) as usize, spread(rng, 100, 6_000) as usize).await;
+        time::sleep(lasts).await;
+        group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
+        filled
+    }
+
+    /// Removes what may keep a replica from fitting into memory, and lets all nodes reach the newest format.
+    pub async fn clean_up(self) {
+        let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
+        for group in (1..=self.setup().groups()).map(|id| self.client.group(id)) {
+            while noted("the removal of imports", group.remove_with(IMPORTED, recursive).await).is_err() {
+                time::sleep(200).await;
+            }
+        }
+        for node in self.setup().nodes().filter(|_| self.setup().holds_format) {
+            while self.node(node).tombstone(ABSENT as u64).await.is_err() {
+                time::sleep(200).await;
+            }
+        }
+    }
+}
+
+async fn fill(group: &Group, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
+    let (keys, value) =
+        ((0..keys).map(|key| format!("{directory}.{key}")).collect::<Vec<_>>(), vec![b'x'; value_bytes]);
+    for some in keys.chunks(20) {
+        let options = PutOptions { create_parents: true, ..PutOptions::default() };
+        group.batch_put_with(some.iter().map(|key| (key, &value)), options).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Competes for a lock, and writes under it, sometimes after the hold has ended.
+
+use super::Program;
+use crate::plan::spread;
+use crate::time::{self, Ms};
+use crate::trace::{self, ProcessId, reach, require};
+use dtkv_client::v1::Code;
+
+#[derive(Default)]
+pub(super) struct Locks {
+    grants: Vec<Grant>,
+    /// The index and fencing token of each guarded write.
+    writes: Vec<(u64, u64)>,
+}
+
+/// A time in which a client was told that it holds the lock.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Grant {
+    token: u64,
+    from: Ms,
+    until: Ms,
+    holder: ProcessId,
+}
+
+/// Records a grant when its holder lets go, or is killed.
+struct Holding<'a>(&'a Program, Grant);
+
+impl Drop for Holding<'_> {
+    fn drop(&mut self) {
+        let grant = Grant { until: self.1.until.min(time::now()), ..self.1 };
+        self.0.records.locks.borrow_mut().grants.push(grant);
+    }
+}
+
+pub(super) async fn work(program: Program) {
+    let lock = program.client.group(1).lock("lock").expect("it is the only one");
+    while let Some(group) = program.next_turn(2_000, || program.client.group(1)).await {
+        let (hold, wait) = (spread(&mut rand::rng(), 500, 10_000), rand::random_range(0..3) * 4_000);
+        let granted = lock.try_lock(time::ms(hold), time::ms(wait)).await;
+        let Ok(Some(token)) = program.answered("a request for the lock", granted) else { continue };
+        let (from, left) = (time::now(), lock.lease_left().as_millis() as Ms);
+        let grant =
+            Grant { token: token.fencing_token(), from, until: from + left, holder: trace::running() };
+        let holding = Holding(&program, grant);
+        for _ in 0..2 {
+            time::sleep(rand::random_range(0..hold * 3 / 4)).await;
+            match group.guarded(&token).put("guarded", "v").await {
+                Err(error) if error.code() == Some(Code::Fenced) => trace::reach(reach::FENCED),
+                result => {
+                    if let Ok(written) = program.answered("a guarded put", result) {
+                        program
+                            .records
+                            .locks
+                            .borrow_mut()
+                            .writes
+                            .push((written.index, token.fencing_token()));
+                    }
+                }
+            }
+        }
+        drop(holding);
+        let _ = program.answered("an unlock", lock.unlock().await);
+    }
+}
+
+/// Waits until the lock is granted, after all others have let go.
+pub(super) async fn take_once(program: &Program) {
+    trace::event("waiting for the lock");
+    let lock = program.client.group(1).lock("lock").expect("it is the only one");
+    while !matches!(lock.try_lock(time::ms(1_000), time::ms(5_000)).await, Ok(Some(_))) {
+        time::sleep(200).await;
+    }
+}
+
+impl Locks {
+    pub fn verify(&mut self) {
+        self.grants.sort_unstable();
+        for [earlier, later] in self.grants.array_windows() {
+            let is_alone = match earlier.token == later.token {
+                true => earlier.holder == later.holder,
+                false => earlier.until <= later.from || earlier.until <= earlier.from,
+            };
+            require!(is_alone, "a lock has one holder", "{earlier:?} and {later:?}");
+        }
+        self.writes.sort_unstable();
+        for [(_, earlier), (index, later)] in self.writes.array_windows() {
+            require!(
+                earlier <= later,
+                "old tokens are fenced",
+                "token {later} wrote at {index}, after token {earlier}"
+            );
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Writes that are repeated until they succeed. The checks of progress and honesty look at how long they take.
+//!
+//! While a node is full they only remove, which no limit refuses. They follow each fault, and are otherwise rare, so that
+//! groups can be parked.
+
+use super::{Program, noted, plain_request};
+use crate::plan::{FAULTS_FREEZE, WORK_END};
+use crate::time::{self, Ms};
+use crate::trace::ProcessId;
+use dtkv_client::{Error, v1};
+use std::collections::BTreeMap;
+use tokio::task::spawn_local;
+
+const KEY: &str = "probe";
+const RETRY_AFTER: Ms = 200;
+
+/// The probes that have not succeeded yet, and when they began.
+#[derive(Default)]
+pub(crate) struct Probes {
+    /// By group, through the Rust client.
+    pub of_groups: BTreeMap<u32, Ms>,
+    /// By group, as plain calls to one node.
+    pub of_nodes: BTreeMap<(u32, ProcessId), Ms>,
+}
+
+pub(super) async fn run(program: Program) {
+    let groups = program.setup().groups();
+    let probe = |group| begin(&program, group, rand::random_range(1..=program.plain.len()));
+    let mut has_frozen = false;
+    while time::now() < WORK_END {
+        probe(rand::random_range(1..=groups));
+        let pause = rand::random_range(0..30_000 / Ms::from(groups.min(10)));
+        if !has_frozen && time::now() + pause > FAULTS_FREEZE {
+            time::sleep((FAULTS_FREEZE + RETRY_AFTER).saturating_sub(time::now())).await;
+            (1..=groups).for_each(probe);
+            has_frozen = true;
+        }
+        time::sleep(pause).await;
+    }
+}
+
+/// Probes a group, through the Rust client and on one node.
+pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
+    spawn_local(probe_group(program.clone(), group));
+    spawn_local(probe_node(program.clone(), group, node));
+}
+
+/// Creates a key, or removes it.
+async fn write(program: &Program, group: u32, grows: bool) -> Result<(), Error> {
+    let group = program.client.group(group);
+    if grows {
+        group.put(KEY, "v").await?;
+    }
+    group.remove(KEY).await.map(drop)
+}
+
+pub(super) async fn grow_all(program: &Program) {
+    for group in 1..=program.setup().groups() {
+        while noted("the last write", write(program, group, program.setup().has_room()).await).is_err() {
+            time::sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+async fn probe_group(program: Program, group: u32) {
+    let probes = &program.records.probes;
+    if !probes.borrow().of_groups.contains_key(&group) {
+        probes.borrow_mut().of_groups.insert(group, time::now());
+        let what = format!("the probe of g{group}");
+        while noted(&what, write(&program, group, program.records.may_grow.get()).await).is_err() {
+            time::sleep(RETRY_AFTER).await;
+        }
+        probes.borrow_mut().of_groups.remove(&group);
+    }
+}
+
+async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
+    let (probes, mut kv) = (&program.records.probes, program.plain[node - 1].clone());
+    if !probes.borrow().of_nodes.contains_key(&(group_id, node)) {
+        probes.borrow_mut().of_nodes.insert((group_id, node), time::now());
+        let request = || plain_request(v1::RemoveRequest { group_id, key: KEY.into(), ..Default::default() });
+        let what = format!("the probe of g{group_id} on n{node}");
+        while program
+            .answered(&what, kv.remove(request()).await.map_err(|status| Error::from(&status)))
+            .is_err()
+        {
+            time::sleep(5 * RETRY_AFTER).await;
+        }
+        probes.borrow_mut().of_nodes.remove(&(group_id, node));
+    }
+}

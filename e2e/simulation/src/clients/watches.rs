@@ -1,0 +1,187 @@
+//! Watches the registers, and compares what arrives with what was written.
+
+use super::registers::{self, DIRECTORY, KEYS, Registers, change_of};
+use super::{Program, noted};
+use crate::plan::{WORK_END, spread};
+use crate::time;
+use crate::trace::{self, reach, require};
+use dtkv_checker::history::{Action, Key, Value};
+use dtkv_client::{Change, Event, EventKind};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
+
+const RULE: &str = "watches get every change, once and in order";
+
+#[derive(Default)]
+pub(super) struct Watches {
+    /// A watch still runs while its task holds it too.
+    events: Vec<Rc<RefCell<Seen>>>,
+    /// The group and key of each state watch, and the value that it reported last.
+    states: Vec<Weak<(u32, Key, Cell<Option<Value>>)>>,
+}
+
+#[derive(Default)]
+struct Seen {
+    group: u32,
+    /// Each with the index after which it is complete. A new one begins when the history was lost.
+    runs: Vec<(u64, Vec<Seeing>)>,
+}
+
+struct Seeing {
+    index: u64,
+    key: Key,
+    value: Option<Value>,
+    prev_index: u64,
+}
+
+impl Seen {
+    fn reached(&self) -> u64 {
+        self.runs.last().map_or(0, |(after, events)| events.last().map_or(*after, |event| event.index))
+    }
+
+    fn add(&mut self, event: &Event) {
+        let Some(key) = (0..KEYS).find(|key| registers::name(*key) == event.key) else { return };
+        let value = event.value.as_deref().filter(|_| event.kind == EventKind::Put).map(registers::decode);
+        let seeing = Seeing { index: event.index, key, value, prev_index: event.prev_index };
+        self.runs.last_mut().expect("it has begun").1.push(seeing);
+    }
+}
+
+/// One watch after the other. Some begin in the past, and some are read slowly.
+pub(super) async fn watch_events(program: Program) {
+    loop {
+        let group = program.any_group();
+        let read = program.answered("a read before a watch", group.read(DIRECTORY).await);
+        let from = read
+            .ok()
+            .filter(|_| rand::random())
+            .map(|read| read.index.saturating_sub(rand::random_range(0..50)));
+        let builder = group.watch_events(DIRECTORY);
+        let mut watch = if let Some(from) = from { builder.from(from + 1).start() } else { builder.start() };
+        let Ok(begun) = noted("a watch", watch.begun().await) else {
+            time::sleep(1_000).await;
+            continue;
+        };
+        let seen = Rc::new(RefCell::new(Seen {
+            group: group.id(),
+            runs: vec![(from.unwrap_or(begun), Vec::new())],
+        }));
+        program.records.watches.borrow_mut().events.push(seen.clone());
+        let ends = time::now() + spread(&mut rand::rng(), 4_000, 400_000);
+        while time::now() < ends || time::now() >= WORK_END {
+            match noted("a watch", watch.next().await) {
+                Ok(Change::Event(event)) => seen.borrow_mut().add(&event),
+                Ok(Change::Resynced(resync)) => {
+                    trace::reach(reach::WATCH_RESYNCED);
+                    seen.borrow_mut().runs.push((resync.index, Vec::new()));
+                }
+                Err(_) => break,
+            }
+            if rand::random_ratio(1, 300) && time::now() < WORK_END {
+                time::sleep(rand::random_range(0..5_000)).await;
+            }
+        }
+    }
+}
+
+pub(super) async fn watch_state(program: Program) {
+    loop {
+        let (group, key) = (program.any_group(), rand::random_range(0..KEYS));
+        let (mut watch, mut index) = (group.watch(registers::name(key)), None);
+        let last = Rc::new((group.id(), key, Cell::new(None)));
+        program.records.watches.borrow_mut().states.push(Rc::downgrade(&last));
+        while let Ok(state) = noted("a state watch", watch.next().await) {
+            require!(index < Some(state.index), RULE, "a state at {} came after {index:?}", state.index);
+            index = Some(state.index);
+            last.2.set(state.value().map(|bytes| registers::decode(bytes)));
+            let seen =
+                registers::Sighting { group: group.id(), key, index: state.index, value: last.2.get() };
+            program.records.registers.borrow_mut().sightings.push(seen);
+        }
+        time::sleep(1_000).await;
+    }
+}
+
+/// Waits until every running watch has reported the last change.
+pub(super) async fn catch_up(program: &Program) {
+    let watches = &program.records.watches;
+    let running = watches.borrow().events.iter().filter(|seen| Rc::strong_count(seen) > 1).count();
+    trace::event(&format!("waiting for {running} watches"));
+    for id in 1..=program.setup().groups() {
+        let group = program.client.group(id);
+        // A watch may skip a change if a later one replaces it, so this comes before any other write.
+        let states: Vec<_> = watches.borrow().states.iter().filter_map(Weak::upgrade).collect();
+        for (_, key, seen) in states.iter().map(|state| &**state).filter(|(group, ..)| *group == id) {
+            let value = |node: dtkv_client::Node| node.value.map(|bytes| registers::decode(&bytes));
+            while !group.get(registers::name(*key)).await.is_ok_and(|node| node.and_then(value) == seen.get())
+            {
+                time::sleep(500).await;
+            }
+        }
+        let directory = loop {
+            match group.get(DIRECTORY).await {
+                Ok(directory) => break directory.expect("it is never removed"),
+                Err(_) => time::sleep(200).await,
+            }
+        };
+        let lags = |seen: &Rc<RefCell<Seen>>| {
+            Rc::strong_count(seen) > 1
+                && seen.borrow().group == id
+                && seen.borrow().reached() < directory.update_index
+        };
+        while watches.borrow().events.iter().any(lags) {
+            time::sleep(500).await;
+        }
+    }
+}
+
+impl Watches {
+    pub fn verify(&self, registers: &Registers) {
+        for group in self.events.iter().map(|seen| seen.borrow().group).collect::<BTreeSet<_>>() {
+            let changes: BTreeSet<_> = registers.calls(group).filter_map(change_of).collect();
+            let unknown = registers.calls(group).filter(|call| call.answer.is_none());
+            let unknown: Vec<(Key, Action)> = unknown.map(|call| (call.key, call.action)).collect();
+            let mut indexes = BTreeMap::new();
+            for seen in self.events.iter().map(|seen| seen.borrow()).filter(|seen| seen.group == group) {
+                for (after, events) in &seen.runs {
+                    verify_run(group, *after, events, &changes);
+                    for Seeing { index, key, value, .. } in events {
+                        let was_written = changes.contains(&(*index, *key, *value))
+                            || unknown.iter().any(|(at, action)| at == key && action.written() == *value);
+                        require!(was_written, RULE, "g{group}: nobody set key {key} to {value:?} at {index}");
+                        let first = value.map_or(*index, |value| *indexes.entry(value).or_insert(*index));
+                        require!(
+                            first == *index,
+                            "writes happen once",
+                            "g{group}: {value:?} at {first} and {index}"
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn verify_run(group: u32, after: u64, events: &[Seeing], changes: &BTreeSet<(u64, Key, Option<Value>)>) {
+    let (mut reached, mut latest, mut reported) = (after + 1, BTreeMap::new(), BTreeSet::new());
+    for &Seeing { index, key, value, prev_index } in events {
+        require!(index >= reached, RULE, "g{group}: index {index} came when {reached} was due");
+        require!(reported.insert((index, key, value)), RULE, "g{group}: key {key} at {index} came twice");
+        let before = latest.insert(key, if value.is_some() { index } else { 0 });
+        let follows = before.map_or(prev_index <= after, |before| before == prev_index);
+        require!(
+            follows,
+            RULE,
+            "g{group}: key {key} at {index} follows {prev_index}, but {before:?} came last"
+        );
+        reached = reached.max(index);
+    }
+    let missed =
+        changes.range((after + 1, 0, None)..(reached, 0, None)).find(|change| !reported.contains(change));
+    require!(
+        missed.is_none(),
+        RULE,
+        "g{group}: a watch after {after} missed the index, key and value {missed:?}"
+    );
+}

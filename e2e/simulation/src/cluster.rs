@@ -1,0 +1,170 @@
+//! All machines of a run. A process that is down starts again as soon as no fault holds it down.
+
+mod node;
+
+pub(crate) use node::{Parts, Tap};
+
+use crate::clients::{self, Program, Records};
+use crate::machine::disk::Disk;
+use crate::machine::network::{self, ProcessSet};
+use crate::machine::process::Process;
+use crate::time::Ms;
+use crate::trace::{self, ADMIN, CLIENTS, ProcessId, reach};
+use dtkv_client::Client;
+use dtkv_node_api::Service;
+use dtkv_node_raft::store::Store;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub(crate) struct Machine {
+    process: Option<Process>,
+    node: Option<Rc<node::Node>>,
+    pub disk: Arc<Disk>,
+    /// The faults that keep it down.
+    pub holds: Vec<usize>,
+    /// The faults that pause it.
+    pub pauses: Vec<usize>,
+    /// The group whose records a fault has changed.
+    pub damaged: Option<u32>,
+    /// Whether it has started from an older copy of its disk.
+    pub has_gone_back: bool,
+}
+
+impl Machine {
+    /// Whether its process exists, and has not been asked to stop.
+    pub fn is_up(&self) -> bool {
+        self.process.is_some() && self.holds.is_empty()
+    }
+
+    /// Whether its process still exists, although it has been asked to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.process.is_some() && !self.holds.is_empty()
+    }
+
+    /// Whether its process can do anything.
+    pub fn is_running(&self) -> bool {
+        self.process.is_some() && self.pauses.is_empty()
+    }
+
+    /// Looks at its node; None while that is down, starting or paused.
+    pub fn inspect<T>(&self, look: impl FnOnce(&Parts) -> T) -> Option<T> {
+        let process = self.process.as_ref().filter(|process| process.is_current())?;
+        let parts = self.node.as_ref()?.parts.get()?;
+        Some(process.inspect(|| look(parts)))
+    }
+}
+
+pub(crate) struct Cluster {
+    pub records: Rc<Records>,
+    pub machines: BTreeMap<ProcessId, Machine>,
+    admin_process: Process,
+    admin: Program,
+    /// For the few files that nodes write beside their databases.
+    directory: PathBuf,
+    tap: Tap,
+}
+
+impl Cluster {
+    pub fn new(records: Rc<Records>, directory: PathBuf, tap: Tap) -> Cluster {
+        network::with(|network| network.latency_max = records.setup.latency_max);
+        let machine = |_| Machine {
+            process: None,
+            node: None,
+            disk: Arc::new(Disk::new(records.setup.sync_max)),
+            holds: Vec::new(),
+            pauses: Vec::new(),
+            damaged: None,
+            has_gone_back: false,
+        };
+        let machines = records.setup.nodes().chain(CLIENTS).map(|id| (id, machine(id))).collect();
+        let admin_process = Process::start(ADMIN);
+        let admin = admin_process.inspect(|| Program::new(records.clone(), Client::builder()));
+        admin_process.spawn(admin.clone().set_up());
+        Cluster { records, machines, admin_process, admin, directory, tap }
+    }
+
+    pub fn machine(&mut self, id: ProcessId) -> &mut Machine {
+        self.machines.get_mut(&id).expect("a node or a client")
+    }
+
+    /// The machines of the nodes.
+    pub fn nodes(&self) -> impl Iterator<Item = (ProcessId, &Machine)> {
+        self.records.setup.nodes().map(|id| (id, &self.machines[&id]))
+    }
+
+    /// Starts a task in the process of the administrator.
+    pub fn administer<F: Future<Output = ()> + 'static>(&self, task: impl FnOnce(Program) -> F) {
+        self.admin_process.spawn(task(self.admin.clone()));
+    }
+
+    /// Runs all processes from the beginning of the tick until this time.
+    pub fn run_until(&mut self, end: Ms) {
+        network::with(network::Network::deliver);
+        self.admin_process.run_until(end);
+        let mut ended = ProcessSet::default();
+        for (&id, machine) in &mut self.machines {
+            if machine.process.is_none() && machine.holds.is_empty() {
+                if CLIENTS.contains(&id) && !self.records.is_set_up.get() {
+                    continue;
+                }
+                network::with(|network| {
+                    network.rules.without_power = network.rules.without_power.without(ProcessSet::of(id))
+                });
+                let process = Process::start(id);
+                if CLIENTS.contains(&id) {
+                    process.spawn(clients::start(self.records.clone(), id));
+                } else {
+                    let (node, mut config) =
+                        (Rc::<node::Node>::default(), self.records.setup.config(id).clone());
+                    config.node.data_dir = self.directory.join(trace::name(id));
+                    process.spawn(node.clone().run(config, machine.disk.clone(), self.tap));
+                    machine.node = Some(node);
+                }
+                machine.process = Some(process);
+            }
+            let Some(process) = machine.process.as_mut().filter(|_| machine.pauses.is_empty()) else {
+                continue;
+            };
+            if !process.run_until(end) || machine.node.as_ref().is_some_and(|node| node.has_ended.get()) {
+                ended = ended.with(ProcessSet::of(id));
+            }
+        }
+        ended.iter().for_each(|id| self.kill(id));
+    }
+
+    /// Ends a process at once, and loses some of what it has not synced.
+    pub fn kill(&mut self, id: ProcessId) {
+        let machine = self.machine(id);
+        let is_joint = |(_, store, ..): &(Service, Store, _, _)| {
+            store.groups().iter().any(|group| !group.status_now().outgoing_voters.is_empty())
+        };
+        if machine.inspect(is_joint) == Some(true) {
+            trace::reach(reach::JOINT_CRASH);
+        }
+        if let Some(process) = machine.process.take() {
+            process.kill(machine.node.take());
+            machine.disk.crash();
+            machine.pauses.clear();
+        }
+    }
+
+    /// Asks a node to stop.
+    pub fn stop(&mut self, id: ProcessId) {
+        self.machine(id).node.iter().for_each(|node| node.stop.notify_one());
+    }
+
+    /// Ends those faults of a machine whose numbers are chosen.
+    pub fn repair(&mut self, id: ProcessId, is_chosen: impl Fn(usize) -> bool) {
+        let machine = self.machine(id);
+        machine.pauses.retain(|fault| !is_chosen(*fault));
+        machine.disk.faults.lock().retain(|(fault, _)| !is_chosen(*fault));
+        let was_held = !machine.holds.is_empty();
+        machine.holds.retain(|fault| !is_chosen(*fault));
+        if was_held && machine.holds.is_empty() {
+            // It may still be stopping.
+            self.kill(id);
+        }
+    }
+}

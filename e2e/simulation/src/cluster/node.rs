@@ -1,0 +1,69 @@
+//! The program of a node: the product's own wiring, on a simulated disk.
+
+use crate::machine::disk::Disk;
+use crate::time;
+use crate::trace::{self, reach};
+use dtkv_node_api::Service;
+use dtkv_node_base::config::Config;
+use dtkv_node_engine::{Engine, EngineOptions};
+use dtkv_node_net::transport::{Inbound, Transport};
+use dtkv_node_raft::store::Store;
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// The parts of a node that has started.
+pub(crate) type Parts = (Service, Store, Transport, Engine);
+
+/// Puts a check in front of what a node receives from its peers.
+pub(crate) type Tap = fn(Arc<dyn Inbound>, Arc<Disk>) -> Arc<dyn Inbound>;
+
+#[derive(Default)]
+pub(super) struct Node {
+    pub parts: OnceCell<Parts>,
+    pub stop: Arc<Notify>,
+    pub has_ended: Cell<bool>,
+}
+
+impl Node {
+    pub async fn run(self: Rc<Self>, config: Config, disk: Arc<Disk>, tap: Tap) {
+        std::fs::create_dir_all(&config.node.data_dir).expect("a temporary directory");
+        let tapped = disk.clone();
+        let open_engine = move |options: EngineOptions, metrics| {
+            let probed = disk.clone();
+            let options = EngineOptions {
+                disk_probe: Arc::new(move |_| Ok(probed.size())),
+                fail_stop: Arc::new(|cause| {
+                    if cause.contains("simulated error") {
+                        trace::reach(reach::DISK_FAILED);
+                        trace::event(&format!("aborting: {cause}"));
+                        trace::abort();
+                    }
+                }),
+                ..options
+            };
+            Ok(Engine::on(disk.clone(), disk.format(), options, &metrics))
+        };
+        let served = async {
+            let node = dtkv_node::Node::build_on(config, Box::new(open_engine)).await?;
+            let (_, _, transport, engine) = self.parts.get_or_init(|| node.parts());
+            tokio::spawn(watch_space(engine.clone()));
+            transport.tap_inbound(|inbound| tap(inbound, tapped));
+            let stop = self.stop.clone();
+            node.run(Box::pin(async move { stop.notified().await })).await
+        };
+        if let Err(error) = served.await {
+            trace::violation("nodes start and keep running", error.to_string());
+        }
+        self.has_ended.set(true);
+    }
+}
+
+/// On RocksDB, the thread that keeps the watermark does this.
+async fn watch_space(engine: Engine) {
+    loop {
+        time::sleep(500).await;
+        engine.look_at_space();
+    }
+}

@@ -1,0 +1,99 @@
+//! The command line.
+
+mod job;
+mod mistakes;
+mod shrink;
+mod sweep;
+mod worker;
+
+use anyhow::Result;
+use dtkv_node_base::planted::Mistake;
+use dtkv_simulation::plan::Load;
+use dtkv_simulation::time::show;
+use dtkv_simulation::trace::Detail;
+use job::Job;
+use std::ops::Range;
+use std::time::Duration;
+
+/// Runs DtKV nodes and clients in simulated time, under faults that a seed chooses
+///
+/// A seed simulates about six minutes, and always does the same. The exit status is 1 if a rule was broken.
+#[derive(Debug, clap::Parser)]
+#[command(name = "e2e/simulate", group = clap::ArgGroup::new("which").required(true).multiple(true))]
+pub struct Args {
+    /// Run one seed; the last line is the hash of its trace
+    #[arg(long, value_name = "N", group = "which", conflicts_with_all = ["seeds", "time", "mistakes"])]
+    seed: Option<u64>,
+    /// Run these seeds on all cores, without the last one
+    #[arg(long, value_name = "A..B", group = "which", value_parser = parse_range)]
+    seeds: Option<Range<u64>>,
+    /// Begin no more seeds after this time, like 10m; without --seeds, the first one is random
+    #[arg(long = "for", value_name = "TIME", group = "which", value_parser = dtkv_client::text::parse_duration)]
+    time: Option<Duration>,
+    /// Print the timeline of the seed
+    #[arg(long, value_name = "DETAIL", conflicts_with_all = ["seeds", "time"], num_args = 0..=1, default_missing_value = "events")]
+    trace: Option<Detail>,
+    /// Keep only the faults with these numbers, like 3,17
+    #[arg(long, value_name = "NUMBERS", conflicts_with_all = ["seeds", "time"], value_delimiter = ',', num_args = 0..)]
+    faults: Option<Vec<usize>>,
+    /// The load; by default, each seed chooses one
+    #[arg(long)]
+    load: Option<Load>,
+    /// Plant this mistake in the nodes, like SyncSkipped
+    #[arg(long, value_name = "MISTAKE", value_parser = parse_mistake, conflicts_with = "mistakes")]
+    plant: Option<Mistake>,
+    /// Print a table with the first of --seeds that finds each of these planted mistakes, or each of all
+    #[arg(long, value_name = "MISTAKES", requires = "seeds", conflicts_with = "time", value_parser = parse_mistake, value_delimiter = ',', num_args = 0..)]
+    mistakes: Option<Vec<Mistake>>,
+    /// Go on after a failure, and do not look for its fewest faults
+    #[arg(long)]
+    keep_going: bool,
+    /// Run the seed in this process, and write the report to standard error
+    #[arg(long, hide = true, requires = "seed")]
+    worker: bool,
+}
+
+fn parse_range(text: &str) -> Result<Range<u64>, String> {
+    let range = text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    range
+        .filter(|range| !range.is_empty())
+        .ok_or_else(|| "write two numbers, the lower one first, like 0..100".to_owned())
+}
+
+fn parse_mistake(text: &str) -> Result<Mistake, String> {
+    let found = Mistake::ALL.iter().find(|mistake| format!("{mistake:?}").eq_ignore_ascii_case(text));
+    found.copied().ok_or_else(|| "there is no such mistake; node/base/src/planted.rs lists them".to_owned())
+}
+
+impl Args {
+    /// Returns whether all rules have held.
+    pub fn execute(self) -> Result<bool> {
+        anyhow::ensure!(
+            dtkv_node_base::planted::ENABLED,
+            "this build has no debug assertions; run e2e/simulate"
+        );
+        let job =
+            Job { seed: self.seed.unwrap_or(0), load: self.load, faults: self.faults, mistake: self.plant };
+        let detail = self.trace.unwrap_or_default();
+        if self.worker {
+            return worker::run(job, detail);
+        }
+        if self.seed.is_none() {
+            let seeds = self.seeds.unwrap_or_else(|| rand::random::<u32>().into()..u64::MAX);
+            return match self.mistakes {
+                Some(mistakes) => mistakes::find(&job, &mistakes, seeds),
+                None => sweep::run(&job, seeds, self.time, self.keep_going),
+            };
+        }
+        let planned = Job { faults: None, ..job.clone() }.plan().faults.len();
+        if let Some(number) = job.faults.iter().flatten().find(|number| !(1..=planned).contains(number)) {
+            anyhow::bail!("seed {} has no fault {number}; its faults are 1 to {planned}", job.seed);
+        }
+        let report = job.run(detail)?;
+        let (time, operations, faults) = (show(report.simulated), report.operations, report.faults.len());
+        println!("seed {}: {time}, {operations} operations, {faults} faults", job.seed);
+        shrink::explain(&job, &report, !self.keep_going && self.trace.is_none())?;
+        println!("{:016x}", report.hash);
+        Ok(report.violation.is_none())
+    }
+}

@@ -1,0 +1,43 @@
+//! The process of one seed.
+//!
+//! Dependencies read the clock and ask for random numbers too: hash maps, `select!`, HTTP/2, UUIDs. So this program replaces
+//! `clock_gettime` and `getrandom` of the C library, and the product needs no seam for either.
+
+use super::job::Job;
+use anyhow::{Result, bail};
+use dtkv_simulation::time;
+use dtkv_simulation::trace::Detail;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use std::time::Duration;
+
+const STACK_BYTES: usize = 64 << 20;
+/// A tick that takes this long in real time will never end. The checks of all histories run in the last one.
+const TICK_MAX: Duration = Duration::from_secs(120);
+
+pub fn run(job: Job, detail: Detail) -> Result<bool> {
+    let directory = std::env::temp_dir().join(format!("dtkv-simulation-{}", std::process::id()));
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(job.seed));
+    let files = directory.clone();
+    // A new thread, because this one may already have taken the keys for its hash maps.
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
+        let clocks = mad_turmoil::time::SimClocksGuard::init();
+        let _planted = job.mistake.map(|mistake| mistake.plant());
+        let report = std::panic::catch_unwind(|| dtkv_simulation::run::run(job.plan(), detail, &files));
+        drop(clocks);
+        let _ = std::fs::remove_dir_all(&files);
+        match report {
+            Ok(report) => eprintln!("{}", serde_json::json!(report)),
+            Err(_) => eprintln!("the simulation itself has panicked"),
+        }
+        std::process::exit(0);
+    })?;
+    let mut last = None;
+    // The reader of a trace may take any time.
+    while (last.replace(time::tick()) != Some(time::tick()) || detail > Detail::None) && !thread.is_finished()
+    {
+        std::thread::sleep(TICK_MAX);
+    }
+    let _ = std::fs::remove_dir_all(&directory);
+    bail!("a task loops or blocks at {}; --trace shows what came before", time::show(time::tick()))
+}

@@ -1,0 +1,216 @@
+//! The disk of a node: two ordered maps in place of its databases. Each has its own durable prefix.
+
+mod database;
+
+use crate::time::{Ms, ms};
+use crate::trace::{self, reach};
+use database::Database;
+use dtkv_host::thread::sleep;
+use dtkv_node_base::disk_format::{Family, KeyRange};
+use dtkv_node_engine::databases::{Cursor, Databases, Scan, SnapshotScan, StateBatch};
+use dtkv_node_engine::{DiskSize, Write, WriteOp};
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+
+const TOTAL_BYTES: u64 = 100 << 30;
+/// How often a stalled disk looks whether it may go on.
+const STALL_STEP: Ms = 50;
+
+/// One of the two databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Log,
+    State,
+}
+
+impl Part {
+    fn of(family: Family) -> Part {
+        if family == Family::State { Part::State } else { Part::Log }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    /// Each sync takes up to this much longer.
+    Slow(Part, Ms),
+    SyncsStall(Part),
+    WritesStall(Part),
+    /// One of the next writes or syncs fails.
+    Error(Part),
+    Full,
+}
+
+/// Everything on a disk.
+#[derive(Clone)]
+pub(crate) struct Content {
+    databases: [Database; 2],
+    format: u32,
+}
+
+/// A disk, which outlives the processes that use it.
+pub struct Disk {
+    content: Mutex<Content>,
+    /// Each with the number of its fault.
+    pub(crate) faults: Mutex<Vec<(usize, DiskFault)>>,
+    sync_max: Ms,
+}
+
+impl Content {
+    /// Keeps a random prefix of what each database has not made durable. Returns which of them have lost something.
+    fn crash(&mut self) -> [bool; 2] {
+        self.databases.each_mut().map(|database| {
+            let unsynced = database.unsynced();
+            let lost = if rand::random_bool(0.5) { unsynced } else { rand::random_range(0..=unsynced) };
+            database.undo(lost);
+            lost > 0
+        })
+    }
+}
+
+impl Disk {
+    /// An empty disk, on which a sync takes up to this long.
+    pub fn new(sync_max: Ms) -> Disk {
+        let content = Content { databases: Default::default(), format: 1 };
+        Disk { content: Mutex::new(content), faults: Mutex::default(), sync_max }
+    }
+
+    /// Its data format.
+    pub fn format(&self) -> u32 {
+        self.content.lock().format
+    }
+
+    /// Loses some of what is not durable. No engine may use the disk.
+    pub fn crash(&self) {
+        let lost = self.content.lock().crash();
+        for (path, _) in [reach::LOG_LOST, reach::STATE_LOST].into_iter().zip(lost).filter(|(_, is)| *is) {
+            trace::reach(path);
+        }
+    }
+
+    /// What a snapshot of the volume would contain.
+    pub(crate) fn copy(&self) -> Content {
+        let mut copy = self.content.lock().clone();
+        copy.crash();
+        copy
+    }
+
+    pub(crate) fn restore(&self, copy: Content) {
+        *self.content.lock() = copy;
+    }
+
+    /// Changes the state behind the back of the node, durably.
+    pub(crate) fn damage(&self, op: &WriteOp) {
+        self.database(Part::State, |database| {
+            let sequence = database.write([op]);
+            database.make_durable(sequence);
+        });
+    }
+
+    /// The value of a key, if a crash could still lose it.
+    pub(crate) fn unsynced_value(&self, family: Family, key: &[u8]) -> Option<Vec<u8>> {
+        self.database(Part::of(family), |database| {
+            database.is_unsynced(family, key).then(|| database.get(family, key))?
+        })
+    }
+
+    pub(crate) fn has(&self, fault: impl Fn(DiskFault) -> bool) -> bool {
+        self.faults.lock().iter().any(|(_, active)| fault(*active))
+    }
+
+    pub(crate) fn size(&self) -> DiskSize {
+        let free = if self.has(|fault| fault == DiskFault::Full) { 1 << 20 } else { TOTAL_BYTES / 2 };
+        DiskSize { free, total: TOTAL_BYTES }
+    }
+
+    fn database<T>(&self, part: Part, work: impl FnOnce(&mut Database) -> T) -> T {
+        work(&mut self.content.lock().databases[part as usize])
+    }
+
+    /// Waits while the disk has this fault, and may then fail.
+    fn pass(&self, part: Part, stall: DiskFault) -> io::Result<()> {
+        while self.has(|fault| fault == stall) {
+            sleep(ms(STALL_STEP));
+        }
+        if self.has(|fault| fault == DiskFault::Error(part)) && rand::random_bool(0.3) {
+            self.faults.lock().retain(|(_, fault)| *fault != DiskFault::Error(part));
+            return Err(io::Error::other("simulated error"));
+        }
+        Ok(())
+    }
+
+    fn sync(&self, part: Part, time_max: Ms) -> io::Result<()> {
+        let sequence = self.database(part, |database| database.sequence);
+        let delay = |(_, fault): &(usize, DiskFault)| match *fault {
+            DiskFault::Slow(slow, delay) if slow == part => delay,
+            _ => 0,
+        };
+        let time_max = time_max + self.faults.lock().iter().map(delay).sum::<Ms>();
+        sleep(ms(rand::random_range(time_max.div_ceil(4)..=time_max)));
+        self.pass(part, DiskFault::SyncsStall(part))?;
+        self.database(part, |database| database.make_durable(sequence));
+        Ok(())
+    }
+}
+
+impl Databases for Disk {
+    fn latest_sequence(&self, family: Family) -> u64 {
+        self.database(Part::of(family), |database| database.sequence)
+    }
+
+    fn logged_bytes(&self) -> u64 {
+        self.database(Part::Log, |database| database.written_bytes)
+    }
+
+    fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
+        self.pass(Part::Log, DiskFault::WritesStall(Part::Log))?;
+        self.database(Part::Log, |database| database.write(writes.iter().flat_map(|write| &write.ops)));
+        Ok(bytes)
+    }
+
+    fn flush_log(&self, sync: bool) -> io::Result<()> {
+        if sync { self.sync(Part::Log, self.sync_max) } else { Ok(()) }
+    }
+
+    fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
+        let ops: Vec<WriteOp> = ops.collect();
+        Box::new(move || {
+            self.pass(Part::State, DiskFault::WritesStall(Part::State))?;
+            Ok(self.database(Part::State, |database| database.write(&ops)))
+        })
+    }
+
+    fn unflushed_state_bytes(&self) -> io::Result<u64> {
+        Ok(self.database(Part::State, |database| database.unsynced_bytes()))
+    }
+
+    fn flush_state(&self) -> io::Result<()> {
+        self.sync(Part::State, 10 * self.sync_max)
+    }
+
+    fn write_format(&self, format: u32) -> io::Result<()> {
+        self.content.lock().format = format;
+        Ok(())
+    }
+
+    fn get(&self, family: Family, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.database(Part::of(family), |database| database.get(family, key)))
+    }
+
+    fn scan(&self, family: Family, from: &[u8], to: &[u8]) -> Scan<'_> {
+        Box::new(self.database(Part::of(family), |database| database.view(family, from, to)))
+    }
+
+    fn snapshot_scan(
+        self: Arc<Self>,
+        family: Family,
+        from: Vec<u8>,
+        to: Vec<u8>,
+    ) -> io::Result<SnapshotScan> {
+        Ok(Box::new(self.database(Part::of(family), |database| database.view(family, &from, &to))))
+    }
+
+    fn cursor(&self, family: Family, (from, to): &KeyRange) -> Cursor<'_> {
+        Box::new(self.database(Part::of(family), |database| database.view(family, from, to)))
+    }
+}

@@ -1,0 +1,158 @@
+//! The faults of the network.
+
+use crate::time::Ms;
+use crate::trace::{self, ADMIN, ProcessId};
+use std::fmt;
+
+/// Some processes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ProcessSet(pub u16);
+
+impl ProcessSet {
+    pub fn of(process: ProcessId) -> ProcessSet {
+        ProcessSet(1 << process)
+    }
+
+    pub fn contains(self, process: ProcessId) -> bool {
+        self.0 >> process & 1 == 1
+    }
+
+    pub fn with(self, other: ProcessSet) -> ProcessSet {
+        ProcessSet(self.0 | other.0)
+    }
+
+    pub fn without(self, other: ProcessSet) -> ProcessSet {
+        ProcessSet(self.0 & !other.0)
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = ProcessId> + Clone {
+        (1..=ADMIN).filter(move |process| self.contains(*process))
+    }
+}
+
+impl FromIterator<ProcessId> for ProcessSet {
+    fn from_iter<I: IntoIterator<Item = ProcessId>>(processes: I) -> ProcessSet {
+        processes.into_iter().map(ProcessSet::of).fold(ProcessSet::default(), ProcessSet::with)
+    }
+}
+
+impl fmt::Display for ProcessSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.iter().map(trace::name).collect::<Vec<_>>().join(","))
+    }
+}
+
+/// The packets that a fault strikes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Route {
+    /// All from the first processes to the second.
+    Packets(ProcessSet, ProcessSet),
+    /// All on the connections that the first processes open to the second.
+    Dialled(ProcessSet, ProcessSet),
+    /// Those on one connection between these processes: in both directions, or only the answers.
+    Connection { id: u64, processes: [ProcessId; 2], only_answers: bool },
+}
+
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Route::Packets(from, to) => write!(f, "packets from {from} to {to}"),
+            Route::Dialled(from, to) => write!(f, "connections that {from} dial to {to}"),
+            Route::Connection { id, processes, only_answers } => {
+                let ([from, to], part) =
+                    (processes.map(trace::name), if *only_answers { "answers on " } else { "" });
+                write!(f, "{part}connection {id} from {from} to {to}")
+            }
+        }
+    }
+}
+
+/// What a fault does to them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Lost,
+    /// Only new connections.
+    Refused,
+    LargeLost,
+    DelayedMs(Ms),
+    BytesPerSecond(u64),
+}
+
+/// All effects on a packet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Conditions {
+    pub is_lost: bool,
+    pub is_refused: bool,
+    pub loses_large: bool,
+    pub delay: Ms,
+    pub bytes_per_second: Option<u64>,
+}
+
+#[derive(Default)]
+pub(crate) struct Rules {
+    /// Each with the number of its fault.
+    pub active: Vec<(usize, Route, Effect)>,
+    /// Machines that send nothing, not even a reset.
+    pub without_power: ProcessSet,
+    /// No rule applies between two of these.
+    pub repaired: ProcessSet,
+    /// Nor between these two.
+    pub repaired_way: Option<[ProcessId; 2]>,
+}
+
+impl Rules {
+    fn is_repaired(&self, a: ProcessId, b: ProcessId) -> bool {
+        (self.repaired.contains(a) && self.repaired.contains(b))
+            || self.repaired_way.is_some_and(|way| way == [a, b] || way == [b, a])
+    }
+
+    /// What happens to the packets of one side of a connection, or of one that is being opened.
+    pub(super) fn conditions(
+        &self,
+        connection: Option<u64>,
+        processes: [ProcessId; 2],
+        side: usize,
+    ) -> Conditions {
+        let (sender, receiver) = (processes[side], processes[1 - side]);
+        let mut conditions =
+            Conditions { is_lost: self.without_power.contains(receiver), ..Conditions::default() };
+        if self.is_repaired(sender, receiver) {
+            return conditions;
+        }
+        for (_, route, effect) in &self.active {
+            let applies = match *route {
+                Route::Packets(from, to) => from.contains(sender) && to.contains(receiver),
+                Route::Dialled(from, to) => from.contains(processes[0]) && to.contains(processes[1]),
+                Route::Connection { id, only_answers, .. } => {
+                    connection == Some(id) && (side == 1 || !only_answers)
+                }
+            };
+            match *effect {
+                _ if !applies => {}
+                Effect::Lost => conditions.is_lost = true,
+                Effect::Refused => conditions.is_refused = true,
+                Effect::LargeLost => conditions.loses_large = true,
+                Effect::DelayedMs(delay) => conditions.delay += delay,
+                Effect::BytesPerSecond(rate) => conditions.bytes_per_second = Some(rate),
+            }
+        }
+        conditions
+    }
+
+    /// Whether nothing is wrong between two processes, except for dead connections, which they can replace.
+    pub fn is_clean(&self, a: ProcessId, b: ProcessId) -> bool {
+        let is_slowed = |(_, route, effect): &(usize, Route, Effect)| {
+            matches!(route, Route::Connection { processes, .. } if processes.contains(&a) && processes.contains(&b))
+                && *effect != Effect::Lost
+        };
+        let ways = [([a, b], 0), ([a, b], 1), ([b, a], 0), ([b, a], 1)];
+        ways.into_iter()
+            .all(|(processes, side)| self.conditions(None, processes, side) == Conditions::default())
+            && (self.is_repaired(a, b) || !self.active.iter().any(is_slowed))
+    }
+
+    /// Whether no call of one process to another can be answered.
+    pub fn is_cut(&self, from: ProcessId, to: ProcessId) -> bool {
+        [0, 1].into_iter().any(|side| self.conditions(None, [from, to], side).is_lost)
+    }
+}

@@ -1,0 +1,61 @@
+//! A process: a runtime of its own, with a paused clock. So a pause is simply a runtime that does not run, and a kill drops
+//! all its tasks, including those of libraries.
+
+use crate::time::{self, Ms};
+use crate::trace::{self, ProcessId};
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
+
+pub(crate) struct Process {
+    id: ProcessId,
+    runtime: LocalRuntime,
+    /// Its clock is behind after a pause.
+    ran_until: Ms,
+}
+
+impl Process {
+    pub fn start(id: ProcessId) -> Process {
+        let mut builder = Builder::new_current_thread();
+        builder.enable_time().start_paused(true);
+        let runtime = builder.build_local(LocalOptions::default()).expect("it needs nothing of the system");
+        runtime.block_on(tokio::time::advance(time::ms(time::tick())));
+        Process { id, runtime, ran_until: time::tick() }
+    }
+
+    pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.runtime.spawn_local(task);
+    }
+
+    /// Runs it from the beginning of the tick until this time. Returns false if it has aborted.
+    pub fn run_until(&mut self, end: Ms) -> bool {
+        let missed = time::tick() - std::mem::replace(&mut self.ran_until, end);
+        let run = async {
+            if missed > 0 {
+                tokio::time::advance(time::ms(missed)).await;
+            }
+            tokio::time::sleep_until(time::instant(end)).await;
+        };
+        !trace::run_as(self.id, || self.runtime.block_on(run)).1
+    }
+
+    /// Looks at its state between two ticks, by its own clock.
+    pub fn inspect<T>(&self, look: impl FnOnce() -> T) -> T {
+        let _entered = self.runtime.enter();
+        trace::run_as(self.id, look).0
+    }
+
+    /// Whether it has run in the last tick.
+    pub fn is_current(&self) -> bool {
+        self.ran_until == time::tick()
+    }
+
+    /// Ends it at once. `parts` is what the caller holds of it.
+    pub fn kill<T>(self, parts: T) {
+        trace::run_as(self.id, || {
+            trace::abort();
+            let entered = self.runtime.enter();
+            drop(parts);
+            drop(entered);
+            drop(self.runtime);
+        });
+    }
+}

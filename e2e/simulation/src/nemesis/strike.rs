@@ -1,0 +1,197 @@
+//! Begins one fault.
+
+use super::links;
+use crate::checks::Replicas;
+use crate::clients::admin::Task;
+use crate::cluster::Cluster;
+use crate::machine;
+use crate::machine::disk::{DiskFault, Part};
+use crate::machine::network::{self, Effect, ProcessSet, Route};
+use crate::plan::{Fault, Kind, pick, spread};
+use crate::time;
+use crate::trace::{self, CLIENTS, ProcessId};
+use dtkv_node_base::disk_format::{self, Family, StateKey};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::Plot;
+use dtkv_node_engine::WriteOp;
+use dtkv_node_engine::databases::Databases;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+pub(super) struct Strike<'a> {
+    pub cluster: &'a mut Cluster,
+    pub node: ProcessId,
+    pub group: u32,
+    fault: &'a Fault,
+    rng: SmallRng,
+}
+
+impl<'a> Strike<'a> {
+    /// Chooses a group and a node: mostly the one that has had the moment of the fault, or else the leader.
+    pub fn new(
+        cluster: &'a mut Cluster,
+        replicas: &Replicas,
+        fault: &'a Fault,
+        moment: Option<ProcessId>,
+    ) -> Self {
+        let (mut rng, setup) = (SmallRng::seed_from_u64(fault.seed), &cluster.records.setup);
+        let group = if rng.random() { 1 } else { rng.random_range(1..=setup.groups()) };
+        let any = rng.random_range(1..=setup.configs.len());
+        let (moment, leader) = (moment.filter(|_| rng.random_bool(0.7)), replicas.leader(group));
+        let node = moment.or(leader.filter(|_| rng.random_bool(0.5))).unwrap_or(any);
+        Strike { cluster, node, group, fault, rng }
+    }
+
+    /// Returns what was done; None if nothing could be.
+    pub fn begin(&mut self) -> Option<String> {
+        let (node, group, lasts) = (self.node, self.group, self.fault.lasts);
+        let (own, all): (_, ProcessSet) =
+            (ProcessSet::of(node), self.cluster.records.setup.nodes().collect());
+        let (client, part) =
+            (pick(&mut self.rng, &CLIENTS), pick(&mut self.rng, &[Part::Log, Part::Log, Part::State]));
+        let stall = pick(&mut self.rng, &[DiskFault::SyncsStall(part), DiskFault::WritesStall(part)]);
+        let lasting = match self.fault.kind {
+            Kind::Partition => self.links(all, Effect::Lost, &[Route::Packets], 2),
+            Kind::BadLinks if self.rng.random_ratio(1, 6) => {
+                self.links(all, Effect::Refused, &[Route::Dialled], 1)
+            }
+            Kind::BadLinks => {
+                let (effect, directions) = (links::effect(&mut self.rng), pick(&mut self.rng, &[1, 1, 2]));
+                self.links(all, effect, &[Route::Packets, Route::Dialled], directions)
+            }
+            Kind::BadConnection => {
+                let (id, processes) = network::with(|network| network.pick(node, &mut self.rng))?;
+                let effect = links::effect(&mut self.rng);
+                let route = Route::Connection { id, processes, only_answers: self.rng.random() };
+                self.add_rules(&[route], effect)
+            }
+            Kind::Reset => {
+                let (id, processes) = network::with(|network| network.pick(node, &mut self.rng))?;
+                network::with(|network| network.reset(id));
+                return Some(format!(
+                    "{} is reset",
+                    Route::Connection { id, processes, only_answers: false }
+                ));
+            }
+            Kind::Kill => self.kill(own, "is killed"),
+            Kind::PowerLoss | Kind::PowerLossOfAll => {
+                let nodes = if self.fault.kind == Kind::PowerLoss { own } else { all };
+                network::with(|network| {
+                    network.rules.without_power = network.rules.without_power.with(nodes)
+                });
+                self.kill(nodes, "without power")
+            }
+            Kind::Stop => {
+                self.cluster.stop(node);
+                self.cluster.machine(node).holds.push(self.fault.number);
+                format!("n{node} is stopped")
+            }
+            Kind::Pause => self.pause(node),
+            Kind::ClientPause => self.pause(client),
+            Kind::ClientKill => {
+                self.set_clock(client);
+                self.kill(ProcessSet::of(client), "is killed, and gets another wall clock")
+            }
+            Kind::ClockJump => return Some(self.set_clock(node)),
+            Kind::SlowDisk => {
+                let delay = spread(&mut self.rng, 30, 4_000);
+                self.disks(own, DiskFault::Slow(part, delay))
+            }
+            Kind::StalledDisk => self.disks(own, stall),
+            Kind::StalledDisks => {
+                let spared = if self.rng.random() { own } else { ProcessSet::default() };
+                self.disks(all.without(spared), stall)
+            }
+            Kind::FullDisk => self.disks(own, DiskFault::Full),
+            Kind::DiskError => self.disks(own, DiskFault::Error(part)),
+            Kind::SlowApplies => {
+                let delay = spread(&mut self.rng, 30, 1_000);
+                Plot::here().slow_applies(3, time::ms(delay));
+                return Some(format!("the next three replicas that apply entries take {delay} ms for it"));
+            }
+            Kind::DamagedRecord => return self.damage(),
+            Kind::OlderCopy => return None,
+            Kind::Import => return self.administer(Task::Import { group, lasts }),
+            Kind::Transfer => return self.administer(Task::Transfer { group, to: node }),
+            Kind::ChangeMembers => return self.administer(Task::ChangeMembers { group }),
+            Kind::Drain => return self.administer(Task::Drain { node, lasts }),
+            Kind::RecreateGroup => return self.administer(Task::RecreateGroup),
+            Kind::SwitchFormat => return self.administer(Task::SwitchFormat { node }),
+        };
+        Some(format!("{lasting}, for {}", time::show(lasts)))
+    }
+
+    fn links(
+        &mut self,
+        nodes: ProcessSet,
+        effect: Effect,
+        kinds: &[fn(ProcessSet, ProcessSet) -> Route],
+        directions: usize,
+    ) -> String {
+        let (route, skipped) = (pick(&mut self.rng, kinds), self.rng.random_range(0..=2 - directions));
+        let pairs = links::shape(self.node, nodes, &mut self.rng).into_iter();
+        let routes =
+            pairs.flat_map(|(a, b)| [route(a, b), route(b, a)].into_iter().skip(skipped).take(directions));
+        self.add_rules(&routes.collect::<Vec<_>>(), effect)
+    }
+
+    fn add_rules(&self, routes: &[Route], effect: Effect) -> String {
+        for route in routes.iter().filter(|_| effect == Effect::Refused) {
+            if let Route::Dialled(from, to) = route {
+                network::with(|network| network.reset_dialled(*from, *to));
+            }
+        }
+        network::with(|network| {
+            network.rules.active.extend(routes.iter().map(|it| (self.fault.number, *it, effect)))
+        });
+        format!("{effect:?}: {}", routes.iter().map(Route::to_string).collect::<Vec<_>>().join("; "))
+    }
+
+    fn kill(&mut self, processes: ProcessSet, how: &str) -> String {
+        for id in processes.iter() {
+            self.cluster.kill(id);
+            self.cluster.machine(id).holds.push(self.fault.number);
+        }
+        format!("{processes} {how}")
+    }
+
+    fn pause(&mut self, id: ProcessId) -> String {
+        self.cluster.machine(id).pauses.push(self.fault.number);
+        format!("{} is paused", trace::name(id))
+    }
+
+    fn set_clock(&mut self, id: ProcessId) -> String {
+        let error = spread(&mut self.rng, 1_000, 1 << 32).cast_signed() * pick(&mut self.rng, &[-1, 1]);
+        machine::set_clock_error(id, error);
+        format!("the wall clock of {} is off by {error} ms", trace::name(id))
+    }
+
+    fn disks(&mut self, nodes: ProcessSet, fault: DiskFault) -> String {
+        for node in nodes.iter() {
+            self.cluster.machine(node).disk.faults.lock().push((self.fault.number, fault));
+        }
+        format!("the disk of {nodes}: {fault:?}")
+    }
+
+    /// Removes the record of a tree node. Once in a run, so that a majority always has the right state.
+    fn damage(&mut self) -> Option<String> {
+        let is_first = !self.cluster.nodes().any(|(_, machine)| machine.damaged.is_some());
+        let (machine, (from, to)) =
+            (self.cluster.machine(self.node), disk_format::group_state_range(GroupId(self.group)));
+        let is_node = |key: &[u8]| {
+            let record = disk_format::decode_state_key(key).filter(|(_, epoch, _)| *epoch > 0);
+            matches!(record.and_then(|(.., key)| disk_format::state_key_of(key)), Some(StateKey::Node(_)))
+        };
+        let keys = machine.disk.scan(Family::State, &from, &to).flatten().map(|(key, _)| key);
+        let keys: Vec<_> = keys.filter(|key| is_first && is_node(key)).collect();
+        let key = keys.get(self.rng.random_range(0..keys.len().max(1)))?;
+        machine.damaged = Some(self.group);
+        machine.disk.damage(&WriteOp::delete(Family::State, key.clone()));
+        Some(format!("n{} loses a record of g{}", self.node, self.group))
+    }
+
+    fn administer(&mut self, task: Task) -> Option<String> {
+        self.cluster.administer(|admin| admin.perform(task, self.rng.clone()));
+        Some(format!("{task:?}"))
+    }
+}

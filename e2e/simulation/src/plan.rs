@@ -1,0 +1,51 @@
+//! What a seed chooses before the run: the cluster, its load, and its faults.
+
+mod faults;
+mod setup;
+
+pub use faults::Fault;
+pub(crate) use faults::Kind;
+pub use setup::{Load, Setup};
+
+use crate::time::Ms;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+/// The cluster is set up by now, and the faults begin.
+pub(crate) const FAULTS_BEGIN: Ms = 10_000;
+/// The faults that are active now stay, and only one majority is repaired.
+pub(crate) const FAULTS_FREEZE: Ms = 300_000;
+/// Everything is repaired.
+pub(crate) const FAULTS_END: Ms = 330_000;
+/// The clients end their work. The run ends when the cluster has settled.
+pub(crate) const WORK_END: Ms = 360_000;
+
+/// Everything that a seed chooses.
+pub struct Plan {
+    /// The cluster and its load.
+    pub setup: Setup,
+    /// In the order of their beginning.
+    pub faults: Vec<Fault>,
+}
+
+impl Plan {
+    /// The plan of a seed. Without a load, the seed chooses that too.
+    pub fn new(seed: u64, load: Option<Load>) -> Plan {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let setup = Setup::new(seed, load, &mut rng);
+        let faults = faults::choose(&setup, &mut rng);
+        Plan { setup, faults }
+    }
+}
+
+/// One of some choices.
+pub(crate) fn pick<T: Clone>(rng: &mut impl RngExt, choices: &[T]) -> T {
+    choices[rng.random_range(0..choices.len())].clone()
+}
+
+/// A number for which every order of magnitude is as likely as any other.
+pub(crate) fn spread(rng: &mut impl RngExt, low: u64, high: u64) -> u64 {
+    // Without floating point, whose functions differ between machines.
+    let bits = rng.random_range(low.ilog2()..=high.ilog2());
+    rng.random_range(low.max(1 << bits)..=high.min((2 << bits) - 1))
+}

@@ -1,0 +1,149 @@
+//! The faults of a seed. It first chooses which kinds are on and how often they strike, because a run with all of them at
+//! once mostly tests the outage.
+
+use super::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Setup, pick, spread};
+use crate::time::Ms;
+use crate::trace::reach;
+use rand::RngExt;
+use rand::rngs::SmallRng;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// All packets between some machines are lost.
+    Partition,
+    /// Some effect on some links, often in one direction.
+    BadLinks,
+    BadConnection,
+    Reset,
+    Kill,
+    PowerLoss,
+    PowerLossOfAll,
+    Stop,
+    Pause,
+    SlowApplies,
+    ClockJump,
+    SlowDisk,
+    StalledDisk,
+    StalledDisks,
+    FullDisk,
+    DiskError,
+    OlderCopy,
+    DamagedRecord,
+    ClientPause,
+    ClientKill,
+    Import,
+    Transfer,
+    ChangeMembers,
+    Drain,
+    RecreateGroup,
+    SwitchFormat,
+}
+
+/// Each kind with the percentage of seeds that have it, and its weight there.
+const KINDS: [(Kind, u32, usize); 25] = [
+    (Kind::Partition, 60, 4),
+    (Kind::BadLinks, 50, 4),
+    (Kind::BadConnection, 40, 3),
+    (Kind::Reset, 30, 3),
+    (Kind::Kill, 50, 3),
+    (Kind::PowerLoss, 40, 3),
+    (Kind::PowerLossOfAll, 25, 1),
+    (Kind::Stop, 25, 2),
+    (Kind::Pause, 35, 3),
+    (Kind::SlowApplies, 20, 2),
+    (Kind::ClockJump, 20, 1),
+    (Kind::SlowDisk, 35, 3),
+    (Kind::StalledDisk, 35, 3),
+    (Kind::StalledDisks, 15, 1),
+    (Kind::FullDisk, 15, 1),
+    (Kind::DiskError, 20, 2),
+    (Kind::OlderCopy, 15, 1),
+    (Kind::DamagedRecord, 15, 1),
+    (Kind::ClientPause, 25, 1),
+    (Kind::ClientKill, 25, 1),
+    (Kind::Import, 40, 2),
+    (Kind::Transfer, 50, 3),
+    (Kind::ChangeMembers, 50, 3),
+    (Kind::Drain, 15, 1),
+    (Kind::RecreateGroup, 15, 1),
+];
+
+/// Every seed ends with some of these, which stay when the faults freeze.
+const LASTING: [Kind; 8] = [
+    Kind::Partition,
+    Kind::BadLinks,
+    Kind::BadLinks,
+    Kind::BadLinks,
+    Kind::BadConnection,
+    Kind::StalledDisk,
+    Kind::Pause,
+    Kind::PowerLoss,
+];
+const LASTING_BEFORE: Ms = 6_000;
+
+/// Moments that are too short to be hit by chance.
+const MOMENTS: [&str; 8] = [
+    reach::SNAPSHOT_BEGUN,
+    reach::SNAPSHOT_BEGUN,
+    reach::SNAPSHOT_INSTALLED,
+    reach::VOTE_GRANTED,
+    reach::LEADER_ELECTED,
+    reach::LEADERSHIP_OFFERED,
+    reach::MEMBERS_CHANGING,
+    reach::PEER_LOST,
+];
+
+/// One fault. Whom it strikes is chosen when it begins.
+#[derive(Clone, Debug)]
+pub struct Fault {
+    /// Its position in the plan, from 1.
+    pub number: usize,
+    pub(crate) kind: Kind,
+    pub(crate) begins: Ms,
+    pub(crate) lasts: Ms,
+    /// It waits for this moment, and then mostly strikes the node that has it.
+    pub(crate) awaits: Option<&'static str>,
+    /// Its own, so that it stays the same when other faults are left out.
+    pub(crate) seed: u64,
+}
+
+pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
+    let mut kinds = vec![pick(rng, &[Kind::Partition, Kind::Kill])];
+    for (kind, percent, weight) in KINDS {
+        kinds.extend(vec![kind; if rng.random_ratio(percent, 100) { weight } else { 0 }]);
+    }
+    kinds.extend(vec![Kind::SwitchFormat; if setup.holds_format { 2 } else { 0 }]);
+    let (gap, lasts_max) = (pick(rng, &[2_000, 4_000, 8_000, 16_000]), pick(rng, &[4_000, 16_000, 32_000]));
+    let waiting = pick(rng, &[0.0, 0.3, 0.6]);
+    let (mut faults, mut begins) = (Vec::new(), FAULTS_BEGIN);
+    while begins < FAULTS_FREEZE - LASTING_BEFORE {
+        let lasts = match rng.random_range(0..30) {
+            0 => rng.random_range(45_000..120_000),
+            1..3 => rng.random_range(22_000..30_000),
+            3..12 => spread(rng, 16, 1_000),
+            _ => spread(rng, 1_000, lasts_max),
+        };
+        let awaits = Some(pick(rng, &MOMENTS)).filter(|_| rng.random_bool(waiting));
+        faults.push(Fault {
+            number: faults.len() + 1,
+            kind: pick(rng, &kinds),
+            begins,
+            lasts,
+            awaits,
+            seed: rng.random(),
+        });
+        begins += if rng.random_bool(0.2) { spread(rng, 1, 1_000) } else { rng.random_range(0..2 * gap) };
+    }
+    for begins in (1..=rng.random_range(1..=3)).rev().map(|left| FAULTS_FREEZE - left * LASTING_BEFORE / 3) {
+        let (number, kind) = (faults.len() + 1, pick(rng, &LASTING));
+        faults.push(Fault {
+            number,
+            kind,
+            begins,
+            lasts: FAULTS_END - begins,
+            awaits: None,
+            seed: rng.random(),
+        });
+    }
+    faults
+}

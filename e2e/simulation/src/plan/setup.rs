@@ -1,0 +1,150 @@
+//! The cluster of a seed, its settings and its load. Timeouts are the defaults; many sizes are far below theirs, so that
+//! purges, snapshots and lost histories happen often.
+
+use super::pick;
+use crate::machine::network::address;
+use crate::time::Ms;
+use crate::trace::ProcessId;
+use dtkv_node_base::config::{ByteSize, Config};
+use rand::RngExt;
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use std::fmt;
+
+/// How much the clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Load {
+    /// About 10 operations a second
+    Light,
+    /// About 200 operations a second
+    Busy,
+}
+
+/// A cluster and its load.
+pub struct Setup {
+    pub(crate) seed: u64,
+    pub(crate) load: Load,
+    /// How long a process runs before the others get their turn.
+    pub(crate) tick: Ms,
+    pub(crate) latency_max: Ms,
+    pub(crate) sync_max: Ms,
+    /// The settings of each node.
+    pub(crate) configs: Vec<Config>,
+    /// The first voters of each group.
+    pub(crate) layout: Vec<Vec<u64>>,
+    /// Whether the nodes stay on the first data format until a fault releases them.
+    pub(crate) holds_format: bool,
+    /// Whether clients use TTLs and locks, which keep a group from resting.
+    pub(crate) has_leases: bool,
+    /// The part of the time in which a group is used, in percent.
+    pub(crate) activity: u64,
+    /// Keys that make the snapshots of the first group large.
+    pub(crate) ballast_keys: usize,
+}
+
+impl Setup {
+    pub(super) fn new(seed: u64, load: Option<Load>, rng: &mut SmallRng) -> Setup {
+        let own_load = pick(rng, &[Load::Light, Load::Light, Load::Light, Load::Busy]);
+        let load = load.unwrap_or(own_load);
+        let nodes = pick(rng, &[3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7]);
+        let groups = match rng.random_range(0..20) {
+            0 => rng.random_range(10..=30),
+            1..5 => rng.random_range(4..10),
+            _ => rng.random_range(1..4),
+        };
+        let common = limits(rng);
+        let (has_priorities, has_small_node) = (rng.random_bool(0.2), rng.random_bool(0.2));
+        let config = |node: ProcessId| {
+            let mut config = common.clone();
+            config.node.id = Some(node as u64);
+            config.listen.peer = address(node, config.listen.peer.port());
+            config.listen.client = address(node, config.listen.client.port());
+            config.listen.http = address(node, config.listen.http.port());
+            config.node.leader_priority += if has_priorities { rng.random_range(0..2) } else { 0 };
+            let memory =
+                if has_small_node && node == 1 { pick(rng, &[1_500, 2_500, 4_000]) } else { 1 << 22 };
+            config.node.memory_bytes = Some(ByteSize(memory << 10));
+            config
+        };
+        let configs = (1..=nodes).map(config).collect();
+        let mut members: Vec<u64> = (1..=nodes as u64).collect();
+        let voters = |_| {
+            members.shuffle(rng);
+            members[..pick(rng, &[3, 3, 5]).min(nodes)].to_vec()
+        };
+        Setup {
+            layout: (0..groups).map(voters).collect(),
+            tick: pick(rng, if load == Load::Light { &[5, 10, 10] } else { &[2, 5, 5] }),
+            latency_max: pick(rng, &[0, 0, 3, 20]),
+            sync_max: pick(rng, &[1, 1, 4, 20]),
+            holds_format: rng.random_bool(0.15),
+            has_leases: rng.random_bool(0.6),
+            activity: pick(rng, &[40, 70, 100]),
+            ballast_keys: pick(rng, &[0, 80, 300]),
+            seed,
+            load,
+            configs,
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = ProcessId> + Clone + use<> {
+        1..=self.configs.len()
+    }
+
+    pub(crate) fn config(&self, node: ProcessId) -> &Config {
+        &self.configs[node - 1]
+    }
+
+    /// Whether all nodes have memory for everything that stays until the end.
+    pub(crate) fn has_room(&self) -> bool {
+        self.config(1).node.memory_bytes >= Some(ByteSize::mib(2))
+    }
+
+    /// The groups that clients use have the ids up to this one.
+    pub(crate) fn groups(&self) -> u32 {
+        self.layout.len() as u32
+    }
+}
+
+fn limits(rng: &mut SmallRng) -> Config {
+    let mut config = Config::default();
+    let mut shrink = |size: &mut ByteSize, chance: f64, kib: &[usize]| {
+        let small = ByteSize(pick(rng, kib) << 10);
+        *size = if rng.random_bool(chance) { small } else { *size };
+    };
+    shrink(&mut config.raft.log_bytes_max, 0.8, &[2, 16, 128]);
+    shrink(&mut config.raft.log_tail_bytes, 0.7, &[0, 4, 64]);
+    shrink(&mut config.raft.snapshot_bytes_per_second, 0.5, &[512, 2_048]);
+    shrink(&mut config.engine.write_buffer_bytes, 0.5, &[32, 1_024]);
+    shrink(&mut config.engine.batch_bytes_max, 0.3, &[1, 64]);
+    shrink(&mut config.engine.queue_bytes_max, 0.3, &[256, 1_024]);
+    shrink(&mut config.peers.queue_bytes_max, 0.3, &[2_048]);
+    shrink(&mut config.peers.append_bytes_max, 0.3, &[2_048]);
+    shrink(&mut config.watch.history_group_bytes_max, 0.5, &[0, 4, 64]);
+    shrink(&mut config.watch.window_bytes, 0.5, &[1, 64]);
+    config.raft.compare_interval_ms = pick(rng, &[5_000, 30_000, 300_000]);
+    config.raft.park_after_ms = pick(rng, &[50, 1_000, 10_000, 10_000]);
+    config.peers.snapshots_incoming_max = pick(rng, &[1, 4]);
+    // So few that no machine has to lower them.
+    (config.limits.connections_max, config.peers.connections_max) = (200, 100);
+    config
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Setup { load, tick, layout, .. } = self;
+        let Config { node, raft, engine, watch, .. } = self.config(1);
+        write!(
+            f,
+            "{} nodes, voters {layout:?}, {load:?} load, ticks of {tick} ms; log {} with a tail of {}, queue {}, history {}, \
+             parking after {} ms, n1 with {} of memory",
+            self.configs.len(),
+            raft.log_bytes_max,
+            raft.log_tail_bytes,
+            engine.queue_bytes_max,
+            watch.history_group_bytes_max,
+            raft.park_after_ms,
+            node.memory_bytes.unwrap_or(ByteSize(0)),
+        )
+    }
+}

@@ -1,0 +1,93 @@
+//! One seed, from the start of its nodes to the last check.
+
+use crate::checks::{self, Checks};
+use crate::clients::{self, Records};
+use crate::cluster::Cluster;
+use crate::machine;
+use crate::nemesis::Nemesis;
+use crate::plan::{FAULTS_BEGIN, FAULTS_END, Plan, WORK_END};
+use crate::time::{self, Ms};
+use crate::trace::{self, Detail, Violation, require};
+use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
+
+/// The last reads begin when the last calls of the clients are over.
+const READS_BEGIN: Ms = WORK_END + 2_000;
+/// By now, the cluster must have recovered from everything.
+const SETTLED_BY: Ms = WORK_END + 180_000;
+
+/// The result of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// The simulated time.
+    pub simulated: Ms,
+    /// Calls that were answered and checked.
+    pub operations: u64,
+    /// The faults that began, in words.
+    pub faults: Vec<String>,
+    /// How often each rare path was taken.
+    pub reached: BTreeMap<String, u64>,
+    /// The longest time for which a write waited although a majority could work.
+    pub longest_wait: Ms,
+    /// The first rule that was broken.
+    pub violation: Option<Violation>,
+    /// The hash of the timeline, and of the time and size of every packet.
+    pub hash: u64,
+}
+
+/// Runs a plan on this thread, which cannot be used for anything else afterwards. Nodes may write to the directory.
+pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
+    machine::install();
+    trace::set_detail(detail);
+    trace::capture_log();
+    time::begin_tick(0);
+    trace::event(&plan.setup.to_string());
+    let (tick, records) = (plan.setup.tick, Records::new(plan.setup));
+    let mut cluster = Cluster::new(records.clone(), directory.to_owned(), checks::tap);
+    let (mut nemesis, mut checks, has_read) =
+        (Nemesis::new(plan.faults), Checks::default(), Rc::new(Cell::new(false)));
+    while trace::with(|trace| trace.violation.is_none()) {
+        let now = time::tick();
+        if now.is_multiple_of(checks::INTERVAL) && records.is_set_up.get() {
+            checks.look(&cluster);
+            let unsettled = match has_read.get() {
+                true => checks.unsettled(&cluster),
+                false => Some("the last reads, watches or expiries have not ended".to_owned()),
+            };
+            let Some(why) = unsettled else { break };
+            require!(now < SETTLED_BY, "a cluster without faults settles", "{why}");
+        }
+        match now {
+            FAULTS_BEGIN => require!(records.is_set_up.get(), "a cluster can be set up", "it takes too long"),
+            FAULTS_END => cluster.administer(clients::Program::clean_up),
+            READS_BEGIN => cluster.administer(|admin| {
+                let has_read = has_read.clone();
+                async move {
+                    admin.clone().clean_up().await;
+                    clients::read_all(admin).await;
+                    has_read.set(true);
+                }
+            }),
+            _ => {}
+        }
+        nemesis.act(&mut cluster, &checks.replicas);
+        cluster.run_until(now + tick);
+        time::begin_tick(now + tick);
+    }
+    records.verify();
+    // The process ends now, and nothing that its tasks would do when they are dropped is of interest.
+    std::mem::forget(cluster);
+    let trace = trace::with(std::mem::take);
+    Report {
+        simulated: time::tick(),
+        operations: records.operations.get(),
+        faults: nemesis.done,
+        reached: trace.counts.into_iter().map(|(path, count)| (path.to_owned(), count)).collect(),
+        longest_wait: checks.progress.longest_wait,
+        violation: trace.violation,
+        hash: trace.hash,
+    }
+}

@@ -1,0 +1,64 @@
+//! Puts the log of the nodes, and their panics, into the timeline.
+
+use super::reach::LOGGED;
+use std::fmt::{Debug, Write};
+use tracing::field::Field;
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Metadata, Subscriber};
+
+/// Lines that no fault may cause.
+const FORBIDDEN: [&str; 6] = [
+    "a replica that rested",
+    "cannot open the replica",
+    "has stopped by itself",
+    "the replica stopped with an error",
+    "malformed operations",
+    "the replicas differ",
+];
+
+pub(crate) fn capture_log() {
+    tracing::subscriber::set_global_default(Log).expect("a process runs one seed");
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}");
+        super::violation("no panic", panic.to_string());
+        super::print(super::Detail::Events, format_args!("{}", std::backtrace::Backtrace::capture()));
+    }));
+}
+
+struct Log;
+
+impl Subscriber for Log {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        // The limit of open files depends on the machine.
+        metadata.is_event()
+            && metadata.target().starts_with("dtkv")
+            && !metadata.target().ends_with("open_files")
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut line = String::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            let _ = match field.name() {
+                "message" => write!(line, "{value:?}"),
+                name => write!(line, " {name}={value:?}"),
+            };
+        });
+        super::event(&line);
+        LOGGED.iter().filter(|(_, text)| line.contains(text)).for_each(|(path, _)| super::reach(path));
+        if FORBIDDEN.iter().any(|text| line.contains(text)) {
+            super::violation("replicas keep running", line);
+        }
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}

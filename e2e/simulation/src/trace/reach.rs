@@ -1,0 +1,69 @@
+//! The rare paths that seeds must take. A check proves nothing about a path that no run takes.
+
+pub(crate) const SNAPSHOT_BEGUN: &str = "snapshot begun";
+pub(crate) const SNAPSHOT_INSTALLED: &str = "snapshot installed";
+pub(crate) const FORMAT_CHANGED: &str = "data format changed";
+pub(crate) const PEER_LOST: &str = "node lost by another";
+pub(crate) const VOTE_GRANTED: &str = "vote granted";
+pub(crate) const LEADER_ELECTED: &str = "leader elected";
+pub(crate) const LEADERSHIP_OFFERED: &str = "leadership offered";
+pub(crate) const MEMBERS_CHANGING: &str = "joint configuration sent";
+pub(crate) const JOINT_CRASH: &str = "crash in a joint configuration";
+pub(crate) const LOG_LOST: &str = "crash that lost unsynced log";
+pub(crate) const STATE_LOST: &str = "crash that lost unflushed state";
+pub(crate) const DISK_FAILED: &str = "node aborted by its disk";
+pub(crate) const PARKED: &str = "replica parked";
+pub(crate) const ENTRY_REPLACED: &str = "uncommitted entry replaced";
+pub(crate) const REPLICA_DESTROYED: &str = "replica destroyed";
+pub(crate) const GROUP_RECREATED: &str = "group created again";
+pub(crate) const OUTCOME_UNKNOWN: &str = "write with an unknown outcome";
+pub(crate) const WATCH_RESYNCED: &str = "watch lost its history";
+pub(crate) const TTL_EXPIRED: &str = "TTL expired";
+pub(crate) const TTL_IN_OUTAGE: &str = "TTL outlasted an outage";
+pub(crate) const FENCED: &str = "write fenced";
+pub(crate) const BARE_MAJORITY: &str = "write by a bare majority";
+
+/// Paths that the log of a node shows, each with a part of its line.
+pub(super) const LOGGED: [(&str, &str); 15] = [
+    (SNAPSHOT_BEGUN, "receiving a snapshot"),
+    (SNAPSHOT_INSTALLED, "installed a snapshot"),
+    ("snapshot interrupted", "did not receive the snapshot"),
+    (FORMAT_CHANGED, "writing a newer data format"),
+    (PEER_LOST, "the node is lost"),
+    ("leader resigned without a quorum", "resigns: no quorum answers"),
+    ("leader resigned for its disk", "resigns: its disk hangs"),
+    ("leader resigned without commits", "resigns: its entries are not committed"),
+    ("leader resigned for TTLs", "resigns: it has lost its quorum"),
+    ("forwarding stalled", "the lane for forwarded calls has stalled"),
+    ("older copy recognized", "went back in time"),
+    ("older copy caught up", "has caught up and votes again"),
+    ("damaged replica repaired", "the state of the replica has been replaced"),
+    ("replica unloaded", "the replica is not loaded"),
+    ("disk nearly full", "the disk is nearly full: refusing"),
+];
+
+const OBSERVED: [&str; 18] = [
+    VOTE_GRANTED,
+    LEADER_ELECTED,
+    LEADERSHIP_OFFERED,
+    MEMBERS_CHANGING,
+    JOINT_CRASH,
+    LOG_LOST,
+    STATE_LOST,
+    DISK_FAILED,
+    PARKED,
+    ENTRY_REPLACED,
+    REPLICA_DESTROYED,
+    GROUP_RECREATED,
+    OUTCOME_UNKNOWN,
+    WATCH_RESYNCED,
+    TTL_EXPIRED,
+    TTL_IN_OUTAGE,
+    FENCED,
+    BARE_MAJORITY,
+];
+
+/// All paths.
+pub fn all() -> impl Iterator<Item = &'static str> {
+    LOGGED.iter().map(|(path, _)| *path).chain(OBSERVED)
+}

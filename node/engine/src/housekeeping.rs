@@ -1,0 +1,62 @@
+//! The threads that only RocksDB and its files need.
+
+use crate::EngineMetrics;
+use crate::directory::watermark::{self, WatermarkFile, WatermarkKeeper};
+use crate::health::space::SpaceWatch;
+use crate::rocks::Rocks;
+use crate::write::commit::Commit;
+use crate::write::flush::{self, Flusher};
+use crate::write::reclaim::{self, Reclaimer};
+use dtkv_host::thread::Thread;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+pub(crate) struct Housekeeping {
+    #[cfg(test)]
+    pub rocks: Arc<Rocks>,
+    pub reclaimer: Arc<Reclaimer>,
+    flusher: Arc<Flusher>,
+    keeper: Arc<WatermarkKeeper>,
+    threads: Mutex<Option<[Thread; 3]>>,
+}
+
+impl Housekeeping {
+    pub fn start(
+        rocks: Arc<Rocks>,
+        file: WatermarkFile,
+        flusher: Arc<Flusher>,
+        commit: Arc<Commit>,
+        space: Arc<SpaceWatch>,
+        metrics: EngineMetrics,
+    ) -> Housekeeping {
+        let keeper = Arc::new(WatermarkKeeper::new(commit, rocks.clone(), space, metrics));
+        let reclaimer = Arc::new(Reclaimer::new(rocks.clone()));
+        let threads = [flush::spawn(&flusher), reclaim::spawn(&reclaimer), watermark::spawn(&keeper, file)];
+        Housekeeping {
+            #[cfg(test)]
+            rocks,
+            reclaimer,
+            flusher,
+            keeper,
+            threads: Mutex::new(Some(threads)),
+        }
+    }
+
+    /// Ends the threads. The engine must have written everything.
+    pub fn stop(&self) {
+        let Some([flusher, reclaimer, keeper]) = self.threads.lock().take() else { return };
+        self.flusher.stop();
+        join(flusher);
+        self.reclaimer.stop();
+        join(reclaimer);
+        self.keeper.stop();
+        join(keeper);
+    }
+}
+
+/// A completion can drop the last handle on a thread of the engine itself, which then does not wait for itself.
+pub(crate) fn join(thread: Thread) {
+    if !thread.join() {
+        tracing::error!("a thread of the engine panicked");
+    }
+}

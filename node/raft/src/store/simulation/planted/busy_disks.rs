@@ -1,0 +1,78 @@
+//! Replicas that rest or vote while their disks are busy.
+
+use super::{Play, finds, finds_with};
+use crate::store::simulation::cluster::Setup;
+use dtkv_checker::wait::eventually;
+use dtkv_node_base::planted::Mistake;
+use std::time::Duration;
+
+fn parking_soon() -> Setup {
+    let mut setup = Setup::script();
+    setup.group.park_after = Some(Duration::from_millis(20));
+    setup
+}
+
+#[test]
+fn a_follower_that_rests_before_its_sync_is_found() {
+    finds_with(&parking_soon(), Mistake::RestsBeforeSync, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        play.plant();
+        let engines = [2, 3].map(|id| cluster.store(id).expect("it runs").0.engine.clone());
+        let before = cluster.group(1).expect("it runs").status_now().last_index;
+        engines.iter().for_each(|engine| engine.hold_syncs(true));
+        // The leader asks again after two seconds, which wakes the followers.
+        let is_committed = || cluster.group(1).is_some_and(|group| group.applied_index() > before);
+        for _ in 0..3 {
+            let _ = cluster.put(1, "key", "1").await;
+        }
+        if is_committed() {
+            play.violation("an entry was committed that only one disk has");
+        }
+        engines.iter().for_each(|engine| engine.hold_syncs(false));
+    });
+}
+
+#[test]
+fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
+    finds_with(&parking_soon(), Mistake::ParkedInCheckpoint, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        play.plant();
+        let engine = cluster.store(3).expect("it runs").0.engine.clone();
+        let (group, before) =
+            (cluster.group(3).expect("it runs"), cluster.group(1).expect("it runs").applied_index());
+        // A checkpoint waits for the log.
+        engine.hold_syncs(true);
+        cluster.put_somewhere("key", b"1").await;
+        eventually("n3 has applied the entry", || async { group.applied_index() > before }).await;
+        play.let_happen("n3 is parked", || group.is_parked()).await;
+        if group.is_parked() {
+            play.violation("n3 is parked in the middle of a checkpoint");
+        }
+        engine.hold_syncs(false);
+    });
+}
+
+#[test]
+fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
+    finds(Mistake::HangingDiskPromisesVote, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        play.plant();
+        let engine = cluster.store(3).expect("it runs").0.engine.clone();
+        engine.hold_syncs(true);
+        cluster.put_among(&[1], "key", b"1").await;
+        let (group, stall_max) = (cluster.group(2).expect("it runs"), Setup::script().group.stall_max());
+        eventually("the disk of n3 hangs", || async { engine.disk_busy_for() > stall_max }).await;
+        let term = group.term();
+        cluster.crash(1).await;
+        eventually("n2 has lost its leader", || async { group.follows().is_none() }).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        play.let_happen("n2 campaigns", || group.term() > term).await;
+        if group.term() > term {
+            play.violation("n2 campaigns, although it has no other voter that could store a vote");
+        }
+        engine.hold_syncs(false);
+    });
+}
