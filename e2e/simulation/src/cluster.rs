@@ -12,6 +12,7 @@ use crate::time::Ms;
 use crate::trace::{self, ADMIN, CLIENTS, ProcessId, reach};
 use dtkv_client::Client;
 use dtkv_node_api::Service;
+use dtkv_node_base::config::ByteSize;
 use dtkv_node_raft::store::Store;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,6 +27,8 @@ pub(crate) struct Machine {
     pub holds: Vec<usize>,
     /// The faults that pause it.
     pub pauses: Vec<usize>,
+    /// The fault that has lowered its memory, and the limit.
+    pub memory: Option<(usize, ByteSize)>,
     /// The group whose records a fault has changed.
     pub damaged: Option<u32>,
     /// Whether it has started from an older copy of its disk.
@@ -75,6 +78,7 @@ impl Cluster {
             disk: Arc::new(Disk::new(records.setup.sync_max)),
             holds: Vec::new(),
             pauses: Vec::new(),
+            memory: None,
             damaged: None,
             has_gone_back: false,
         };
@@ -118,6 +122,8 @@ impl Cluster {
                 } else {
                     let (node, mut config) =
                         (Rc::<node::Node>::default(), self.records.setup.config(id).clone());
+                    config.node.memory_bytes =
+                        machine.memory.map(|(_, limit)| limit).or(config.node.memory_bytes);
                     config.node.data_dir = self.directory.join(trace::name(id));
                     process.spawn(node.clone().run(config, machine.disk.clone(), self.tap));
                     machine.node = Some(node);
@@ -162,8 +168,9 @@ impl Cluster {
         machine.disk.faults.lock().retain(|(fault, _)| !is_chosen(*fault));
         let was_held = !machine.holds.is_empty();
         machine.holds.retain(|fault| !is_chosen(*fault));
-        if was_held && machine.holds.is_empty() {
-            // It may still be stopping.
+        let gets_memory = machine.memory.take_if(|(fault, _)| is_chosen(*fault)).is_some();
+        // A node that was held down may still be stopping.
+        if gets_memory || (was_held && machine.holds.is_empty()) {
             self.kill(id);
         }
     }

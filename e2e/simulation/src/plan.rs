@@ -2,10 +2,12 @@
 
 mod faults;
 mod setup;
+mod shrink;
 
 pub use faults::Fault;
 pub(crate) use faults::Kind;
 pub use setup::{Load, Setup};
+pub use shrink::fewest;
 
 use crate::time::Ms;
 use rand::rngs::SmallRng;

@@ -1,6 +1,7 @@
 //! One suite for both kinds of databases: the simulated disk must behave like RocksDB, or the simulation proves nothing.
 
 use dtkv_node_base::disk_format::Family;
+use dtkv_node_engine::databases::Record;
 use dtkv_node_engine::{Engine, EngineMetrics, EngineOptions, Mark, WriteOp};
 use dtkv_simulation::machine::disk::Disk;
 use prometheus::Registry;
@@ -96,7 +97,7 @@ fn every_way_to_read_sees_what_was_written_when_it_began() {
             let in_range = model
                 .iter()
                 .filter(|((of, key), _)| *of == family as usize && (&range.0..&range.1).contains(&key));
-            let expected: Vec<(Box<[u8]>, Box<[u8]>)> =
+            let expected: Vec<Record> =
                 in_range.map(|((_, key), value)| (key[..].into(), value[..].into())).collect();
             assert_eq!(
                 engine.get(family, &wanted).unwrap().as_ref(),

@@ -178,6 +178,7 @@ mod tests {
     use futures::StreamExt;
     use std::future::ready;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
 
     /// A port, what it counts, and the connections that it let through.
     async fn port(

@@ -13,12 +13,14 @@ use std::rc::{Rc, Weak};
 
 const RULE: &str = "watches get every change, once and in order";
 
+/// The group and key of a state watch, and the value that it reported last.
+type LastState = (u32, Key, Cell<Option<Value>>);
+
 #[derive(Default)]
 pub(super) struct Watches {
     /// A watch still runs while its task holds it too.
     events: Vec<Rc<RefCell<Seen>>>,
-    /// The group and key of each state watch, and the value that it reported last.
-    states: Vec<Weak<(u32, Key, Cell<Option<Value>>)>>,
+    states: Vec<Weak<LastState>>,
 }
 
 #[derive(Default)]

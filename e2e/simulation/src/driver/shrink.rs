@@ -2,6 +2,7 @@
 
 use super::job::{Job, on_all_cores};
 use anyhow::Result;
+use dtkv_simulation::plan::fewest;
 use dtkv_simulation::run::Report;
 use dtkv_simulation::time::show;
 use dtkv_simulation::trace::Detail;
@@ -32,6 +33,7 @@ pub fn explain(job: &Job, report: &Report, shrinks: bool) -> Result<()> {
             return Ok(None);
         };
         smallest = report;
+        println!("  {} left", candidates[position].len());
         Ok(Some(position))
     })?;
     println!("it still fails with {} of {} faults:", smallest.faults.len(), report.faults.len());
@@ -41,24 +43,4 @@ pub fn explain(job: &Job, report: &Report, shrinks: bool) -> Result<()> {
         Job { faults: Some(faults), ..job.clone() }.options().trim_end()
     );
     Ok(())
-}
-
-/// Leaves out ever smaller parts, until no single fault can go. `first_failing` tries lists of faults.
-fn fewest(
-    mut faults: Vec<usize>,
-    mut first_failing: impl FnMut(&[Vec<usize>]) -> Result<Option<usize>>,
-) -> Result<Vec<usize>> {
-    let mut part = faults.len().div_ceil(2);
-    while part > 0 && !faults.is_empty() {
-        let without =
-            |left_out: &[usize]| faults.iter().copied().filter(|it| !left_out.contains(it)).collect();
-        // From the end, because faults after the violation do not matter.
-        let mut candidates: Vec<Vec<usize>> = faults.rchunks(part).map(without).collect();
-        match first_failing(&candidates)? {
-            Some(position) => faults = candidates.swap_remove(position),
-            None => part /= 2,
-        }
-        part = part.min(faults.len().div_ceil(2));
-    }
-    Ok(faults)
 }

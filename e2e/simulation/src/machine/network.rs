@@ -41,12 +41,14 @@ pub(crate) fn address(process: ProcessId, port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, process as u8], port))
 }
 
+type Backlog = mpsc::UnboundedSender<(Box<dyn Duplex>, SocketAddr)>;
+
 #[derive(Default)]
 pub(crate) struct Network {
     pub rules: Rules,
     /// A packet takes up to this long without any fault, and at least until the next tick.
     pub latency_max: Ms,
-    listeners: BTreeMap<SocketAddr, mpsc::UnboundedSender<(Box<dyn Duplex>, SocketAddr)>>,
+    listeners: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, Connection>,
     opened: u64,
     /// When to look at the first packet that a side of a connection has sent.

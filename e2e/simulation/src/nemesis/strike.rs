@@ -10,6 +10,7 @@ use crate::machine::network::{self, Effect, ProcessSet, Route};
 use crate::plan::{Fault, Kind, pick, spread};
 use crate::time;
 use crate::trace::{self, CLIENTS, ProcessId};
+use dtkv_node_base::config::ByteSize;
 use dtkv_node_base::disk_format::{self, Family, StateKey};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::Plot;
@@ -85,6 +86,12 @@ impl<'a> Strike<'a> {
                 self.cluster.stop(node);
                 self.cluster.machine(node).holds.push(self.fault.number);
                 format!("n{node} is stopped")
+            }
+            Kind::LessMemory => {
+                let limit = ByteSize(spread(&mut self.rng, 128 << 10, 1 << 20) as usize);
+                self.cluster.kill(node);
+                self.cluster.machine(node).memory = Some((self.fault.number, limit));
+                format!("n{node} is restarted with {} of memory", dtkv_client::text::size(limit.0 as u64))
             }
             Kind::Pause => self.pause(node),
             Kind::ClientPause => self.pause(client),

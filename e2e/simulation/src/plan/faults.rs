@@ -37,6 +37,7 @@ pub(crate) enum Kind {
     Drain,
     RecreateGroup,
     SwitchFormat,
+    LessMemory,
 }
 
 /// Each kind with the percentage of seeds that have it, and its weight there.
@@ -113,6 +114,7 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
         kinds.extend(vec![kind; if rng.random_ratio(percent, 100) { weight } else { 0 }]);
     }
     kinds.extend(vec![Kind::SwitchFormat; if setup.holds_format { 2 } else { 0 }]);
+    kinds.extend(vec![Kind::LessMemory; if setup.has_small_node { 2 } else { 0 }]);
     let (gap, lasts_max) = (pick(rng, &[2_000, 4_000, 8_000, 16_000]), pick(rng, &[4_000, 16_000, 32_000]));
     let waiting = pick(rng, &[0.0, 0.3, 0.6]);
     let (mut faults, mut begins) = (Vec::new(), FAULTS_BEGIN);

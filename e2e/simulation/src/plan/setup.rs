@@ -34,6 +34,8 @@ pub struct Setup {
     pub(crate) layout: Vec<Vec<u64>>,
     /// Whether the nodes stay on the first data format until a fault releases them.
     pub(crate) holds_format: bool,
+    /// Whether n1 has little memory, and faults lower the limits of nodes.
+    pub(crate) has_small_node: bool,
     /// Whether clients use TTLs and locks, which keep a group from resting.
     pub(crate) has_leases: bool,
     /// The part of the time in which a group is used, in percent.
@@ -81,6 +83,7 @@ impl Setup {
             has_leases: rng.random_bool(0.6),
             activity: pick(rng, &[40, 70, 100]),
             ballast_keys: pick(rng, &[0, 80, 300]),
+            has_small_node,
             seed,
             load,
             configs,

@@ -14,6 +14,7 @@ use dtkv_node_base::peer_v1::snapshot_chunk::Part;
 use futures::FutureExt;
 use std::future::{poll_fn, ready};
 use std::task::Poll;
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
