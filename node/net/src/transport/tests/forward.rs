@@ -30,7 +30,8 @@ async fn forwarded_answers_beyond_the_queue_wait_and_stay_off_the_other_lanes() 
     let answer_all = async {
         let mut calls = Vec::new();
         while calls.len() < CALLS {
-            calls.push(received.recv().await.unwrap());
+            // Probes have no call id.
+            calls.extend(received.recv().await.filter(|(message, _)| message.call != 0));
         }
         for (call, reply) in calls {
             reply.send_when_room(pb::Message { body: body.clone(), ..call }).await;
