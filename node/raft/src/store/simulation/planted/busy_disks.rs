@@ -35,19 +35,22 @@ fn a_follower_that_rests_before_its_sync_is_found() {
 
 #[test]
 fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
-    finds_with(&parking_soon(), Mistake::ParkedInCheckpoint, async |play: Play| {
+    let mut setup = parking_soon();
+    setup.group.small_checkpoint_interval = Duration::from_millis(700);
+    finds_with(&setup, Mistake::ParkedInCheckpoint, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
         let (group, before) =
             (cluster.group(3).expect("it runs"), cluster.group(1).expect("it runs").applied_index());
-        // A checkpoint waits for the log.
-        engine.hold_syncs(true);
         cluster.put_somewhere("key", b"1").await;
         eventually("n3 has applied the entry", || async { group.applied_index() > before }).await;
-        play.let_happen("n3 is parked", || group.is_parked()).await;
-        if group.is_parked() {
+        engine.write(Vec::new()).await.expect("a sync");
+        // The entry is durable, but its checkpoint will wait for another sync.
+        engine.hold_syncs(true);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if group.is_parked() && !group.is_checkpointed() {
             play.violation("n3 is parked in the middle of a checkpoint");
         }
         engine.hold_syncs(false);
