@@ -1,4 +1,4 @@
-//! The programs that use the cluster, through the real client. Each records what it was told, and checks it.
+//! The programs that use the cluster, through the real client. Each records its answers, and checks them.
 
 mod accounts;
 pub(crate) mod admin;

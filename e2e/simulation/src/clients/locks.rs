@@ -13,7 +13,7 @@ pub(super) struct Locks {
     writes: Vec<(u64, u64)>,
 }
 
-/// A time in which a client was told that it holds the lock.
+/// A time in which the lock reported itself as held to a client.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Grant {
     token: u64,
