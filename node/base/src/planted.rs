@@ -4,6 +4,7 @@
 
 use parking_lot::Mutex;
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -204,6 +205,8 @@ mistakes! {
     FullMemberRemembered,
     /// A replica loads and applies whatever it gets, however little memory is left.
     ReplicaNeverUnloaded,
+    /// A repair applies the log after its copy, however little memory is left.
+    RepairIgnoresMemory,
     /// A node whose memory is nearly full refuses every snapshot.
     FullNodeRefusesSnapshot,
     /// A full node refuses locks, registrations and overwrites.
@@ -274,6 +277,9 @@ pub struct Plot(Arc<Parts>);
 #[derive(Default)]
 struct Parts {
     mistake: Mutex<Option<Mistake>>,
+    /// A bit for each mistake that the product has asked about.
+    asked: [AtomicU64; Mistake::ALL.len().div_ceil(64)],
+    sessions_max: Mutex<Option<usize>>,
     gate: Mutex<Option<Gate>>,
     slow_applies: Mutex<(u32, Duration)>,
 }
@@ -282,6 +288,12 @@ struct Gate {
     spot: Spot,
     reached: mpsc::Sender<()>,
     released: mpsc::Receiver<()>,
+}
+
+impl Parts {
+    fn bit(&self, mistake: Mistake) -> (&AtomicU64, u64) {
+        (&self.asked[mistake as usize / 64], 1 << (mistake as usize % 64))
+    }
 }
 
 /// Controls a thread that pauses at a spot.
@@ -325,6 +337,19 @@ impl Plot {
         *self.0.mistake.lock() = mistake;
     }
 
+    /// Whether the product has come to a place of this mistake. If not, planting it would have changed nothing.
+    pub fn was_asked(&self, mistake: Mistake) -> bool {
+        let (word, bit) = self.0.bit(mistake);
+        word.load(Relaxed) & bit != 0
+    }
+
+    /// Lowers the number of sessions in a group, and of answers in a session. All replicas must have the same limits, so
+    /// there is no setting for them.
+    pub fn limit_sessions(&self, count: Option<usize>) {
+        require_hooks();
+        *self.0.sessions_max.lock() = count;
+    }
+
     /// Pauses the next thread that reaches the spot.
     pub fn pause_next(&self, spot: Spot) -> Pause {
         require_hooks();
@@ -365,7 +390,18 @@ pub fn require_hooks() {
 /// Whether this mistake is planted.
 #[inline(always)]
 pub fn has(mistake: Mistake) -> bool {
-    ENABLED && look(|parts| *parts.mistake.lock() == Some(mistake))
+    let ask = |parts: &Parts| {
+        let (word, bit) = parts.bit(mistake);
+        word.fetch_or(bit, Relaxed);
+        *parts.mistake.lock() == Some(mistake)
+    };
+    ENABLED && look(ask)
+}
+
+/// See [`Plot::limit_sessions`].
+#[inline(always)]
+pub fn sessions_max() -> Option<usize> {
+    if ENABLED { look(|parts| *parts.sessions_max.lock()) } else { None }
 }
 
 /// Waits here if a test has asked for it.

@@ -9,7 +9,7 @@ use dtkv_contract::v1::{Consistency, Integrity};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::SnapshotHeader;
-use dtkv_node_base::planted::{Mistake, Plot};
+use dtkv_node_base::planted::{Mistake, Plot, Spot};
 use dtkv_node_net::transport::Inbound;
 
 const VALUE_BYTES: usize = 32 << 10;
@@ -127,6 +127,42 @@ fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
         wait_applied(&cluster, 3).await;
         cluster.store(3).memory().look();
         assert!(cluster.store(3).memory().state().used_bytes > LIMIT_BYTES);
+        cluster.stop().await;
+    });
+}
+
+/// n3 gets a small copy, while these many values are written.
+async fn repair_during(cluster: &Cluster, values: usize) {
+    empty(cluster, 1).await;
+    cluster.wait_equal(1, &[1, 3]).await;
+    let pause = Plot::here().pause_next(Spot::Installation);
+    cluster.store(3).group(GroupId(1)).unwrap().keep_state_of(NodeId(1)).await.unwrap();
+    assert!(pause.reached());
+    fill(cluster, 1, values).await;
+    wait_applied(cluster, 3).await;
+    pause.release();
+}
+
+#[test]
+fn a_repair_stays_within_memory_while_it_applies_the_log_after_its_copy() {
+    run(async {
+        let cluster = with_small_follower(Options::keeps_a_tail()).await;
+        let memory = cluster.store(3).memory().clone();
+        // They fit into memory, but not into one checkpoint.
+        repair_during(&cluster, FULL / 2).await;
+        cluster.wait_equal(1, &[1, 3]).await;
+        assert!(memory.has_ever_unloaded());
+
+        repair_during(&cluster, TOO_MANY).await;
+        eventually("n3 is unloaded", || async { is_unloaded(&cluster, 3, 1) }).await;
+
+        let _planted = Mistake::RepairIgnoresMemory.plant();
+        repair_during(&cluster, TOO_MANY).await;
+        let is_overrun = || async {
+            memory.look();
+            memory.state().used_bytes > LIMIT_BYTES
+        };
+        eventually("n3 exceeds its limit", is_overrun).await;
         cluster.stop().await;
     });
 }

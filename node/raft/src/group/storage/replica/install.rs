@@ -16,6 +16,7 @@ use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_engine::WriteOp;
 use dtkv_node_machine::machine::{EntryResult, Machine};
 use openraft::EntryPayload;
+use parking_lot::RwLockWriteGuard;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,7 +59,7 @@ impl Replica {
     ///
     /// # Errors
     /// When the records are older than the stored state or newer than the applied entry, when they are not those that were
-    /// received, or the engine fails. The replica stays damaged then.
+    /// received, or the engine fails. The replica stays damaged then. Also when the state does not fit into memory.
     pub async fn repair(
         self: &Arc<Self>,
         meta: &SnapshotMeta,
@@ -70,34 +71,50 @@ impl Replica {
         if self.is_closed() || !self.is_damaged() || !fitting.contains(&from) {
             return Err(io::Error::other(format!("the replica cannot use a state at index {from} now")));
         }
-        let mut machine = match self.switch_stored_state(meta, received).await? {
-            Loaded::Machine(machine) => *machine,
+        let is_loaded = match self.switch_stored_state(meta, received).await? {
+            Loaded::Machine(machine) => {
+                let replica = self.clone();
+                let replay =
+                    dtkv_host::thread::spawn_blocking(move || replica.catch_up(*machine, &log, from));
+                replay.await.map_err(io::Error::other)?
+            }
             Loaded::TooLarge(bytes) => {
                 self.mark_unloaded(&mut self.state.write(), bytes);
-                return Err(io::Error::other("the new state does not fit into memory"));
+                Ok(false)
             }
         };
-        let replica = self.clone();
-        let replay = dtkv_host::thread::spawn_blocking(move || {
-            let mut at = from;
-            loop {
-                let mut state = replica.state.write();
-                let applied = state.applied_index();
-                if applied - at <= REPLAYED_LOCKED_MAX {
-                    replica.replay(&mut machine, &log, at, applied)?;
-                    // The damaged state may have lost the clock.
-                    replica.clock.raise(machine.tree.counters().clock_ms, clock::now());
-                    replica.resume(&mut state, machine);
-                    return io::Result::Ok(());
-                }
-                drop(state);
-                replica.replay(&mut machine, &log, at, applied)?;
-                at = applied;
+        if matches!(is_loaded, Ok(true)) {
+            self.reopen_hub();
+            return Ok(());
+        }
+        self.account.set(0);
+        self.memory().look();
+        self.close_hub();
+        is_loaded
+            .and(Err(io::Error::other("the new state, with the log after it, does not fit into memory now")))
+    }
+
+    /// Brings a state at the index `at` to the applied entry, and serves with it. If memory is short, it unloads the replica
+    /// and returns false. The replica is then loaded like one that starts, with checkpoints in between.
+    fn catch_up(self: &Arc<Self>, mut machine: Machine, log: &LogStore, mut at: u64) -> io::Result<bool> {
+        loop {
+            let mut state = self.state.write();
+            let applied = state.applied_index();
+            let is_last = applied - at <= REPLAYED_LOCKED_MAX;
+            let mut replay = || self.replay(&mut machine, log, at, applied);
+            if !(if is_last { replay()? } else { RwLockWriteGuard::unlocked(&mut state, replay)? }) {
+                // The machine is freed after the lock has been released.
+                self.mark_unloaded(&mut state, machine.bytes());
+                return Ok(false);
             }
-        });
-        replay.await.map_err(io::Error::other)??;
-        self.reopen_hub();
-        Ok(())
+            if is_last {
+                // The damaged state may have lost the clock.
+                self.clock.raise(machine.tree.counters().clock_ms, clock::now());
+                self.resume(&mut state, machine);
+                return Ok(true);
+            }
+            at = applied;
+        }
     }
 
     /// The indexes of states that can replace a damaged one: the log is there from the stored state on, and openraft
@@ -160,21 +177,30 @@ impl Replica {
         Ok(loaded)
     }
 
-    /// Applies the entries after `at`, up to `to`. Nobody waits for their results or events.
-    fn replay(&self, machine: &mut Machine, log: &LogStore, mut at: u64, to: u64) -> io::Result<()> {
+    /// Applies the entries after `at`, up to `to`. Nobody waits for their results or events. False if it has stopped because
+    /// the state, or its next checkpoint, would not fit into memory.
+    fn replay(&self, machine: &mut Machine, log: &LogStore, mut at: u64, to: u64) -> io::Result<bool> {
+        let memory = self.memory();
         while at < to && !planted::has(Mistake::RepairSkipsLog) {
             for entry in log.read_from(at + 1, to + 1)? {
                 at = entry.log_id.index();
-                let mut bytes = 0;
+                let (before, mut bytes) = (machine.bytes(), 0);
                 if let EntryPayload::Normal(commands) = &entry.payload {
                     apply_commands(self.id, machine, at, commands, &mut EntryResult::default());
                     drop((machine.tree.take_events(), machine.tree.take_event_gap()));
                     bytes = commands.ops.len();
                 }
                 self.note_unsaved(bytes);
+                self.account.set(machine.bytes());
+                let is_overrun = machine.bytes() > before && memory.is_overrun();
+                if (is_overrun || self.unsaved_bytes() > memory.unsaved_bytes_max())
+                    && !planted::has(Mistake::RepairIgnoresMemory)
+                {
+                    return Ok(false);
+                }
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     fn reopen_hub(&self) {
