@@ -352,6 +352,11 @@ impl Engine {
         self.0.commit.busy_for()
     }
 
+    /// For how long the disk has kept writes from completing. With `Durability::Os`, most do not wait for a sync.
+    pub fn disk_holds_writes_for(&self) -> std::time::Duration {
+        self.0.commit.holds_writes_for()
+    }
+
     /// How long the write or sync in progress has taken so far.
     pub fn disk_wait(&self) -> std::time::Duration {
         self.0.commit.busy_for()

@@ -427,6 +427,33 @@ fn a_full_queue_makes_callers_wait_for_room() {
 }
 
 #[test]
+fn a_sync_holds_up_only_the_writes_that_wait_for_it() {
+    for durability in [Durability::Fsync, Durability::Os] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = EngineOptions { durability, batch_bytes_max: 10_000, ..options(dir.path()) };
+        let engine = Engine::open(options, metrics()).unwrap();
+        let submit = |index| engine.submit(super::Write { ops: vec![put(index, &[1; 5_000])], done: None });
+        let long = Duration::from_millis(300);
+        let wait_for = |time: &dyn Fn() -> bool| {
+            let began = dtkv_node_base::clock::now();
+            while !time() {
+                assert!(began.elapsed() < Duration::from_secs(60), "{durability:?}");
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        };
+        engine.hold_syncs(true);
+        submit(0);
+        wait_for(&|| {
+            engine.disk_busy_for() > long
+                && engine.disk_holds_writes_for().is_zero() == (durability == Durability::Os)
+        });
+        (1..100).for_each(submit);
+        wait_for(&|| engine.disk_holds_writes_for() > long);
+        engine.hold_syncs(false);
+    }
+}
+
+#[test]
 fn a_failed_sync_completes_every_write() {
     let dir = tempfile::tempdir().unwrap();
     let fail_stop: FailStop = Arc::new(|_| {});

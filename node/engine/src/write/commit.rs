@@ -149,6 +149,15 @@ impl Commit {
         since.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
     }
 
+    /// Like [`Commit::busy_for`], but without a sync that no write waits for.
+    pub(crate) fn holds_writes_for(&self) -> Duration {
+        let state = self.state.lock();
+        let syncing =
+            state.syncing.filter(|_| self.durability == Durability::Fsync || !self.may_run_ahead(&state));
+        let since = [state.writing, syncing].into_iter().flatten().min();
+        since.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
+    }
+
     /// Refuses new writes; the threads end when the queue is empty.
     pub(crate) fn stop(&self) {
         self.state.lock().stopping = true;
@@ -160,8 +169,11 @@ impl Commit {
     }
 
     fn can_write(&self, state: &State) -> bool {
-        let ahead = state.written.bytes < BATCHES_AHEAD * self.batch_bytes_max;
-        state.writing.is_none() && !state.queue.is_empty() && ahead
+        state.writing.is_none() && !state.queue.is_empty() && self.may_run_ahead(state)
+    }
+
+    fn may_run_ahead(&self, state: &State) -> bool {
+        state.written.bytes < BATCHES_AHEAD * self.batch_bytes_max
     }
 
     /// Wakes a waiting thread when there is a role for it.

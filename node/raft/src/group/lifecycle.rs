@@ -232,14 +232,15 @@ impl Group {
         }
         // Such a promise would let a candidate with a shorter log raise its term for ever, ahead of one that could win.
         let cannot_store = || {
-            self.does_disk_hang()
+            !self.can_store_vote()
                 && self.0.contact.leader().is_none_or(|leader| leader == from)
-                && self.member_nodes().contains(&from)
                 && !planted::has(Mistake::HangingDiskPromisesVote)
         };
         if matches!(message.body, Some(Body::PreVote(_))) && (self.has_gone_back() || cannot_store()) {
             // A bare refusal would let the candidate think that it was removed.
-            let answer = pb::VoteReply { lacks_leader: !self.has_leader(), ..Default::default() };
+            let may_be_member = self.has_gone_back() || self.member_nodes().contains(&from);
+            let answer =
+                pb::VoteReply { lacks_leader: may_be_member && !self.has_leader(), ..Default::default() };
             return reply
                 .send(pb::Message { call: message.call, ..self.message_of(Body::VoteReply(answer)) });
         }

@@ -149,7 +149,7 @@ impl Group {
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
         // The election would wait for the disk, and then disturb the next leader.
-        if self.does_disk_hang() {
+        if !self.can_store_vote() {
             return;
         }
         self.touch();
@@ -164,6 +164,11 @@ impl Group {
             }
         };
         self.0.vote_hold.vote(elect).await;
+    }
+
+    /// False while the disk hangs.
+    pub(in crate::group) fn can_store_vote(&self) -> bool {
+        self.0.log.engine().disk_holds_writes_for() <= self.0.options.stall_max()
     }
 
     fn members(&self) -> Membership {

@@ -138,8 +138,8 @@ impl Group {
 
     /// Why this replica gets no entries from the leader that it follows; None if it does.
     pub(in crate::group) fn unfed(&self) -> Option<Unfed> {
-        let leader = self.0.contact.leader().filter(|_| !planted::has(Mistake::StarvationIgnored))?;
-        self.0.peers.unfed(leader, self.id())
+        let unfed = self.0.peers.unfed(self.0.contact.leader()?, self.id());
+        unfed.filter(|_| !planted::has(Mistake::StarvationIgnored))
     }
 
     fn remedy(&self, seen: &mut Seen, metrics: &RaftMetrics<TypeConfig>, now: Instant) -> Remedy {
@@ -211,7 +211,7 @@ impl Group {
         })
     }
 
-    pub(in crate::group) fn does_disk_hang(&self) -> bool {
+    fn does_disk_hang(&self) -> bool {
         self.0.log.engine().disk_busy_for() > self.0.options.stall_max()
     }
 

@@ -3,6 +3,8 @@
 use super::{Play, finds, finds_with};
 use crate::store::simulation::cluster::Setup;
 use dtkv_checker::wait::eventually;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_base::planted::Mistake;
 use std::time::Duration;
 
@@ -75,6 +77,22 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
         play.let_happen("n2 campaigns", || group.term() > term).await;
         if group.term() > term {
             play.violation("n2 campaigns, although it has no other voter that could store a vote");
+        }
+        // It may have become a voter while n3 got no entries.
+        let (stranger, generation) =
+            (cluster.store(4).expect("it runs").0.transport.clone(), group.generation());
+        let request = pb::VoteRequest {
+            vote: Some(pb::Vote { term: term + 100, node_id: 4, committed: false }),
+            last_log_id: Some(pb::LogId { term: term + 99, index: 1_000 }),
+            leader_transfer: false,
+        };
+        let question =
+            pb::Message { group_id: group.id().0, generation, call: 0, body: Some(Body::PreVote(request)) };
+        let ask =
+            || stranger.call_within(Duration::from_secs(5), NodeId(3), pb::Lane::Control, question.clone());
+        if matches!(eventually("n3 answers n4", ask).await.body, Some(Body::VoteReply(reply)) if reply.granted)
+        {
+            play.violation("n3 promises its vote to a node that it does not know");
         }
         engine.hold_syncs(false);
     });
