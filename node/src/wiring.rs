@@ -101,6 +101,7 @@ pub struct Node {
     store: Store,
     access: Arc<AccessControl>,
     service: Service,
+    registry: prometheus::Registry,
     http: MonitoringPort,
     listeners: Listeners,
 }
@@ -131,6 +132,12 @@ impl Node {
     #[doc(hidden)]
     pub fn parts(&self) -> (Service, Store, Transport, Engine) {
         (self.service.clone(), self.store.clone(), self.transport.clone(), self.engine.clone())
+    }
+
+    /// For the simulation: the metrics.
+    #[doc(hidden)]
+    pub fn registry(&self) -> prometheus::Registry {
+        self.registry.clone()
     }
 
     async fn open_with(nodes: usize, mut config: Config, open_engine: OpenEngine) -> Result<Node, NodeError> {
@@ -185,9 +192,9 @@ impl Node {
         let service =
             Service::new(store.clone(), engine.clone(), transport.clone(), access.clone(), options, metrics);
         let groups = group_gauges::GroupGauges::register(&registry, config.metrics.per_group);
-        let http = MonitoringPort::new(service.clone(), registry, groups, notices);
+        let http = MonitoringPort::new(service.clone(), registry.clone(), groups, notices);
         let listeners = listeners.listen()?;
-        Ok(Node { config, engine, transport, store, access, service, http, listeners })
+        Ok(Node { config, engine, transport, store, access, service, registry, http, listeners })
     }
 
     /// Serves until `shutdown` completes. Then hands over leadership, answers requests in flight and closes
@@ -200,7 +207,7 @@ impl Node {
     }
 
     async fn serve(self, shutdown: BoxFuture<'static, ()>) -> Result<(), NodeError> {
-        let Node { config, engine, transport, store, access, service, http, listeners } = self;
+        let Node { config, engine, transport, store, access, service, http, listeners, .. } = self;
         let mut ports = JoinSet::new();
         let peers = transport.clone();
         ports.spawn(async move { stopped("peer", peers.serve(listeners.peer).await) });

@@ -2,10 +2,12 @@
 
 mod accounts;
 pub(crate) mod admin;
+mod imports;
 mod leases;
 mod locks;
 pub(crate) mod probes;
 mod registers;
+mod repeats;
 mod watches;
 
 use crate::plan::{Load, Setup, WORK_END};
@@ -153,17 +155,23 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
     let program = Program::new(records, builder);
     let (workers, pause_max) = if program.setup().load == Load::Busy { (10, 110) } else { (2, 1_400) };
     for worker in 0..workers {
-        spawn_local(registers::work(program.clone(), (process * 100 + worker) as u32, pause_max));
+        spawn_local(registers::work(
+            program.clone(),
+            process as u32 * registers::WORKERS_MAX + worker,
+            pause_max,
+        ));
     }
     spawn_local(accounts::work(program.clone(), 8 * pause_max));
+    spawn_local(repeats::work(program.clone()));
     spawn_local(watches::watch_state(program.clone()));
     for _ in 0..2 {
         spawn_local(watches::watch_events(program.clone()));
     }
     if program.setup().has_leases {
         spawn_local(locks::work(program.clone()));
-        for _ in 0..2 {
-            spawn_local(leases::work(program.clone()));
+        // Only long TTLs outlast outages.
+        for ttl_min in [500, 12_000] {
+            spawn_local(leases::work(program.clone(), ttl_min));
         }
     }
 }
@@ -174,5 +182,6 @@ pub(crate) async fn read_all(program: Program) {
     watches::catch_up(&program).await;
     leases::await_expiry(&program).await;
     locks::take_once(&program).await;
+    imports::count_ballast(&program).await;
     probes::grow_all(&program).await;
 }

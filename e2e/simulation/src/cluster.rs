@@ -14,6 +14,7 @@ use dtkv_client::Client;
 use dtkv_node_api::Service;
 use dtkv_node_base::config::ByteSize;
 use dtkv_node_raft::store::Store;
+use prometheus::proto::Metric;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -56,6 +57,13 @@ impl Machine {
         let process = self.process.as_ref().filter(|process| process.is_current())?;
         let parts = self.node.as_ref()?.parts.get()?;
         Some(process.inspect(|| look(parts)))
+    }
+
+    /// The sum of each gauge of its node, by name. Too slow for every check.
+    pub fn gauges(&self) -> BTreeMap<String, usize> {
+        let families = self.inspect(|_| Some(self.node.as_ref()?.metrics.get()?.gather())).flatten();
+        let sum = |series: &[Metric]| series.iter().map(|it| it.get_gauge().get_value() as usize).sum();
+        families.iter().flatten().map(|family| (family.name().to_owned(), sum(family.get_metric()))).collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The command line.
 
+mod beyond;
 mod job;
 mod mistakes;
 mod shrink;

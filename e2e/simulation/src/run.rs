@@ -8,6 +8,7 @@ use crate::nemesis::Nemesis;
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, Plan, WORK_END};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, Violation, require};
+use dtkv_node_base::planted::{Mistake, Plot};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ pub struct Report {
     pub faults: Vec<String>,
     /// How often each rare path was taken.
     pub reached: BTreeMap<String, u64>,
+    /// The mistakes whose places the nodes have come to, by their positions in [`Mistake::ALL`].
+    pub asked: Vec<usize>,
     /// The longest time for which a write waited although a majority could work.
     pub longest_wait: Ms,
     /// The first rule that was broken.
@@ -45,6 +48,7 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
     trace::capture_log();
     time::begin_tick(0);
     trace::event(&plan.setup.to_string());
+    Plot::here().limit_sessions(plan.setup.sessions_max);
     let (tick, records) = (plan.setup.tick, Records::new(plan.setup));
     let mut cluster = Cluster::new(records.clone(), directory.to_owned(), checks::tap);
     let (mut nemesis, mut checks, has_read) =
@@ -86,6 +90,7 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
         operations: records.operations.get(),
         faults: nemesis.done,
         reached: trace.counts.into_iter().map(|(path, count)| (path.to_owned(), count)).collect(),
+        asked: (0..Mistake::ALL.len()).filter(|at| Plot::here().was_asked(Mistake::ALL[*at])).collect(),
         longest_wait: checks.progress.longest_wait,
         violation: trace.violation,
         hash: trace.hash,

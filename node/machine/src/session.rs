@@ -67,8 +67,8 @@ impl Bounds {
 impl Default for Bounds {
     fn default() -> Bounds {
         Bounds {
-            clients: limits::SESSIONS_MAX,
-            answers: limits::SESSION_ANSWERS_MAX,
+            clients: planted::sessions_max().unwrap_or(limits::SESSIONS_MAX),
+            answers: planted::sessions_max().unwrap_or(limits::SESSION_ANSWERS_MAX),
             client_bytes: limits::SESSION_BYTES_MAX,
             bytes: limits::SESSIONS_BYTES_MAX,
             idle_ms: limits::SESSION_IDLE_MS,

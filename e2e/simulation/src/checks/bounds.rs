@@ -1,8 +1,9 @@
 //! Queues, logs and histories stay within their settings, and nothing is left over in the end.
 
 use super::replicas::Replicas;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Machine};
 use crate::machine::disk::Disk;
+use crate::plan::Setup;
 use crate::time::{self, Ms};
 use crate::trace::{ProcessId, require};
 use dtkv_client::v1::{GroupStatus, Integrity};
@@ -15,6 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 const ENTRY_BYTES_MAX: usize = 128 << 10;
 /// A replica appends up to this much at once.
 const APPEND_BYTES_MAX: usize = 1 << 20;
+/// A replica that loads its state looks at the memory after this much.
+const LOADED_AT_ONCE: usize = 64 << 10;
+/// Gauges of a node after the last call. Each of the two clients still has three watches.
+const LEFT_AT_MOST: [(&str, usize); 4] = [
+    ("dtkv_service_inflight_bytes", 0),
+    ("dtkv_engine_queue_bytes", 0),
+    ("dtkv_transport_queue_bytes", 1 << 10),
+    ("dtkv_watch_watches", 6),
+];
 /// A node with a working disk stops within this time.
 const STOPPED_WITHIN: Ms = 20_000;
 /// After this time, an applied entry is in a durable checkpoint, and counts against `raft.log_bytes_max`.
@@ -61,6 +71,7 @@ impl Bounds {
                 "queues are bounded",
                 "n{node} has queued {queued} bytes"
             );
+            check_memory(node, machine, setup, replicas);
             for group in (1..=setup.groups()).filter(|_| !machine.disk.has(|_| true)) {
                 let Some(status) = replicas.get(group, node).filter(|status| may_purge(status)) else {
                     continue;
@@ -85,9 +96,31 @@ impl Bounds {
     }
 }
 
+fn check_memory(node: ProcessId, machine: &Machine, setup: &Setup, replicas: &Replicas) {
+    let limit = machine.memory.map(|(_, limit)| limit).or(setup.config(node).node.memory_bytes);
+    let loaded = (1..=setup.groups()).filter_map(|group| replicas.get(group, node)).map(|it| it.tree_bytes);
+    let (loaded, limit) = (loaded.sum::<u64>() as usize, limit.expect("every node has one").0);
+    require!(
+        loaded <= limit + ENTRY_BYTES_MAX + setup.groups() as usize * LOADED_AT_ONCE,
+        "the data fits into memory",
+        "n{node} has {loaded} of {limit} bytes"
+    );
+}
+
+/// Requests, messages and watches that nobody waits for any more.
+fn leak_of(machine: &Machine) -> Option<String> {
+    let gauges = machine.gauges();
+    let (name, _) =
+        LEFT_AT_MOST.iter().find(|(name, most)| gauges.get(*name).is_none_or(|left| left > most))?;
+    Some(format!("{name} at {:?}", gauges.get(*name)))
+}
+
 pub(super) fn unsettled(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
     let setup = &cluster.records.setup;
     for (node, machine) in cluster.nodes() {
+        if let Some(leak) = leak_of(machine) {
+            return Some(format!("n{node} keeps {leak}"));
+        }
         for group in 1..=setup.groups() {
             let Some(status) = replicas.get(group, node) else { continue };
             if status.history_bytes > setup.config(node).watch.history_group_bytes_max.0 as u64 {

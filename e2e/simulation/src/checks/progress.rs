@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// A write succeeds within this time if a majority can work: ten times the longest election timeout.
 const WRITE_WITHIN: Ms = 20_000;
-/// A group without a quorum has no ready voter after this time.
+/// A replica without a quorum, or without entries, is not ready after this time.
 const REPORTED_WITHIN: Ms = 10_000;
 
 #[derive(Default)]
@@ -24,6 +24,9 @@ pub(crate) struct Progress {
     claimed: BTreeMap<(u32, ProcessId), Ms>,
     /// Since when a voter has been ready although the processes of a majority are gone.
     unaware: BTreeMap<(u32, ProcessId), Ms>,
+    /// Since when a ready follower has lacked committed entries without getting any, with the end of its log and
+    /// the term of the leader. Each leader has to notice it anew.
+    starving: BTreeMap<(u32, ProcessId), (Ms, [u64; 2])>,
     /// The longest time for which a probe has waited although a majority could work.
     pub longest_wait: Ms,
 }
@@ -79,6 +82,7 @@ impl Progress {
     pub(super) fn check(&mut self, cluster: &Cluster, replicas: &Replicas) {
         self.check_writes(cluster, replicas);
         self.check_ready_nodes(cluster, replicas);
+        self.check_followers(cluster, replicas);
         (1..=cluster.records.setup.groups()).for_each(|group| self.check_outage(cluster, replicas, group));
     }
 
@@ -125,6 +129,29 @@ impl Progress {
                     now - since < WRITE_WITHIN,
                     "a ready node can serve",
                     "n{node} has been ready since {}, but took no write for g{group}{}",
+                    time::show(since),
+                    describe_group(replicas, group)
+                );
+            }
+        }
+    }
+
+    fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        let (now, before) = (time::tick(), std::mem::take(&mut self.starving));
+        for group in 1..=cluster.records.setup.groups() {
+            let ready = || replicas.of(group).filter(|(node, it)| it.ready && replicas.seen.contains(*node));
+            let Some((_, leader)) = ready().find(|(node, _)| Some(*node) == replicas.leader(group)) else {
+                continue;
+            };
+            for (node, status) in ready().filter(|(_, it)| it.last_index < leader.applied_index) {
+                let state = [status.last_index, leader.term];
+                let known = before.get(&(group, node)).filter(|(_, known)| *known == state);
+                let since = known.map_or(now, |(since, _)| *since);
+                self.starving.insert((group, node), (since, state));
+                require!(
+                    now - since < REPORTED_WITHIN,
+                    "a replica that gets no entries is not ready",
+                    "n{node} has got none since {}{}",
                     time::show(since),
                     describe_group(replicas, group)
                 );

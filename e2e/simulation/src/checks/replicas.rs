@@ -8,6 +8,7 @@ use crate::time;
 use crate::trace::{self, Detail, ProcessId, reach, require};
 use dtkv_client::v1::{GroupStatus, Integrity, Role};
 use dtkv_node_raft::group::Group;
+use dtkv_node_raft::store::Store;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,7 +45,7 @@ impl Replicas {
                 let groups = store.groups();
                 self.last.retain(|(id, of), _| *of != node || groups.iter().any(|group| group.id().0 == *id));
                 for group in groups {
-                    self.check(node, machine, &group);
+                    self.check(node, machine, store, &group);
                     if takes_digests {
                         self.compare(&group);
                     }
@@ -53,7 +54,7 @@ impl Replicas {
         }
     }
 
-    fn check(&mut self, node: ProcessId, machine: &Machine, group: &Group) {
+    fn check(&mut self, node: ProcessId, machine: &Machine, store: &Store, group: &Group) {
         let (id, status) = (group.id().0, group.status_now());
         trace::print(Detail::All, format_args!("{}", fmt::from_fn(|f| f.write_str(&describe(&status)))));
         if status.role() == Role::Leader {
@@ -69,6 +70,12 @@ impl Replicas {
         require!(
             !status.gone_back || machine.has_gone_back,
             "a crash is not taken for a loss",
+            "g{id} on n{node}"
+        );
+        let was_damaged = self.get(id, node).is_some_and(|before| before.integrity() == Integrity::Damaged);
+        require!(
+            !was_damaged || status.integrity() != Integrity::Sound || store.identity().states_set_aside > 0,
+            "a damaged state is set aside",
             "g{id} on n{node}"
         );
         if status.config_committed

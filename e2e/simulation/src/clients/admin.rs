@@ -1,12 +1,12 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
-use super::{Program, accounts, leases, noted, probes, registers};
+use super::{Program, accounts, imports, leases, locks, noted, probes, registers};
 use crate::machine::network::address;
-use crate::plan::{pick, spread};
+use crate::plan::pick;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach, require};
 use dtkv_client::v1::NodeAddress;
-use dtkv_client::{Error, Group, PutOptions, RemoveOptions};
+use dtkv_client::{Error, RemoveOptions};
 use futures::future::{join_all, try_join_all};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 const CLUSTER: &str = "simulated";
 /// A node that never starts, so nobody learns which data formats it knows.
 const ABSENT: ProcessId = 15;
-const IMPORTED: &str = "imported";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -71,6 +70,9 @@ impl Program {
             Ok(()) => self.records.is_set_up.set(true),
             Err(error) => trace::violation("a cluster can be set up", error.to_string()),
         }
+        if self.setup().has_leases {
+            tokio::task::spawn_local(locks::work(self.clone()));
+        }
         probes::run(self).await;
     }
 
@@ -90,7 +92,7 @@ impl Program {
             accounts::open(&group).await
         };
         try_join_all((1..).zip(&setup.layout).map(create)).await?;
-        fill(&self.client.group(1), "ballast", setup.ballast_keys, 2_000).await
+        imports::add_ballast(self).await
     }
 
     async fn bootstrap(&self, group: u32, voters: &[u64], layout: &str) -> Result<(), Error> {
@@ -122,7 +124,7 @@ impl Program {
             }
             Task::RecreateGroup => self.recreate_group(&mut rng).await,
             Task::SwitchFormat { node } => self.node(node).tombstone(ABSENT as u64).await,
-            Task::Import { group, lasts } => self.import(self.client.group(group), lasts, &mut rng).await,
+            Task::Import { group, lasts } => imports::import(&self, group, lasts, &mut rng).await,
         };
         trace::event(&format!("{task:?}: {result:?}"));
         self.records.admin.borrow_mut().busy -= 1;
@@ -137,7 +139,8 @@ impl Program {
 
     async fn change_members(&self, group: u32, rng: &mut SmallRng) -> Result<(), Error> {
         let mut learners = self.some_nodes(rng.random_range(3..=6), rng);
-        let voters: Vec<u64> = learners.drain(..pick(rng, &[3, 3, 4, 5]).min(learners.len())).collect();
+        let count = pick(rng, if self.setup().has_few_voters { &[1, 2, 2, 3] } else { &[3, 3, 4, 5] });
+        let voters: Vec<u64> = learners.drain(..count.min(learners.len())).collect();
         let admin = self.client.admin();
         let status = admin.group_status(group, true).await?;
         trace::event(&format!(
@@ -183,20 +186,13 @@ impl Program {
         Ok(())
     }
 
-    async fn import(&self, group: Group, lasts: Ms, rng: &mut SmallRng) -> Result<(), Error> {
-        let directory = format!("{IMPORTED}.{:x}", rng.random::<u32>());
-        let filled =
-            fill(&group, &directory, spread(rng, 32, 400) as usize, spread(rng, 100, 6_000) as usize).await;
-        time::sleep(lasts).await;
-        group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
-        filled
-    }
-
     /// Removes what may keep a replica from fitting into memory, and lets all nodes reach the newest format.
     pub async fn clean_up(self) {
         let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
         for group in (1..=self.setup().groups()).map(|id| self.client.group(id)) {
-            while noted("the removal of imports", group.remove_with(IMPORTED, recursive).await).is_err() {
+            while noted("the removal of imports", group.remove_with(imports::DIRECTORY, recursive).await)
+                .is_err()
+            {
                 time::sleep(200).await;
             }
         }
@@ -206,14 +202,4 @@ impl Program {
             }
         }
     }
-}
-
-async fn fill(group: &Group, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
-    let (keys, value) =
-        ((0..keys).map(|key| format!("{directory}.{key}")).collect::<Vec<_>>(), vec![b'x'; value_bytes]);
-    for some in keys.chunks(20) {
-        let options = PutOptions { create_parents: true, ..PutOptions::default() };
-        group.batch_put_with(some.iter().map(|key| (key, &value)), options).await?;
-    }
-    Ok(())
 }

@@ -26,11 +26,11 @@ pub(super) struct Lease {
     gone: Ms,
 }
 
-pub(super) async fn work(program: Program) {
+pub(super) async fn work(program: Program, ttl_min: Ms) {
     let choose = || program.client.group(rand::random_range(1..=program.setup().groups().min(2)));
     while let Some(group) = program.next_turn(3_000, choose).await {
         let (key, ttl) =
-            (format!("{DIRECTORY}.{:08x}", rand::random::<u32>()), spread(&mut rand::rng(), 500, 20_000));
+            (format!("{DIRECTORY}.{:08x}", rand::random::<u32>()), spread(&mut rand::rng(), ttl_min, 20_000));
         let sent = time::now();
         if program.answered("a temporary put", group.put_temp(&key, "v", time::ms(ttl)).await).is_ok() {
             let lease =

@@ -66,7 +66,13 @@ pub(super) async fn work(program: Program) {
 /// Waits until the lock is granted, after all others have let go.
 pub(super) async fn take_once(program: &Program) {
     trace::event("waiting for the lock");
-    let lock = program.client.group(1).lock("lock").expect("it is the only one");
+    // This process has competed too, and a client has one object for a lock.
+    let lock = loop {
+        match program.client.group(1).lock("lock") {
+            Ok(lock) => break lock,
+            Err(_) => time::sleep(200).await,
+        }
+    };
     while !matches!(lock.try_lock(time::ms(1_000), time::ms(5_000)).await, Ok(Some(_))) {
         time::sleep(200).await;
     }

@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const DIRECTORY: &str = "registers";
 pub(super) const KEYS: Key = 8;
+/// The number of a worker is that of its process times this, plus its own.
+pub(super) const WORKERS_MAX: u32 = 100;
 const NS_PER_MS: u64 = 1_000_000;
 
 #[derive(Default)]
@@ -222,8 +224,23 @@ impl Registers {
             {
                 trace::violation("histories are linearizable", format!("g{group}: {wrong}"));
             }
+            self.verify_indexes(group);
             self.verify_stale_reads(group);
             self.verify_sightings(group);
+        }
+    }
+
+    /// Only the calls of one client may share a frame.
+    fn verify_indexes(&self, group: u32) {
+        let mut writers = BTreeMap::new();
+        for call in self.calls(group) {
+            let Some((index, key, _)) = change_of(call) else { continue };
+            let process = call.client / WORKERS_MAX;
+            require!(
+                *writers.entry((index, key)).or_insert(process) == process,
+                "separate writes of a key have separate indexes",
+                "g{group}: two clients wrote key {key} at {index}"
+            );
         }
     }
 

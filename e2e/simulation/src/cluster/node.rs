@@ -22,6 +22,7 @@ pub(crate) type Tap = fn(Arc<dyn Inbound>, Arc<Disk>) -> Arc<dyn Inbound>;
 #[derive(Default)]
 pub(super) struct Node {
     pub parts: OnceCell<Parts>,
+    pub metrics: OnceCell<prometheus::Registry>,
     pub stop: Arc<Notify>,
     pub has_ended: Cell<bool>,
 }
@@ -48,6 +49,7 @@ impl Node {
         let served = async {
             let node = dtkv_node::Node::build_on(config, Box::new(open_engine)).await?;
             let (_, _, transport, engine) = self.parts.get_or_init(|| node.parts());
+            self.metrics.get_or_init(|| node.registry());
             tokio::spawn(watch_space(engine.clone()));
             transport.tap_inbound(|inbound| tap(inbound, tapped));
             let stop = self.stop.clone();

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const STACK_BYTES: usize = 64 << 20;
 /// A tick that takes this long in real time will never end. The checks of all histories run in the last one.
-const TICK_MAX: Duration = Duration::from_secs(120);
+const TICK_MAX: Duration = Duration::from_secs(60);
 
 pub fn run(job: Job, detail: Detail) -> Result<bool> {
     let directory = std::env::temp_dir().join(format!("dtkv-simulation-{}", std::process::id()));

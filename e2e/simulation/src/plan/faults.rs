@@ -115,6 +115,10 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
     }
     kinds.extend(vec![Kind::SwitchFormat; if setup.holds_format { 2 } else { 0 }]);
     kinds.extend(vec![Kind::LessMemory; if setup.has_small_node { 2 } else { 0 }]);
+    if setup.has_few_voters {
+        kinds.retain(|kind| !matches!(kind, Kind::OlderCopy | Kind::DamagedRecord));
+        kinds.extend([Kind::ChangeMembers; 3]);
+    }
     let (gap, lasts_max) = (pick(rng, &[2_000, 4_000, 8_000, 16_000]), pick(rng, &[4_000, 16_000, 32_000]));
     let waiting = pick(rng, &[0.0, 0.3, 0.6]);
     let (mut faults, mut begins) = (Vec::new(), FAULTS_BEGIN);

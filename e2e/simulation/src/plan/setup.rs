@@ -36,6 +36,11 @@ pub struct Setup {
     pub(crate) holds_format: bool,
     /// Whether n1 has little memory, and faults lower the limits of nodes.
     pub(crate) has_small_node: bool,
+    /// Whether a change of members may leave one or two voters. Then no fault destroys what a disk has stored.
+    pub(crate) has_few_voters: bool,
+    /// A lower limit for the sessions of a group, and for the answers in each. Not in earlier data formats, whose rules
+    /// can apply a write twice after an eviction.
+    pub(crate) sessions_max: Option<usize>,
     /// Whether clients use TTLs and locks, which keep a group from resting.
     pub(crate) has_leases: bool,
     /// The part of the time in which a group is used, in percent.
@@ -48,12 +53,13 @@ impl Setup {
     pub(super) fn new(seed: u64, load: Option<Load>, rng: &mut SmallRng) -> Setup {
         let own_load = pick(rng, &[Load::Light, Load::Light, Load::Light, Load::Busy]);
         let load = load.unwrap_or(own_load);
-        let nodes = pick(rng, &[3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7]);
+        let nodes = pick(rng, &[[3; 11].as_slice(), &[4, 4, 4, 4, 5, 5, 5, 6, 7]].concat());
         let groups = match rng.random_range(0..20) {
             0 => rng.random_range(10..=30),
             1..5 => rng.random_range(4..10),
             _ => rng.random_range(1..4),
         };
+        let holds_format = rng.random_bool(0.15);
         let common = limits(rng);
         let (has_priorities, has_small_node) = (rng.random_bool(0.2), rng.random_bool(0.2));
         let config = |node: ProcessId| {
@@ -76,13 +82,15 @@ impl Setup {
         };
         Setup {
             layout: (0..groups).map(voters).collect(),
-            tick: pick(rng, if load == Load::Light { &[5, 10, 10] } else { &[2, 5, 5] }),
+            tick: pick(rng, if load == Load::Light { &[10, 20, 20, 25] } else { &[2, 5, 10, 10] }),
             latency_max: pick(rng, &[0, 0, 3, 20]),
             sync_max: pick(rng, &[1, 1, 4, 20]),
-            holds_format: rng.random_bool(0.15),
+            holds_format,
             has_leases: rng.random_bool(0.6),
             activity: pick(rng, &[40, 70, 100]),
             ballast_keys: pick(rng, &[0, 80, 300]),
+            has_few_voters: rng.random_bool(0.2) && !has_small_node,
+            sessions_max: pick(rng, &[None, None, Some(2), Some(4)]).filter(|_| !holds_format),
             has_small_node,
             seed,
             load,
@@ -135,12 +143,12 @@ fn limits(rng: &mut SmallRng) -> Config {
 
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Setup { load, tick, layout, .. } = self;
+        let Setup { load, tick, layout, activity, .. } = self;
         let Config { node, raft, engine, watch, .. } = self.config(1);
         write!(
             f,
             "{} nodes, voters {layout:?}, {load:?} load, ticks of {tick} ms; log {} with a tail of {}, queue {}, history {}, \
-             parking after {} ms, n1 with {} of memory",
+             parking after {} ms, n1 with {} of memory; groups in use {activity} % of the time, {} TTLs and locks",
             self.configs.len(),
             raft.log_bytes_max,
             raft.log_tail_bytes,
@@ -148,6 +156,7 @@ impl fmt::Display for Setup {
             watch.history_group_bytes_max,
             raft.park_after_ms,
             node.memory_bytes.unwrap_or(ByteSize(0)),
+            if self.has_leases { "with" } else { "without" },
         )
     }
 }

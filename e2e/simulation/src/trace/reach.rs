@@ -17,6 +17,8 @@ pub(crate) const ENTRY_REPLACED: &str = "uncommitted entry replaced";
 pub(crate) const REPLICA_DESTROYED: &str = "replica destroyed";
 pub(crate) const GROUP_RECREATED: &str = "group created again";
 pub(crate) const OUTCOME_UNKNOWN: &str = "write with an unknown outcome";
+pub(crate) const WRITE_REPEATED: &str = "write answered twice";
+pub(crate) const SESSION_EXPIRED: &str = "write refused after an eviction";
 pub(crate) const WATCH_RESYNCED: &str = "watch lost its history";
 pub(crate) const TTL_EXPIRED: &str = "TTL expired";
 pub(crate) const TTL_IN_OUTAGE: &str = "TTL outlasted an outage";
@@ -42,7 +44,7 @@ pub(super) const LOGGED: [(&str, &str); 15] = [
     ("disk nearly full", "the disk is nearly full: refusing"),
 ];
 
-const OBSERVED: [&str; 18] = [
+const OBSERVED: [&str; 20] = [
     VOTE_GRANTED,
     LEADER_ELECTED,
     LEADERSHIP_OFFERED,
@@ -56,6 +58,8 @@ const OBSERVED: [&str; 18] = [
     REPLICA_DESTROYED,
     GROUP_RECREATED,
     OUTCOME_UNKNOWN,
+    WRITE_REPEATED,
+    SESSION_EXPIRED,
     WATCH_RESYNCED,
     TTL_EXPIRED,
     TTL_IN_OUTAGE,

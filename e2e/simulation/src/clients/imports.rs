@@ -1,0 +1,66 @@
+//! Fills large directories, counts their keys, and removes them.
+
+use super::{Program, noted};
+use crate::plan::{FAULTS_END, spread};
+use crate::time::{self, Ms};
+use crate::trace::require;
+use dtkv_client::{Error, Group, ListOptions, PutOptions, RemoveOptions};
+use rand::RngExt;
+use rand::rngs::SmallRng;
+
+/// It is removed when the faults end.
+pub(super) const DIRECTORY: &str = "imported";
+const BALLAST: &str = "ballast";
+const RULE: &str = "directories keep their keys until they are removed";
+
+pub(super) async fn add_ballast(program: &Program) -> Result<(), Error> {
+    fill(&program.client.group(1), BALLAST, program.setup().ballast_keys, 2_000).await
+}
+
+pub(super) async fn count_ballast(program: &Program) {
+    let keys = program.setup().ballast_keys;
+    while keys > 0 {
+        match noted("a list of the ballast", count(&program.client.group(1), BALLAST).await) {
+            Ok(found) => return require!(found == keys, RULE, "{BALLAST} has {found} of {keys}"),
+            Err(_) => time::sleep(200).await,
+        }
+    }
+}
+
+pub(super) async fn import(
+    program: &Program,
+    group: u32,
+    lasts: Ms,
+    rng: &mut SmallRng,
+) -> Result<(), Error> {
+    let (group, directory) = (program.client.group(group), format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
+    let keys = spread(rng, 32, 400) as usize;
+    let filled = fill(&group, &directory, keys, spread(rng, 100, 6_000) as usize).await;
+    time::sleep(lasts).await;
+    if filled.is_ok()
+        && let Ok(found) = count(&group, &directory).await
+    {
+        require!(found == keys || time::now() >= FAULTS_END, RULE, "{directory} has {found} of {keys}");
+    }
+    group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
+    // A write that has failed may still happen.
+    filled?;
+    let key = format!("{directory}.{}", rng.random_range(0..keys));
+    let found = program.answered("a read of a removed key", group.get(&key).await)?;
+    require!(found.is_none(), RULE, "{key} is still there");
+    Ok(())
+}
+
+async fn fill(group: &Group, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
+    let keys: Vec<String> = (0..keys).map(|key| format!("{directory}.{key}")).collect();
+    let (value, options) =
+        (vec![b'x'; value_bytes], PutOptions { create_parents: true, ..PutOptions::default() });
+    for some in keys.chunks(20) {
+        group.batch_put_with(some.iter().map(|key| (key, &value)), options).await?;
+    }
+    Ok(())
+}
+
+async fn count(group: &Group, directory: &str) -> Result<usize, Error> {
+    Ok(group.list(directory, ListOptions { keys_only: true, ..ListOptions::default() }).await?.nodes.len())
+}

@@ -1,0 +1,57 @@
+//! Numbers its plain writes, sends them in any order, and repeats them late and on other nodes.
+
+use super::{Program, plain_request};
+use crate::plan::{pick, spread};
+use crate::time;
+use crate::trace::{self, reach, require};
+use dtkv_client::Error;
+use dtkv_client::v1::{Code, PutRequest, Session};
+use rand::seq::SliceRandom;
+use std::collections::BTreeMap;
+
+const RULE: &str = "writes happen once";
+const WRITES_PER_ROUND: u64 = 3;
+
+pub(super) async fn work(program: Program) {
+    let (client_id, mut first) = (rand::random::<[u8; 16]>(), 1);
+    while let Some(group) = program.next_turn(10_000, || program.client.group(1)).await {
+        let mut sequences: Vec<u64> = (first..first + WRITES_PER_ROUND).flat_map(|it| [it, it]).collect();
+        sequences.shuffle(&mut rand::rng());
+        // For each write that has been sent, the index of its first success.
+        let mut indexes: BTreeMap<u64, Option<u64>> = BTreeMap::new();
+        for sequence in sequences {
+            let (client_id, retry) = (client_id.to_vec().into(), indexes.contains_key(&sequence));
+            let session = Session { client_id, sequence, acknowledged_below: first, retry, generation: 0 };
+            let index = put(&program, group.id(), session).await;
+            let known = indexes.entry(sequence).or_default();
+            if let Some((known, index)) = known.zip(index) {
+                trace::reach(reach::WRITE_REPEATED);
+                require!(known == index, RULE, "write {sequence} of a client is at {known} and at {index}");
+            }
+            *known = known.or(index);
+            time::sleep(spread(&mut rand::rng(), 10, 16_000)).await;
+        }
+        first += WRITES_PER_ROUND;
+    }
+}
+
+/// The index of the write, if it has succeeded.
+async fn put(program: &Program, group_id: u32, session: Session) -> Option<u64> {
+    let request = PutRequest {
+        group_id,
+        key: "repeated".into(),
+        value: "v".into(),
+        session: Some(session),
+        ..Default::default()
+    };
+    let answer = pick(&mut rand::rng(), &program.plain).put(plain_request(request)).await;
+    let answer = program.answered("a numbered write", answer.map_err(|status| Error::from(&status))).ok()?;
+    match answer.get_ref().code() {
+        Code::Success | Code::SuccessOverwrite => return Some(answer.get_ref().index),
+        Code::SessionExpired if program.setup().sessions_max.is_some() => {
+            trace::reach(reach::SESSION_EXPIRED)
+        }
+        code => trace::violation("valid calls are not refused", format!("a numbered write: {code:?}")),
+    }
+    None
+}
