@@ -79,6 +79,8 @@ mistakes! {
     GoneBackCounts,
     /// A node does not store that its disk has gone back in time.
     GoingBackForgotten,
+    /// A replica that was removed and created again helps the members of a configuration from before its removal.
+    RemovalForgotten,
     /// A checkpoint counts as written although it is not, so the log is purged too far.
     CheckpointSkipped,
     /// A checkpoint does not record its index.
@@ -139,6 +141,8 @@ mistakes! {
     OutageCounted,
     /// Time without a quorum counts against TTLs if the leader stays.
     ShortOutageCounted,
+    /// A new term takes back only the last part of an outage, and only what no entry has recorded.
+    OutagePartlyCounted,
     /// A leader stays through the loss of its quorum, so that the outage gets into the clock of its entries.
     TermOutlastsOutage,
     /// Followers count the time against TTLs in which the disks of a majority hang.

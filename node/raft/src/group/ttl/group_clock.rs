@@ -54,9 +54,11 @@ impl GroupClock {
 
     /// Takes back time that has passed, but not below `floor_ms`. Allowed only before the first
     /// operations of a term, whose entry sets the clocks of the other replicas.
-    pub fn set_back(&self, by: Duration, floor_ms: u64, now: Instant) {
+    /// Returns by how much.
+    pub fn set_back(&self, by: Duration, floor_ms: u64, now: Instant) -> Duration {
         let by_ms = self.at(now).saturating_sub(floor_ms).min(by.as_millis() as u64);
         self.base_ms.fetch_sub(by_ms as i64, Ordering::AcqRel);
+        Duration::from_millis(by_ms)
     }
 
     fn base_for(&self, clock_ms: u64, now: Instant) -> i64 {

@@ -129,8 +129,17 @@ impl Outages {
         let mut record = self.0.lock();
         let Some(record) = &mut *record else { return };
         if record.is_out(now) && !planted::has(Mistake::OutageCounted) {
-            let outage = record.end_outage(now);
-            clock.set_back(outage, floor_ms, now);
+            let is_whole = !planted::has(Mistake::OutagePartlyCounted);
+            // A process that was paused may think for a moment that its group works.
+            let began = record.worked_at;
+            let before =
+                record.delays.pop_if(|(_, until)| is_whole && began + DELAYED_FOR < *until + APART_MIN);
+            let outage = record.end_outage(now) + before.map_or(Duration::ZERO, |(by, _)| by);
+            // A leader whose disks hung has put the outage into the clock of its entries.
+            let left = outage - clock.set_back(outage, floor_ms, now);
+            if is_whole && left >= APART_MIN {
+                record.add_delay(left, now + DELAYED_FOR);
+            }
             record.grace = ((outage / 2).min(GRACE_MAX), now + DELAYED_FOR);
         }
         record.note_work(now, now);
@@ -226,6 +235,27 @@ mod tests {
         replica.pass(15_000, Quorum::Lost);
         replica.elect(floor_ms);
         assert_eq!(replica.expired_ms(), 5_000);
+    }
+
+    #[test]
+    fn a_new_term_accounts_for_all_of_an_outage() {
+        for is_planted in [false, true] {
+            let _planted = is_planted.then(|| Mistake::OutagePartlyCounted.plant());
+            let mut paused = Replica::new();
+            paused.pass(5_000, WORKS);
+            paused.now += Duration::from_secs(9);
+            paused.pass(100, WORKS);
+            paused.pass(20_000, Quorum::Lost);
+            paused.elect(0);
+            // The next leader may have been down, and knows only the clock.
+            assert_eq!(paused.clock.at(paused.now), if is_planted { 14_100 } else { 5_000 });
+
+            let mut stalled = Replica::new();
+            stalled.pass(5_000, WORKS);
+            stalled.pass(10_000, Quorum::Lost);
+            stalled.elect(15_000);
+            assert_eq!(stalled.expired_ms(), if is_planted { 13_000 } else { 5_000 });
+        }
     }
 
     #[test]
