@@ -244,7 +244,7 @@ impl Group {
             return reply
                 .send(pb::Message { call: message.call, ..self.message_of(Body::VoteReply(answer)) });
         }
-        if let Some(why) = self.refusal(appender(&message)) {
+        if let Some(why) = self.refusal(appender(&message)).or_else(|| self.refusal_of_candidate(&message)) {
             let refusal = self.message_of(Body::Refused(why));
             return reply.send(pb::Message { call: message.call, ..refusal });
         }

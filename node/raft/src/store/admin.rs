@@ -181,7 +181,7 @@ impl Store {
             }
             Some(_) => false,
             None => {
-                self.create(&wanted, 0, self.may_have_lost(&wanted).await?).await?;
+                self.create(&wanted, 0, None, self.may_have_lost(&wanted).await?).await?;
                 true
             }
         };
@@ -217,6 +217,7 @@ impl Store {
         &self,
         descriptor: &pb::Descriptor,
         config_index: u64,
+        committed: Option<peer::LogId>,
         may_be_lost: bool,
     ) -> Result<Group, Failure> {
         let id = GroupId(descriptor.group_id);
@@ -233,7 +234,7 @@ impl Store {
             descriptor.first_epoch = self.0.engine.sequence() << EPOCH_BITS;
         }
         let era = if may_be_lost { 0 } else { self.0.transport.disks().era() };
-        let ops = vec![records::descriptor_op(&descriptor), rollback_guard::counted_op(id, era, None)];
+        let ops = vec![records::descriptor_op(&descriptor), rollback_guard::counted_op(id, era, committed)];
         self.0.engine.write(ops).await.map_err(io_failure)?;
         self.start_group(&descriptor).await.map_err(io_failure)
     }
@@ -283,7 +284,7 @@ impl Store {
                 let layout_hash = create.layout_hash;
                 let descriptor = pb::Descriptor { group_id, generation, layout_hash, ..Default::default() };
                 let is_member = nodes.iter().any(|member| member.node_id == self.node_id().0);
-                self.create(&descriptor, create.config_index, is_member).await.map(|_| ())
+                self.create(&descriptor, create.config_index, create.committed, is_member).await.map(|_| ())
             }
         }
     }
@@ -313,8 +314,12 @@ impl Store {
         Ok(v1::MembershipResponse { config_index })
     }
 
-    async fn ask_for_replica(&self, group: &Group, node: NodeId) -> Result<(), Failure> {
-        let status = group.status_now();
+    pub(super) async fn ask_for_replica(&self, group: &Group, node: NodeId) -> Result<(), Failure> {
+        // Once a leader is confirmed, it has applied an entry of its own term.
+        let status = group.status(true).await?;
+        if !status.confirmed {
+            return Err(Failure::not_leader(group.id(), group.leader()));
+        }
         let members = status.voters.iter().chain(&status.outgoing_voters).chain(&status.learners);
         let nodes = members.filter_map(|id| self.address(NodeId(*id))).map(|address| peer::KnownNode {
             node_id: address.node_id,
@@ -325,6 +330,7 @@ impl Store {
             records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?.unwrap_or_default();
         let create = peer::CreateReplica {
             config_index: status.config_index,
+            committed: group.last_committed(),
             nodes: nodes.collect(),
             layout_hash: descriptor.layout_hash,
         };

@@ -88,7 +88,7 @@ impl Store {
         let _changing = self.0.changing.lock().await;
         if matches!(records::descriptor(&self.0.engine, GroupId(group_id)), Ok(None)) {
             let descriptor = pb::Descriptor { group_id, generation, ..Default::default() };
-            if let Err(failure) = self.create(&descriptor, 0, true).await
+            if let Err(failure) = self.create(&descriptor, 0, None, true).await
                 && self.0.transport.disks().note_not_created(GroupId(group_id))
             {
                 tracing::warn!(

@@ -8,6 +8,7 @@ mod leadership;
 mod memory;
 mod once;
 mod placement;
+mod removal;
 
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::delivery::DeliveryKind;

@@ -27,7 +27,7 @@ impl Group {
     }
 
     /// The last entry that this replica takes for committed.
-    pub(in crate::group) fn last_committed(&self) -> Option<pb::LogId> {
+    pub fn last_committed(&self) -> Option<pb::LogId> {
         let committed = self.0.raft.metrics().borrow_watched().local_committed;
         committed.max(self.0.replica.applied_state().0).as_ref().map(log_id_to_pb)
     }

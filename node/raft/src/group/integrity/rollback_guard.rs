@@ -5,9 +5,12 @@
 //! leader for the index of the group. The leader answers once a quorum has confirmed it, which cannot include this replica.
 //! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
 //! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
+//!
+//! A replica that was removed and is added again has forgotten as much, and members that have missed the removal still
+//! count it. So a new replica ignores everyone who lacks what was committed when it was created.
 
 use crate::group::Group;
-use crate::group::consensus::types::{log_id_from_pb, vote_from_pb};
+use crate::group::consensus::types::{LogId, log_id_from_pb, vote_from_pb};
 use crate::group::lifecycle::vote_timeout;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
@@ -41,7 +44,8 @@ pub struct RollbackGuard {
     /// The replica counts while its disk is in this era.
     counted_in: AtomicU64,
     recovery: Mutex<Option<Recovery>>,
-    /// The end of the newest log that was left when a loss was accepted.
+    /// What was committed when the replica was created, or the end of the newest log that was left when a loss was
+    /// accepted.
     leads_from: Mutex<Option<pb::LogId>>,
     /// Not stored: after a restart, the replica asks its leader again.
     is_contradicted: AtomicBool,
@@ -113,12 +117,32 @@ impl Group {
         self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst)
     }
 
-    /// Whether the replica may try to lead. After an accepted loss, its configuration may be so old that it would
+    /// The entry that the group is known to have reached, while this replica's log ends before it.
+    fn awaited_entry(&self) -> Option<LogId> {
+        let leads_from = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb)?;
+        (self.0.raft.data_metrics().borrow_watched().last_log < Some(leads_from)).then_some(leads_from)
+    }
+
+    /// Whether the replica may try to lead. Before the awaited entry, its configuration may be so old that it would
     /// need no vote from the replicas that have more of the log.
     pub(in crate::group) fn may_campaign(&self) -> bool {
-        let has_gone_back = self.has_gone_back();
-        let leads_from = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb);
-        !has_gone_back && self.0.raft.data_metrics().borrow_watched().last_log >= leads_from
+        !self.has_gone_back() && self.awaited_entry().is_none()
+    }
+
+    /// Why the replica refuses a message of a candidate that lacks the awaited entry.
+    pub(in crate::group) fn refusal_of_candidate(&self, message: &pb::Message) -> Option<String> {
+        let Some(Body::Vote(request) | Body::PreVote(request)) = &message.body else { return None };
+        self.refusal_if(|awaited| request.last_log_id.as_ref().map(log_id_from_pb) < Some(awaited))
+    }
+
+    fn refusal_if(&self, is_outdated: impl FnOnce(LogId) -> bool) -> Option<String> {
+        let awaited = self.awaited_entry().filter(|awaited| is_outdated(*awaited))?;
+        (!planted::has(Mistake::RemovalForgotten)).then(|| {
+            format!(
+                "the sender lacks entry {awaited} of {}; it may have been removed from the group",
+                self.id()
+            )
+        })
     }
 
     /// The disk of that node has gone back. A leader sends heartbeats until the replica there counts again, and they
@@ -133,12 +157,13 @@ impl Group {
         let rollback_guard = &self.0.rollback_guard;
         let is_source =
             || rollback_guard.source(rollback_guard.disks.era()).is_some_and(|s| Some(&s.vote) == leader);
-        (self.has_gone_back() && !is_source()).then(|| {
-            format!(
-                "its disk went back in time, and {} needs a leader that is confirmed without it",
-                self.id()
-            )
-        })
+        if self.has_gone_back() && !is_source() {
+            let id = self.id();
+            return Some(format!(
+                "its disk went back in time, and {id} needs a leader that is confirmed without it"
+            ));
+        }
+        leader.and_then(|leader| self.refusal_if(|awaited| leader.term < awaited.committed_leader_id().term))
     }
 
     /// Lets a replica that has gone back count with what it has. It does not lead before its log has reached `newest`.

@@ -192,10 +192,11 @@ impl Replica {
                 }
                 self.note_unsaved(bytes);
                 self.account.set(machine.bytes());
+                let (unsaved, state) = (self.unsaved_bytes().min(machine.bytes()), memory.state());
                 let is_overrun = machine.bytes() > before && memory.is_overrun();
-                if (is_overrun || self.unsaved_bytes() > memory.unsaved_bytes_max())
-                    && !planted::has(Mistake::RepairIgnoresMemory)
-                {
+                let is_checkpoint_too_large = unsaved > memory.unsaved_bytes_max()
+                    && state.needed_to_create(unsaved as usize) > state.limit_bytes;
+                if (is_overrun || is_checkpoint_too_large) && !planted::has(Mistake::RepairIgnoresMemory) {
                     return Ok(false);
                 }
             }

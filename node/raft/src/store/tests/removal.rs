@@ -1,0 +1,64 @@
+//! A replica that is removed and added again, beside a member that has missed the removal.
+
+use super::harness::{Cluster, Options};
+use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_contract::v1;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::{self as pb, message::Body};
+use dtkv_node_base::planted::Mistake;
+
+/// Whether n2 does what n3 asks.
+async fn helps(cluster: &Cluster, generation: u64, body: Body) -> bool {
+    let message = pb::Message { group_id: 1, generation, call: 0, body: Some(body) };
+    let ask = || cluster.transport(3).call_within(PATIENCE, NodeId(2), pb::Lane::Control, message.clone());
+    match eventually("n2 answers", ask).await.body {
+        Some(Body::VoteReply(reply)) => reply.granted,
+        Some(Body::AppendReply(reply)) => reply.kind() == pb::append_reply::Kind::Accepted,
+        _ => false,
+    }
+}
+
+#[tokio::test]
+async fn a_replica_that_is_created_again_helps_no_member_of_an_earlier_configuration() {
+    let mut cluster = Cluster::start(3, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.lead(1).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let old = cluster.status(3, 1);
+    cluster.kill(3).await;
+    cluster.lead(2).await;
+    let removed_at_config_index = eventually("n1 is the only member", || async {
+        cluster.lead(1).await;
+        let group = cluster.store(1).group(GroupId(1))?;
+        group
+            .change_membership(group.status_now().config_index, [NodeId(1)].into(), [].into(), PATIENCE)
+            .await
+    })
+    .await;
+    let request = v1::DestroyReplicaRequest { epoch: 0, group_id: 1, removed_at_config_index };
+    assert!(cluster.store(2).destroy_replica(request).await.unwrap().destroyed);
+    let group = cluster.store(1).group(GroupId(1)).unwrap();
+    eventually("n2 has an empty replica", || cluster.store(1).ask_for_replica(&group, NodeId(2))).await;
+    let (generation, new) = (group.generation(), cluster.status(1, 1));
+    drop(group);
+    cluster.kill(1).await;
+    cluster.restart(2).await;
+
+    // With n2, n3 would have a majority of the voters that it knows.
+    cluster.revive(3).await;
+    let vote = |term, committed| Some(pb::Vote { term, node_id: 3, committed });
+    let request = |status: &v1::GroupStatus| pb::VoteRequest {
+        vote: vote(status.term + 100, false),
+        last_log_id: Some(pb::LogId { term: status.last_term, index: status.last_index }),
+        leader_transfer: false,
+    };
+    let heartbeat = pb::AppendRequest { vote: vote(old.term, true), ..Default::default() };
+    for body in [Body::PreVote(request(&old)), Body::Vote(request(&old)), Body::Append(heartbeat)] {
+        assert!(!helps(&cluster, generation, body.clone()).await, "{body:?}");
+    }
+    assert!(helps(&cluster, generation, Body::PreVote(request(&new))).await);
+
+    let _planted = Mistake::RemovalForgotten.plant();
+    eventually("the group has a second leader", || cluster.try_put(3, "key", "lost")).await;
+    cluster.stop().await;
+}
