@@ -69,7 +69,13 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
             FAULTS_END => cluster.administer(clients::Program::clean_up),
             READS_BEGIN => cluster.administer(|admin| {
                 let has_read = has_read.clone();
+                // If its creation has failed, no leader can help such a replica, and a person has to decide.
+                let is_spare_stuck =
+                    checks.replicas.of(records.setup.spare_group()).any(|(_, status)| status.gone_back);
                 async move {
+                    if is_spare_stuck {
+                        admin.destroy_spare_group().await;
+                    }
                     admin.clone().clean_up().await;
                     clients::read_all(admin).await;
                     has_read.set(true);

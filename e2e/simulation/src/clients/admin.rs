@@ -172,11 +172,15 @@ impl Program {
         Ok(())
     }
 
-    /// Uses a group of its own, because no history outlasts this. Nodes that are away keep their old replicas.
-    async fn recreate_group(&self, rng: &mut SmallRng) -> Result<(), Error> {
-        let id = self.setup().groups() + 1;
+    /// Returns whether any node had it. Nodes that are away keep their replicas.
+    pub async fn destroy_spare_group(&self) -> bool {
+        let id = self.setup().spare_group();
         let destroy = async |node| self.node(node).destroy_group(id, CLUSTER).await.unwrap_or(false);
-        let has_existed = join_all(self.setup().nodes().map(destroy)).await.contains(&true);
+        join_all(self.setup().nodes().map(destroy)).await.contains(&true)
+    }
+
+    async fn recreate_group(&self, rng: &mut SmallRng) -> Result<(), Error> {
+        let (id, has_existed) = (self.setup().spare_group(), self.destroy_spare_group().await);
         let layout = format!("{:x}", rng.random::<u32>());
         self.bootstrap(id, &self.some_nodes(3, rng), &layout).await?;
         self.client.group(id).put(&layout, "v").await?;

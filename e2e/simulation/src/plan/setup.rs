@@ -111,6 +111,11 @@ impl Setup {
         self.config(1).node.memory_bytes >= Some(ByteSize::mib(2))
     }
 
+    /// The group that is destroyed and created again. Clients do not use it, because no history outlasts that.
+    pub(crate) fn spare_group(&self) -> u32 {
+        self.groups() + 1
+    }
+
     /// The groups that clients use have the ids up to this one.
     pub(crate) fn groups(&self) -> u32 {
         self.layout.len() as u32
