@@ -179,9 +179,16 @@ impl Group {
         }
     }
 
-    async fn offer_leadership(&self, target: NodeId, deadline: Instant) -> Result<(NodeId, u64), Failure> {
+    pub(crate) async fn offer_leadership(
+        &self,
+        target: NodeId,
+        deadline: Instant,
+    ) -> Result<(NodeId, u64), Failure> {
+        let term = self.term();
         self.raft().trigger().transfer_leader(target).await.map_err(|_| Failure::stopping(self.id()))?;
-        // From now on, this replica does not lead any more, whatever becomes of the offer.
+        // From now on, this replica does not lead any more, whatever becomes of the offer. If it has become the only
+        // voter meanwhile, openraft sends the offer to nobody, so the network does not note it.
+        self.0.quorum.note_offer(term);
         self.0.peers.note_role();
         self.wait_for_successor(target, deadline).await
     }

@@ -1,4 +1,4 @@
-//! A replica that is removed and added again, beside a member that has missed the removal.
+//! What can go wrong around the removal of a voter.
 
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::{PATIENCE, eventually};
@@ -60,5 +60,26 @@ async fn a_replica_that_is_created_again_helps_no_member_of_an_earlier_configura
 
     let _planted = Mistake::RemovalForgotten.plant();
     eventually("the group has a second leader", || cluster.try_put(3, "key", "lost")).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_leads_again_after_an_offer_to_one_that_has_just_been_demoted() {
+    let cluster = Cluster::start(2, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    let group = cluster.store(1).group(GroupId(1)).unwrap();
+    eventually("n2 is a learner", || async {
+        cluster.lead(1).await;
+        let (voters, learners) = ([NodeId(1)].into(), [NodeId(2)].into());
+        group.change_membership(group.status_now().config_index, voters, learners, PATIENCE).await
+    })
+    .await;
+    let term = group.term();
+    assert!(group.offer_leadership(NodeId(2), dtkv_node_base::clock::now()).await.is_err());
+    eventually("n1 takes writes in a new term", || async {
+        cluster.try_put(1, "key", "v").await.is_ok() && group.term() > term
+    })
+    .await;
+    drop(group);
     cluster.stop().await;
 }
