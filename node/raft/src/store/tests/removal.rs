@@ -10,8 +10,14 @@ use dtkv_node_base::planted::Mistake;
 /// Whether n2 does what n3 asks.
 async fn helps(cluster: &Cluster, generation: u64, body: Body) -> bool {
     let message = pb::Message { group_id: 1, generation, call: 0, body: Some(body) };
-    let ask = || cluster.transport(3).call_within(PATIENCE, NodeId(2), pb::Lane::Control, message.clone());
-    match eventually("n2 answers", ask).await.body {
+    let ask = || async {
+        match cluster.transport(3).call_within(PATIENCE, NodeId(2), pb::Lane::Control, message.clone()).await
+        {
+            Err(failure) if failure.message.contains("the sender lacks entry") => Ok(None),
+            answer => answer.map(|answer| answer.body),
+        }
+    };
+    match eventually("n2 answers", ask).await {
         Some(Body::VoteReply(reply)) => reply.granted,
         Some(Body::AppendReply(reply)) => reply.kind() == pb::append_reply::Kind::Accepted,
         _ => false,
