@@ -19,7 +19,10 @@ pub(super) async fn add_ballast(program: &Program) -> Result<(), Error> {
 
 pub(super) async fn count_ballast(program: &Program) {
     let keys = program.setup().ballast_keys;
-    while keys > 0 {
+    if keys == 0 {
+        return;
+    }
+    loop {
         match noted("a list of the ballast", count(&program.client.group(1), BALLAST).await) {
             Ok(found) => return require!(found == keys, RULE, "{BALLAST} has {found} of {keys}"),
             Err(_) => time::sleep(200).await,
