@@ -41,6 +41,23 @@ fn log_files(path: &Path) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
+fn compactions_have_the_same_priority_as_the_writes_that_wait_for_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    for _ in 0..2 {
+        engine.write_blocking(vec![put(1, b"x")]).unwrap();
+        engine.rocks().flush_tables();
+    }
+    engine.rocks().compact(Family::Log, &dtkv_node_base::disk_format::group_log_range(GroupId(1)));
+    let niceness = |stat: &str| stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().to_owned();
+    let own = niceness(&std::fs::read_to_string("/proc/thread-self/stat").unwrap());
+    let threads = std::fs::read_dir("/proc/self/task").unwrap();
+    let stats = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    let compacting: Vec<String> = stats.filter(|stat| stat.contains("(rocksdb:low")).collect();
+    assert!(!compacting.is_empty() && compacting.iter().all(|stat| niceness(stat) == own), "{compacting:?}");
+}
+
+#[test]
 fn writes_of_all_kinds_survive_a_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());

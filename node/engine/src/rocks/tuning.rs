@@ -26,13 +26,12 @@ pub(crate) const RECYCLED_FILES: usize = 4;
 /// Flushes at the same time. One that waits for another one can stop all writes.
 const FLUSHES_AT_ONCE: i32 = 4;
 
-/// The threads that write table files, for all databases of this process.
+/// The threads that write table files, for all databases of this process. They keep the normal priority: RocksDB stops
+/// all writes when compactions fall behind, and with a low one they get no processor on a busy machine.
 pub(crate) fn threads(options: &EngineOptions) -> Result<Env, EngineError> {
     let mut env =
         Env::new().map_err(|e| EngineError::Rocks { path: options.path.clone(), cause: e.into() })?;
     env.set_high_priority_background_threads(FLUSHES_AT_ONCE);
-    // Clients need the processor more than compactions do.
-    env.lower_thread_pool_cpu_priority();
     Ok(env)
 }
 
