@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use serde_json::Value;
 
@@ -145,7 +146,9 @@ async fn output_for_programs_is_json() -> Result<()> {
         &["group", "members", one],
     ] {
         let all: Vec<&str> = ["-g", one, "-o", "json"].iter().chain(arguments).copied().collect();
-        let stdout = cluster.dtkv(&all).await?.success().with_context(|| format!("{arguments:?}"))?;
+        // `status` fails while the new group of another test elects its leader.
+        let succeeds = async || Ok(cluster.dtkv(&all).await?.success());
+        let stdout = wait_until(&format!("{arguments:?} succeeds"), PATIENCE, succeeds).await?;
         let parsed: Result<Vec<Value>, _> =
             serde_json::Deserializer::from_str(&stdout).into_iter::<Value>().collect();
         let parsed = parsed.with_context(|| format!("{arguments:?} printed {stdout}"))?;

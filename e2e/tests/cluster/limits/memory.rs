@@ -47,8 +47,9 @@ async fn a_node_with_full_memory_refuses_growth_until_keys_are_removed() -> Resu
     ensure!(refused.reason() == Reason::Overloaded && !refused.outcome_unknown, "{refused:?}");
     ensure!(refused.message.contains("memory") && refused.retry_after_ms > 0, "{refused:?}");
     ensure!(written * VALUE_BYTES > LIMIT_BYTES / 8, "only {written} values were stored");
-    let resident = cluster.node(1).resident_bytes()?;
-    ensure!(resident < LIMIT_BYTES as u64, "the node takes {resident} bytes");
+    // A small node maps its table files, so a compaction adds all of them to its resident memory.
+    let taken = cluster.node(1).unreclaimable_bytes()?;
+    ensure!(taken < LIMIT_BYTES as u64, "the node takes {taken} bytes");
     let identity = cluster.admin(1).identity().await?;
     ensure!(identity.memory_limit_bytes == LIMIT_BYTES as u64, "{identity:?}");
 
