@@ -253,6 +253,8 @@ mistakes! {
     EmptyReplicaAwaited,
     /// A replica whose disk hangs promises its vote, so a candidate that cannot win stays a term ahead of one that could.
     HangingDiskPromisesVote,
+    /// An idle leader does not notice that its followers have another one.
+    ReplacedLeaderSleeps,
     /// A watch goes on although the rules no longer allow it.
     WatchNotJudgedAgain,
 }
@@ -280,7 +282,7 @@ pub struct Plot(Arc<Parts>);
 
 #[derive(Default)]
 struct Parts {
-    mistake: Mutex<Option<Mistake>>,
+    mistakes: Mutex<Vec<Mistake>>,
     /// A bit for each mistake that the product has asked about.
     asked: [AtomicU64; Mistake::ALL.len().div_ceil(64)],
     sessions_max: Mutex<Option<usize>>,
@@ -337,8 +339,13 @@ impl Plot {
 
     /// From now on there is this mistake and no other.
     pub fn plant(&self, mistake: Option<Mistake>) {
+        self.plant_all(mistake.as_slice());
+    }
+
+    /// From now on there are these mistakes and no others.
+    pub fn plant_all(&self, mistakes: &[Mistake]) {
         require_hooks();
-        *self.0.mistake.lock() = mistake;
+        *self.0.mistakes.lock() = mistakes.to_vec();
     }
 
     /// Whether the product has come to a place of this mistake. If not, planting it would have changed nothing.
@@ -397,7 +404,7 @@ pub fn has(mistake: Mistake) -> bool {
     let ask = |parts: &Parts| {
         let (word, bit) = parts.bit(mistake);
         word.fetch_or(bit, Relaxed);
-        *parts.mistake.lock() == Some(mistake)
+        parts.mistakes.lock().contains(&mistake)
     };
     ENABLED && look(ask)
 }

@@ -201,13 +201,13 @@ impl Group {
         self.watch_raft();
     }
 
-    /// Writes the first configuration into an empty replica. Does nothing if the replica has one, or may have
-    /// had one before its disk went back in time.
+    /// Writes the first configuration into an empty replica. Does nothing if the replica has one, may have had one
+    /// before its disk went back in time, or was created for a group that already works.
     ///
     /// # Errors
     /// When the members are invalid or the replica stops.
     pub async fn initialize(&self, members: BTreeSet<NodeId>) -> Result<(), Failure> {
-        if self.has_gone_back() {
+        if !self.may_campaign() {
             return Ok(());
         }
         let members: std::collections::BTreeMap<_, _> =
@@ -236,7 +236,8 @@ impl Group {
                 && self.0.contact.leader().is_none_or(|leader| leader == from)
                 && !planted::has(Mistake::HangingDiskPromisesVote)
         };
-        if matches!(message.body, Some(Body::PreVote(_))) && (self.has_gone_back() || cannot_store()) {
+        let refusal = self.refusal(appender(&message)).or_else(|| self.refusal_of_candidate(&message));
+        if matches!(message.body, Some(Body::PreVote(_))) && (refusal.is_some() || cannot_store()) {
             // A bare refusal would let the candidate think that it was removed.
             let may_be_member = self.has_gone_back() || self.member_nodes().contains(&from);
             let answer =
@@ -244,7 +245,7 @@ impl Group {
             return reply
                 .send(pb::Message { call: message.call, ..self.message_of(Body::VoteReply(answer)) });
         }
-        if let Some(why) = self.refusal(appender(&message)).or_else(|| self.refusal_of_candidate(&message)) {
+        if let Some(why) = refusal {
             let refusal = self.message_of(Body::Refused(why));
             return reply.send(pb::Message { call: message.call, ..refusal });
         }

@@ -315,11 +315,21 @@ impl Store {
     }
 
     pub(super) async fn ask_for_replica(&self, group: &Group, node: NodeId) -> Result<(), Failure> {
-        // Once a leader is confirmed, it has applied an entry of its own term.
-        let status = group.status(true).await?;
-        if !status.confirmed {
-            return Err(Failure::not_leader(group.id(), group.leader()));
+        let of_own_term = || group.last_committed().filter(|id| Some(id.term) == group.leads());
+        let not_leader = || Failure::not_leader(group.id(), group.leader());
+        let is_member = |status: &v1::GroupStatus| {
+            [&status.voters, &status.outgoing_voters, &status.learners]
+                .iter()
+                .any(|ids| ids.contains(&node.0))
+        };
+        let mut status = group.status_now();
+        // Only a confirmed leader knows that the node is no member, whose disk may have lost the replica. For a member it
+        // must not wait, because the quorum may need that very replica.
+        if !is_member(&status) || of_own_term().is_none() {
+            status =
+                Some(group.status(true).await?).filter(|status| status.confirmed).ok_or_else(not_leader)?;
         }
+        let committed = of_own_term().ok_or_else(not_leader)?;
         let members = status.voters.iter().chain(&status.outgoing_voters).chain(&status.learners);
         let nodes = members.filter_map(|id| self.address(NodeId(*id))).map(|address| peer::KnownNode {
             node_id: address.node_id,
@@ -329,8 +339,9 @@ impl Store {
         let descriptor =
             records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?.unwrap_or_default();
         let create = peer::CreateReplica {
-            config_index: status.config_index,
-            committed: group.last_committed(),
+            // So the node refuses a leader that has not committed the removal of an earlier replica.
+            config_index: status.config_index.min(committed.index),
+            committed: Some(committed),
             nodes: nodes.collect(),
             layout_hash: descriptor.layout_hash,
         };

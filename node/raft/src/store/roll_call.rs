@@ -4,7 +4,8 @@
 //! One message and its answer replace the heartbeats of thousands of groups. A node that is silent for too long, or
 //! that refuses connections, is lost, and the groups that it led look for new leaders. The same happens to a group that
 //! the node does not lead any more, because it has been restarted, has handed over or resigned, or its replica has
-//! stopped. The answer also names the groups in which the asker gets no entries.
+//! stopped. The answer also names the groups in which the asker gets no entries. The question also shows a leader which
+//! members do not follow it.
 
 use crate::group::leader::peer_liveness::{PeerView, Unfed};
 use crate::store::{Inner, Store};
@@ -14,7 +15,7 @@ use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_net::transport::ReplySender;
 use parking_lot::MutexGuard;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::{Duration, Instant};
@@ -42,6 +43,8 @@ pub(super) struct Roles {
     led: FxHashMap<GroupId, (u64, BTreeMap<NodeId, bool>)>,
     /// For each leader of the others, the question whether it still leads.
     followed: BTreeMap<NodeId, pb::RollCall>,
+    /// The nodes whose questions have been compared with `led`.
+    compared: BTreeSet<NodeId>,
     /// Whether a replica was damaged or unloaded when the roles were read.
     pub is_any_damaged: bool,
 }
@@ -55,6 +58,18 @@ impl Roles {
     /// The groups that this node leads.
     pub(super) fn led_groups(&self) -> Vec<GroupId> {
         self.led.keys().copied().collect()
+    }
+
+    /// The groups that this node leads, and in which the asker is a member that does not follow it. Only the first
+    /// question of each node is looked at.
+    fn not_followed(&mut self, asker: NodeId, roll: &pb::RollCall) -> Vec<GroupId> {
+        if !self.compared.insert(asker) {
+            return Vec::new();
+        }
+        let followed: FxHashSet<(u32, u64)> =
+            roll.groups.iter().copied().zip(roll.terms.iter().copied()).collect();
+        let shared = self.led.iter().filter(|(_, (_, members))| members.contains_key(&asker));
+        shared.filter(|(id, (term, _))| !followed.contains(&(id.0, *term))).map(|(id, _)| *id).collect()
     }
 }
 
@@ -169,6 +184,12 @@ impl Store {
         self.0.peers.note_disk(from, roll.disk_hangs);
         let body = Some(Body::RollCallReply(self.reply_to(from, roll)));
         reply.send(pb::Message { call, body, ..pb::Message::default() });
+        let not_followed = self.roles().not_followed(from, roll);
+        for group in not_followed.into_iter().filter_map(|id| self.group(id).ok()) {
+            if !planted::has(Mistake::ReplacedLeaderSleeps) {
+                group.remind(from);
+            }
+        }
     }
 
     fn reply_to(&self, from: NodeId, roll: &pb::RollCall) -> pb::RollCallReply {

@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// A learner may become a voter if it is at most this many entries behind.
 pub(super) const PROMOTION_LAG_ENTRIES_MAX: u64 = 1000;
+/// How long a change waits for the first entry to reach new voters that its quorum needs.
+const FIRST_ENTRY_WITHIN: Duration = Duration::from_secs(3);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
 type ChangeResult =
@@ -105,12 +107,38 @@ impl Group {
             return Ok(current.log_id.index());
         }
         self.check_before_change(expected_config_index, &voters, &learners)?;
+        self.wait_for_new_quorum(&current, &voters).await?;
         let changed = self.change_in_steps(&current, voters, learners, clock::now() + timeout).await;
         changed.map_err(|failure| match self.config_log_id() == Some(current.log_id) {
             true => failure,
             // Some of the entries were committed, or the joint configuration without the final one.
             false => failure.unknown(),
         })
+    }
+
+    /// A learner may have no replica at all. If the new voters need it, the change could never be committed or taken back.
+    async fn wait_for_new_quorum(&self, current: &Config, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
+        let deadline = clock::now() + FIRST_ENTRY_WITHIN;
+        loop {
+            let empty: Vec<_> =
+                voters.difference(&current.voters).filter(|node| self.matched(**node).is_none()).collect();
+            let is_useless = |node: &&NodeId| empty.contains(node) || self.0.peers.is_lost(**node);
+            if empty.is_empty() || 2 * voters.iter().filter(is_useless).count() < voters.len() {
+                return Ok(());
+            }
+            if !self.is_leader() {
+                return Err(Failure::not_leader(self.id(), self.leader()));
+            }
+            if clock::now() >= deadline {
+                return Err(Failure::precondition(format!(
+                    "{} has not stored any entry of {}, and the new voters would need it; nothing was changed. Add it as a \
+                     learner, which creates its replica, and retry when it has caught up",
+                    empty[0],
+                    self.id()
+                )));
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 
     fn config_log_id(&self) -> Option<LogId> {
@@ -237,10 +265,13 @@ impl Group {
     }
 
     pub(super) fn entries_behind(&self, node: NodeId) -> u64 {
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let matched = metrics.replication.as_ref().and_then(|all| all.get(&node).copied().flatten());
-        metrics.last_log_index.unwrap_or(0).saturating_sub(matched.map_or(0, |id| id.index()))
+        let last = self.0.raft.metrics().borrow_watched().last_log_index;
+        last.unwrap_or(0).saturating_sub(self.matched(node).map_or(0, |id| id.index()))
+    }
+
+    /// The last entry that the leader knows a member to have.
+    fn matched(&self, node: NodeId) -> Option<LogId> {
+        *self.0.raft.metrics().borrow_watched().replication.as_ref()?.get(&node)?
     }
 
     async fn wait_caught_up(&self, node: NodeId, timeout: Duration) -> Result<(), Failure> {

@@ -49,7 +49,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let entry = self.log.fill_in(entry)?;
-            cost::check_memory(&self.replica, &entry, self.replica.memory())?;
+            let missing = |ops: &[u8]| {
+                self.replica.state().map_or(0, |state| state.machine.tree.bytes_of_missing_parents(ops))
+            };
+            cost::check_memory(&entry, missing, self.replica.memory())?;
             let (is_own, bytes) = (responder.is_some(), self.replica.loaded_bytes());
             let applied = self.replica.apply(&entry);
             drop(entry);

@@ -2,6 +2,7 @@
 //! it sends, and the nodes watch each other for all groups together.
 
 use crate::group::Group;
+use dtkv_node_base::ids::NodeId;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -31,6 +32,13 @@ impl Group {
             // If openraft is too busy to take it, the next one comes soon.
             let _ = tokio::task::unconstrained(trigger.heartbeat()).now_or_never();
         }
+    }
+
+    /// Sends heartbeats until the replica on this node has accepted one. If it has another leader, its answer ends this
+    /// replica's term.
+    pub fn remind(&self, node: NodeId) {
+        self.0.contact.forget_told(node);
+        self.wake();
     }
 
     /// Whether a member runs on a node of an earlier release, whose replicas start elections without heartbeats.

@@ -2,7 +2,6 @@
 
 use crate::group::Group;
 use crate::group::consensus::types::Entry;
-use crate::group::storage::replica::Replica;
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::CREATED_BYTES_MAX;
 use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
@@ -32,8 +31,8 @@ impl Group {
 /// Checks that the node survives an entry. Earlier releases accepted requests whose parent directories take gigabytes.
 /// Such an entry must keep its result, so the replica stops before it, and the node serves its other groups.
 pub(in crate::group) fn check_memory(
-    replica: &Replica,
     entry: &Entry,
+    bytes_of_missing_parents: impl FnOnce(&[u8]) -> usize,
     memory: &MemoryWatch,
 ) -> io::Result<()> {
     let EntryPayload::Normal(commands) = &entry.payload else { return Ok(()) };
@@ -42,7 +41,7 @@ pub(in crate::group) fn check_memory(
     {
         return Ok(());
     }
-    let bytes = replica.state().map_or(0, |state| state.machine.tree.bytes_of_missing_parents(&commands.ops));
+    let bytes = bytes_of_missing_parents(&commands.ops);
     memory.look();
     check_room(entry.log_id.index(), bytes, memory.state())
 }

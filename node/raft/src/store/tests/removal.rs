@@ -1,8 +1,9 @@
-//! What can go wrong around the removal of a voter.
+//! What can go wrong when voters are removed and added.
 
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1;
+use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_base::planted::Mistake;
@@ -86,6 +87,68 @@ async fn the_only_voter_leads_again_after_an_offer_to_one_that_has_just_been_dem
         cluster.try_put(1, "key", "v").await.is_ok() && group.term() > term
     })
     .await;
+    drop(group);
+    cluster.stop().await;
+}
+
+/// Changes the members of the group on its leader.
+async fn change(cluster: &Cluster, voters: &[u64], learners: &[u64]) -> Result<u64, Failure> {
+    let group = cluster.store(cluster.leader(1).await).group(GroupId(1))?;
+    let [voters, learners] = [voters, learners].map(|nodes| nodes.iter().copied().map(NodeId).collect());
+    group.change_membership(group.status_now().config_index, voters, learners, PATIENCE).await
+}
+
+async fn create_replica(cluster: &Cluster, leader: u64, node: u64) {
+    let group = cluster.store(leader).group(GroupId(1)).unwrap();
+    eventually("an empty replica", || cluster.store(leader).ask_for_replica(&group, NodeId(node))).await;
+}
+
+#[tokio::test]
+async fn a_late_bootstrap_makes_no_second_group_of_a_replica_that_was_created_again() {
+    let cluster = Cluster::start(2, Options::default()).await;
+    cluster.bootstrap(1, &[1]).await;
+    create_replica(&cluster, 1, 2).await;
+    eventually("n2 is a learner", || change(&cluster, &[1], &[2])).await;
+    eventually("n2 is a voter", || change(&cluster, &[1, 2], &[])).await;
+    let removed_at_config_index = eventually("n2 is the only member", || async {
+        cluster.lead(2).await;
+        change(&cluster, &[2], &[]).await
+    })
+    .await;
+    let request = v1::DestroyReplicaRequest { epoch: 0, group_id: 1, removed_at_config_index };
+    assert!(cluster.store(1).destroy_replica(request).await.unwrap().destroyed);
+    create_replica(&cluster, 2, 1).await;
+    cluster.bootstrap(1, &[1]).await;
+    assert!(cluster.try_put(1, "key", "lost").await.is_err());
+    assert!(cluster.status(1, 1).voters.is_empty());
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_learner_without_a_replica_becomes_no_voter_that_the_quorum_needs() {
+    let cluster = Cluster::start(2, Options::default()).await;
+    cluster.bootstrap(1, &[1]).await;
+    eventually("n2 is a learner", || change(&cluster, &[1], &[2])).await;
+    let refused = change(&cluster, &[1, 2], &[]).await.unwrap_err();
+    assert!(refused.message.contains("n2 has not stored any entry") && !refused.outcome_unknown, "{refused}");
+    cluster.try_put(1, "key", "v").await.unwrap();
+    create_replica(&cluster, 1, 2).await;
+    eventually("n2 is a voter", || change(&cluster, &[1, 2], &[])).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_without_a_quorum_has_replicas_created_only_for_members() {
+    let mut cluster = Cluster::start(4, Options::default()).await;
+    cluster.bootstrap(1, &[1]).await;
+    create_replica(&cluster, 1, 2).await;
+    eventually("n2 is a learner", || change(&cluster, &[1], &[2])).await;
+    eventually("n2 is a voter", || change(&cluster, &[1, 2], &[3])).await;
+    cluster.kill(2).await;
+    create_replica(&cluster, 1, 3).await;
+    let group = cluster.store(1).group(GroupId(1)).unwrap();
+    assert!(cluster.store(1).ask_for_replica(&group, NodeId(4)).await.is_err());
+    assert!(cluster.store(4).group(GroupId(1)).is_err());
     drop(group);
     cluster.stop().await;
 }

@@ -7,6 +7,7 @@ use super::{
     Checkpointed, Position, Replica, Settling, State, apply_commands, progress_record, read_back, term_of,
 };
 use crate::group::consensus::types::SnapshotMeta;
+use crate::group::requests::cost;
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::snapshot::Received;
 use crate::group::storage::stored_state::{self, Database, Loaded};
@@ -183,6 +184,11 @@ impl Replica {
         let memory = self.memory();
         while at < to && !planted::has(Mistake::RepairSkipsLog) {
             for entry in log.read_from(at + 1, to + 1)? {
+                if cost::check_memory(&entry, |ops| machine.tree.bytes_of_missing_parents(ops), memory)
+                    .is_err()
+                {
+                    return Ok(false);
+                }
                 at = entry.log_id.index();
                 let (before, mut bytes) = (machine.bytes(), 0);
                 if let EntryPayload::Normal(commands) = &entry.payload {

@@ -38,7 +38,8 @@ fn a_follower_that_rests_before_its_sync_is_found() {
 #[test]
 fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
     let mut setup = parking_soon();
-    setup.group.small_checkpoint_interval = Duration::from_millis(700);
+    // Only the script begins a checkpoint of its entry.
+    setup.group.small_checkpoint_interval = Duration::MAX;
     finds_with(&setup, Mistake::ParkedInCheckpoint, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
@@ -51,11 +52,16 @@ fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
         engine.write(Vec::new()).await.expect("a sync");
         // The entry is durable, but its checkpoint will wait for another sync.
         engine.hold_syncs(true);
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        if group.is_parked() && !group.is_checkpointed() {
+        let writing = group.clone();
+        let checkpoint = tokio::spawn(async move { writing.digest_of_disk().await.map(drop) });
+        // Not a wait that can fail, because no node can stop while its syncs are held.
+        let within = if play.mistake.is_some() { play.patience() } else { Duration::from_secs(1) };
+        let parked = eventually("n3 is parked", || async { group.is_parked() });
+        if tokio::time::timeout(within, parked).await.is_ok() && !checkpoint.is_finished() {
             play.violation("n3 is parked in the middle of a checkpoint");
         }
         engine.hold_syncs(false);
+        checkpoint.await.expect("a task").expect("a checkpoint");
     });
 }
 
