@@ -40,10 +40,10 @@ pub struct Args {
     /// The load; by default, each seed chooses one
     #[arg(long)]
     load: Option<Load>,
-    /// Plant this mistake in the nodes, like SyncSkipped
-    #[arg(long, value_name = "MISTAKE", value_parser = parse_mistake, conflicts_with = "mistakes")]
-    plant: Option<Mistake>,
-    /// Print a table with the first of --seeds that finds each of these planted mistakes, or each of all
+    /// Plant these mistakes in the nodes, like SyncSkipped
+    #[arg(long, value_name = "MISTAKES", value_parser = parse_mistake, value_delimiter = ',', conflicts_with = "mistakes")]
+    plant: Vec<Mistake>,
+    /// Print a table with the number of --seeds that it takes to find each of these planted mistakes, or each of all
     #[arg(long, value_name = "MISTAKES", requires = "seeds", conflicts_with = "time", value_parser = parse_mistake, value_delimiter = ',', num_args = 0..)]
     mistakes: Option<Vec<Mistake>>,
     /// Go on after a failure, and do not look for its fewest faults
@@ -74,7 +74,7 @@ impl Args {
             "this build has no debug assertions; run e2e/simulate"
         );
         let job =
-            Job { seed: self.seed.unwrap_or(0), load: self.load, faults: self.faults, mistake: self.plant };
+            Job { seed: self.seed.unwrap_or(0), load: self.load, faults: self.faults, mistakes: self.plant };
         let detail = self.trace.unwrap_or_default();
         if self.worker {
             return worker::run(job, detail);

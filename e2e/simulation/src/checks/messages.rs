@@ -33,6 +33,8 @@ struct Seen {
     sent: FxHashMap<(Life, u64), u64>,
     /// The term of the committed entry, by index.
     committed: FxHashMap<(Life, u64), u64>,
+    /// By follower: the highest committed index that it has acknowledged.
+    acknowledged: FxHashMap<(Life, u64), u64>,
     /// By follower: the term of the last leader that it accepted, and until when that one may rely on it.
     leases: FxHashMap<(Life, u64), (u64, Ms)>,
 }
@@ -91,13 +93,20 @@ fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
     }
 }
 
-fn check_durable(disk: &Disk, group: GroupId, acknowledged: pb::LogId) {
-    let unsynced = disk.unsynced_value(Family::Log, &log_key(group, acknowledged.index));
-    let id = unsynced.and_then(|entry| pb::Entry::decode(record_body(&entry).ok()?).ok()?.log_id);
+/// Whether the log has this entry, but a crash could lose it.
+pub(super) fn is_unsynced(disk: &Disk, group: GroupId, id: pb::LogId) -> bool {
+    let unsynced = disk.unsynced_value(Family::Log, &log_key(group, id.index));
+    unsynced.and_then(|entry| pb::Entry::decode(record_body(&entry).ok()?).ok()?.log_id) == Some(id)
+}
+
+/// This must hold even after the voter's disk has gone back in time, or its replica was created again.
+fn check_candidate(life: Life, voter: u64, last_index: u64) {
+    let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, voter)).copied().unwrap_or(0));
     require!(
-        id != Some(acknowledged),
-        "entries are durable when they are acknowledged",
-        "{group}: {acknowledged:?}"
+        last_index >= acknowledged,
+        "voters remember what they have acknowledged",
+        "g{}: n{voter} has acknowledged the committed index {acknowledged}, and supports a log that ends at {last_index}",
+        life.0
     );
 }
 
@@ -111,6 +120,14 @@ impl Inbound for Tapped {
     fn message(&self, from: NodeId, message: pb::Message, mut reply: ReplySender) {
         let (life, me) = ((message.group_id, message.generation), trace::running() as u64);
         let (mut lease, mut is_transfer) = (None, false);
+        // For entries the committed index, for a candidate the end of its log.
+        let index = match &message.body {
+            Some(Body::Append(append)) => append.leader_commit.unwrap_or_default().index,
+            Some(Body::Vote(request) | Body::PreVote(request)) => {
+                request.last_log_id.unwrap_or_default().index
+            }
+            _ => 0,
+        };
         let vote_in = match &message.body {
             Some(Body::Append(append)) => {
                 note_leader(life, append.vote.unwrap_or_default().term, from.0);
@@ -138,6 +155,9 @@ impl Inbound for Tapped {
                 "a destroyed group never returns",
                 "{answer:?}"
             );
+            if let Some(Body::VoteReply(pb::VoteReply { granted: true, .. })) = &answer.body {
+                check_candidate(life, me, index);
+            }
             if let (Some(term), Some(Body::VoteReply(pb::VoteReply { granted: true, .. }))) =
                 (vote_in, &answer.body)
             {
@@ -153,8 +173,13 @@ impl Inbound for Tapped {
                 );
             }
             if let Some(Body::AppendReply(pb::AppendReply { log_id: Some(id), .. })) = &answer.body {
-                check_durable(&disk, GroupId(life.0), *id);
-                SEEN.with_borrow_mut(|seen| seen.leases.extend(lease.map(|lease| ((life, me), lease))));
+                let is_durable = !is_unsynced(&disk, GroupId(life.0), *id);
+                require!(is_durable, "entries are durable when they are acknowledged", "g{}: {id:?}", life.0);
+                SEEN.with_borrow_mut(|seen| {
+                    seen.leases.extend(lease.map(|lease| ((life, me), lease)));
+                    let acknowledged = seen.acknowledged.entry((life, me)).or_default();
+                    *acknowledged = index.min(id.index).max(*acknowledged);
+                });
             }
             sender.send(answer);
         });

@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 const WRITE_WITHIN: Ms = 20_000;
 /// A replica without a quorum, or without entries, is not ready after this time.
 const REPORTED_WITHIN: Ms = 10_000;
+/// No slow disk takes this long for one write.
+const STALLED_FROM: Ms = 8_000;
 
 #[derive(Default)]
 pub(crate) struct Progress {
@@ -27,6 +29,8 @@ pub(crate) struct Progress {
     /// Since when a ready follower has lacked committed entries without getting any, with the end of its log and
     /// the term of the leader. Each leader has to notice it anew.
     starving: BTreeMap<(u32, ProcessId), (Ms, [u64; 2])>,
+    /// Since when a leader's disk has stalled although these other nodes could work.
+    stalled: BTreeMap<(u32, ProcessId, ProcessSet), Ms>,
     /// The longest time for which a probe has waited although a majority could work.
     pub longest_wait: Ms,
 }
@@ -83,6 +87,7 @@ impl Progress {
         self.check_writes(cluster, replicas);
         self.check_ready_nodes(cluster, replicas);
         self.check_followers(cluster, replicas);
+        self.check_leaders(cluster, replicas);
         (1..=cluster.records.setup.groups()).for_each(|group| self.check_outage(cluster, replicas, group));
     }
 
@@ -155,6 +160,34 @@ impl Progress {
                     time::show(since),
                     describe_group(replicas, group)
                 );
+            }
+        }
+    }
+
+    fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        let (now, before) = (time::tick(), std::mem::take(&mut self.stalled));
+        for (node, machine) in cluster.nodes() {
+            if machine.inspect(|(.., engine)| engine.disk_busy_for() > time::ms(STALLED_FROM)) != Some(true) {
+                continue;
+            }
+            let leads = |group: &u32| {
+                replicas.leader(*group) == Some(node)
+                    && replicas.get(*group, node).is_some_and(|it| !it.parked)
+            };
+            let is_reached = |other| network::with(|network| network.rules.is_clean(node, other));
+            for group in (1..=cluster.records.setup.groups()).filter(leads) {
+                let majorities = working_majorities(cluster, replicas, group).into_iter();
+                for nodes in majorities.filter(|nodes| nodes.iter().all(is_reached)) {
+                    let since = before.get(&(group, node, nodes)).copied().unwrap_or(now);
+                    self.stalled.insert((group, node, nodes), since);
+                    require!(
+                        now - since < REPORTED_WITHIN,
+                        "a leader with a stalled disk is replaced",
+                        "n{node} has led since {}, although {nodes} can work{}",
+                        time::show(since),
+                        describe_group(replicas, group)
+                    );
+                }
             }
         }
     }

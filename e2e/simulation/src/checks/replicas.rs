@@ -7,6 +7,11 @@ use crate::machine::network::ProcessSet;
 use crate::time;
 use crate::trace::{self, Detail, ProcessId, reach, require};
 use dtkv_client::v1::{GroupStatus, Integrity, Role};
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::LogId;
+use dtkv_node_base::storage_v1::Applied;
+use dtkv_node_engine::databases::Databases;
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::store::Store;
 use rustc_hash::FxHashMap;
@@ -30,6 +35,12 @@ pub(crate) struct Replicas {
 
 pub(super) fn set_of(nodes: &[u64]) -> ProcessSet {
     nodes.iter().map(|node| *node as ProcessId).collect()
+}
+
+/// The last entry that the database of the state contains. It may reach the disk at any time.
+fn stored_log_id(machine: &Machine, group: GroupId) -> Option<LogId> {
+    let record = machine.disk.get(Family::State, &disk_format::progress_key(group)).ok()??;
+    disk_format::decode_record::<Applied>(&record).ok()?.log_id
 }
 
 impl Replicas {
@@ -78,6 +89,13 @@ impl Replicas {
             "a damaged state is set aside",
             "g{id} on n{node}"
         );
+        if let Some(stored) = stored_log_id(machine, group.id()) {
+            require!(
+                !messages::is_unsynced(&machine.disk, group.id(), stored),
+                "the stored state is not ahead of the log on disk",
+                "g{id} on n{node}: {stored:?}"
+            );
+        }
         if status.config_committed
             && self.committed.get(&id).is_none_or(|known| known.config_index < status.config_index)
         {

@@ -4,7 +4,7 @@
 //! groups can be parked.
 
 use super::{Program, noted, plain_request};
-use crate::plan::{FAULTS_FREEZE, WORK_END};
+use crate::plan::{FAULTS_FREEZE, WORK_END, pick};
 use crate::time::{self, Ms};
 use crate::trace::ProcessId;
 use dtkv_client::{Error, v1};
@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use tokio::task::spawn_local;
 
 const KEY: &str = "probe";
+/// The second size needs a large packet.
+const VALUE_BYTES: [usize; 2] = [1, 2_000];
 const RETRY_AFTER: Ms = 200;
 
 /// The probes that have not succeeded yet, and when they began.
@@ -49,7 +51,7 @@ pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
 async fn write(program: &Program, group: u32, grows: bool) -> Result<(), Error> {
     let group = program.client.group(group);
     if grows {
-        group.put(KEY, "v").await?;
+        group.put(KEY, vec![b'v'; pick(&mut rand::rng(), &VALUE_BYTES)]).await?;
     }
     group.remove(KEY).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! The planted mistakes that no seed can find, and why. Each of them has a test of its own.
+//! The planted mistakes that no seed can find, or hardly any, and why. Each of them has a test of its own.
 
 use dtkv_node_base::planted::Mistake::{self, *};
 
@@ -27,7 +27,9 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         DifferenceIgnored | DisputedStateSent => {
             "it needs a wrong state without a tally, from an earlier release"
         }
-        EventDoubled => "it needs two threads that run at once",
+        EventDoubled | LeaseNotCheckedAgain => "it needs two threads that run at once",
+        TokenGoesBack => "it needs a client that takes and frees a lock within one entry",
+        SilentAppendLaneKept | StalledLaneKept => "HTTP/2 closes a silent connection too, within what the rules allow",
         ProgressBeforeEnd => "it needs more ended watches than fit into a response",
         TtlEndsEarly => "it is off by a millisecond, which is less than a tick",
         ResignsInVain | LaggardOffered | LaneNotProbed | QueuePlaceLost => {
@@ -38,6 +40,27 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
             "it changes what a full node refuses, which the rules leave open"
         }
         LinkJudgedByContact | LeaderlessTakenForRemoved => "it changes a report for which there is no rule",
+        _ => return None,
+    })
+}
+
+/// For a mistake that fewer than one seed in a hundred finds: what has to come together.
+pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
+    Some(match mistake {
+        OwnLossTakenForAll => "a leader that has lost one follower, and gets no entries to the other",
+        SlowFollowerPinsLog => "a follower that stays slower than the writes for 40 s",
+        DemotedVoterRests => "a final configuration that reaches only the demoted voter",
+        RemovalForgotten => "a member that misses its removal, and another that is added again and cut off",
+        OfferedSnapshotDeleted => "a replica that stops in the moment of an installation",
+        MoveDeletesSnapshot | EpochUsedTwice => "a snapshot during the change of the data format",
+        TermOutlastsOutage => "a new leader that was down during the outage, while a TTL from before it lasts",
+        HoldShortened => "a request to wait that arrives after the grant, with a shorter hold",
+        FullMemberRemembered => "a full node that stays down, while the others have room",
+        RepairIgnoresMemory => "a repair on a small node while its group grows",
+        FullNodeRefusesSnapshot => "a full node whose only way to a removal is a snapshot",
+        StartedTooEarly => "a replica that is parked and woken during one slow apply",
+        HangingDiskPromisesVote => "a hanging disk beside a bare majority with unequal logs",
+        ReplacedLeaderSleeps => "an idle leader that returns to a follower, but not to its successor",
         _ => return None,
     })
 }

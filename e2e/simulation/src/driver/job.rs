@@ -17,7 +17,7 @@ pub struct Job {
     pub load: Option<Load>,
     /// The numbers of the faults that are kept; None: all.
     pub faults: Option<Vec<usize>>,
-    pub mistake: Option<Mistake>,
+    pub mistakes: Vec<Mistake>,
 }
 
 fn name_of(value: &impl ValueEnum) -> String {
@@ -34,10 +34,11 @@ impl Job {
     /// The options that repeat it.
     pub fn options(&self) -> String {
         let numbers = |faults: &Vec<usize>| faults.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
+        let mistakes: Vec<String> = self.mistakes.iter().map(|mistake| format!("{mistake:?}")).collect();
         let options = [
             Some(format!("--seed {}", self.seed)),
             self.load.map(|load| format!("--load {}", name_of(&load))),
-            self.mistake.map(|mistake| format!("--plant {mistake:?}")),
+            (!mistakes.is_empty()).then(|| format!("--plant {}", mistakes.join(","))),
             self.faults.as_ref().map(|faults| format!("--faults {}", numbers(faults))),
         ];
         options.into_iter().flatten().collect::<Vec<_>>().join(" ")

@@ -1,80 +1,111 @@
 //! Measures how many seeds it takes to find each planted mistake.
 //!
-//! A seed first runs without any mistake. If it never comes to the place of one, it need not run with it.
+//! The first seed runs with each mistake alone. Those that are left are rare, so later seeds run with all of them at once.
+//! If such a run fails, its mistakes are halved until one is left that breaks a rule by itself.
 
-use super::beyond::why_beyond_seeds;
+use super::beyond::{why_beyond_seeds, why_rare};
 use super::job::{Job, on_all_cores};
 use super::shrink;
 use anyhow::Result;
 use dtkv_node_base::planted::Mistake;
+use dtkv_simulation::run::Report;
 use dtkv_simulation::trace::Detail;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// A mistake is given up after so many seeds that came to its place.
-const TRIES_MAX: usize = 12;
-const SEEDS_AT_ONCE: usize = 20;
+/// Seeds run in rounds of up to this many, so that the table does not depend on the number of cores.
+const ROUND_SEEDS_MAX: u64 = 8;
 
-/// The search for one mistake.
-struct Search {
-    mistake: Mistake,
-    tries: usize,
-    is_found: bool,
+struct Search<'a> {
+    like: &'a Job,
+    first_seed: u64,
+    /// The mistakes that have not been found.
+    open: Vec<Mistake>,
+    /// Whether a seed passes without any mistake.
+    passes: BTreeMap<u64, bool>,
 }
 
 /// Prints a table in Markdown. Returns whether all were found. Without names, it leaves out those beyond the seeds.
 pub fn find(like: &Job, named: &[Mistake], seeds: Range<u64>) -> Result<bool> {
     println!("| mistake | seeds | broken rule, or why none |\n|---|---|---|");
-    let mut searches = Vec::new();
+    let mut search = Search { like, first_seed: seeds.start, open: Vec::new(), passes: BTreeMap::new() };
     for &mistake in if named.is_empty() { Mistake::ALL } else { named } {
         match why_beyond_seeds(mistake).filter(|_| named.is_empty()) {
             Some(why) => println!("| `{mistake:?}` | | {why} |"),
-            None => searches.push(Search { mistake, tries: 0, is_found: false }),
+            None => search.open.push(mistake),
         }
     }
-    for first in seeds.clone().step_by(SEEDS_AT_ONCE) {
-        if !searches.iter().any(Search::is_open) {
-            break;
-        }
-        let asked = survey(like, (first..seeds.end).take(SEEDS_AT_ONCE))?;
-        on_all_cores(searches.iter_mut(), |search| search.go_on(like, &asked, seeds.start).map(|()| true))?;
+    search.narrow(search.open.iter().map(|mistake| search.job(seeds.start, &[*mistake])).collect())?;
+    let mut next = seeds.start + 1;
+    while next < seeds.end && !search.open.is_empty() {
+        let round = next..seeds.end.min(next + (next - seeds.start).min(ROUND_SEEDS_MAX));
+        next = round.end;
+        search.narrow(round.map(|seed| search.job(seed, &search.open)).collect())?;
     }
-    searches.retain(|search| !search.is_found);
-    for Search { mistake, tries, .. } in &searches {
-        println!("| `{mistake:?}` | | not found in {tries} seeds that came to its place |");
+    for mistake in &search.open {
+        let why = why_rare(*mistake).map(|needs| format!("; it needs {needs}")).unwrap_or_default();
+        println!("| `{mistake:?}` | | not found in {} seeds{why} |", seeds.end - seeds.start);
     }
-    Ok(searches.is_empty())
+    Ok(search.open.is_empty())
 }
 
-/// For each seed that passes, the mistakes to whose places it comes.
-fn survey(like: &Job, seeds: impl Iterator<Item = u64> + Send) -> Result<BTreeMap<u64, Vec<usize>>> {
-    let asked = Mutex::new(BTreeMap::new());
-    on_all_cores(seeds, |seed| {
-        let job = Job { seed, ..like.clone() };
+/// Runs the jobs, and returns those that have failed, in their order.
+fn failures(jobs: Vec<Job>) -> Result<Vec<(Job, Report)>> {
+    let failed = Mutex::new(BTreeMap::new());
+    on_all_cores(jobs.into_iter().enumerate(), |(position, job)| {
         let report = job.run(Detail::None)?;
-        shrink::explain(&job, &report, false)?;
-        asked.lock().extend(report.violation.is_none().then_some((seed, report.asked)));
+        failed.lock().extend(report.violation.is_some().then_some((position, (job, report))));
         Ok(true)
     })?;
-    Ok(asked.into_inner())
+    Ok(failed.into_inner().into_values().collect())
 }
 
-impl Search {
-    fn is_open(&self) -> bool {
-        !self.is_found && self.tries < TRIES_MAX
+impl Search<'_> {
+    fn job(&self, seed: u64, mistakes: &[Mistake]) -> Job {
+        Job { seed, mistakes: mistakes.to_vec(), ..self.like.clone() }
     }
 
-    fn go_on(&mut self, like: &Job, asked: &BTreeMap<u64, Vec<usize>>, first_seed: u64) -> Result<()> {
-        let mistake = self.mistake;
-        let mut seeds = asked.iter().filter(|(_, asked)| asked.contains(&(mistake as usize)));
-        while let Some((&seed, _)) = seeds.next().filter(|_| self.is_open()) {
-            self.tries += 1;
-            let report = Job { seed, mistake: Some(mistake), ..like.clone() }.run(Detail::None)?;
-            if let Some(violation) = report.violation {
-                println!("| `{mistake:?}` | {} | {} |", seed - first_seed + 1, violation.rule);
-                self.is_found = true;
+    /// Runs the jobs, and prints each mistake that makes one of them fail.
+    fn narrow(&mut self, mut jobs: Vec<Job>) -> Result<()> {
+        while !jobs.is_empty() {
+            let failed = failures(std::mem::take(&mut jobs))?;
+            self.run_without_mistakes(failed.iter().map(|(job, _)| job.seed))?;
+            for (job, report) in failed.into_iter().filter(|(job, _)| self.passes[&job.seed]) {
+                // A run that has crashed does not report to which places it came.
+                let was_asked =
+                    |it: &Mistake| report.asked.is_empty() || report.asked.contains(&(*it as usize));
+                let suspects: Vec<Mistake> = job
+                    .mistakes
+                    .iter()
+                    .copied()
+                    .filter(|it| was_asked(it) && self.open.contains(it))
+                    .collect();
+                match (&job.mistakes[..], &report.violation) {
+                    _ if suspects.is_empty() => {}
+                    ([mistake], Some(violation)) => {
+                        println!(
+                            "| `{mistake:?}` | {} | {} |",
+                            job.seed - self.first_seed + 1,
+                            violation.rule
+                        );
+                        self.open.retain(|other| other != mistake);
+                    }
+                    _ => jobs.extend(
+                        suspects.chunks(suspects.len().div_ceil(2)).map(|half| self.job(job.seed, half)),
+                    ),
+                }
             }
+        }
+        Ok(())
+    }
+
+    fn run_without_mistakes(&mut self, seeds: impl Iterator<Item = u64>) -> Result<()> {
+        let new: BTreeSet<u64> = seeds.filter(|seed| !self.passes.contains_key(seed)).collect();
+        self.passes.extend(new.iter().map(|seed| (*seed, true)));
+        for (job, report) in failures(new.iter().map(|seed| self.job(*seed, &[])).collect())? {
+            shrink::explain(&job, &report, false)?;
+            self.passes.insert(job.seed, false);
         }
         Ok(())
     }

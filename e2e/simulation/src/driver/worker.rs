@@ -5,6 +5,7 @@
 
 use super::job::Job;
 use anyhow::{Result, bail};
+use dtkv_node_base::planted::Plot;
 use dtkv_simulation::time;
 use dtkv_simulation::trace::Detail;
 use rand::SeedableRng;
@@ -22,7 +23,7 @@ pub fn run(job: Job, detail: Detail) -> Result<bool> {
     // A new thread, because this one may already have taken the keys for its hash maps.
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         let clocks = mad_turmoil::time::SimClocksGuard::init();
-        let _planted = job.mistake.map(|mistake| mistake.plant());
+        Plot::here().plant_all(&job.mistakes);
         let report = std::panic::catch_unwind(|| dtkv_simulation::run::run(job.plan(), detail, &files));
         drop(clocks);
         let _ = std::fs::remove_dir_all(&files);

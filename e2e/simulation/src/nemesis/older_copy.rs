@@ -1,13 +1,15 @@
 //! Starts a node from an earlier copy of its disk.
 //!
 //! Only its peers can notice that, and only one node at a time may have forgotten what it promised. So the other faults
-//! pause from shortly before the start until the node has greeted its peers.
+//! pause from shortly before the start until the node has greeted its peers. Its loss matters most if one
+//! peer has missed the last entries and another one is down, so half of these faults arrange that.
 
 use crate::checks::Replicas;
 use crate::cluster::Cluster;
 use crate::machine::disk::Content;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId};
+use rand::seq::SliceRandom;
 
 /// Peers save what they have seen of a disk within this time.
 const QUIET_BEFORE: Ms = 8_000;
@@ -15,8 +17,20 @@ const QUIET_AFTER: Ms = 3_000;
 /// The copy is thrown away if the cluster does not become quiet within this time.
 const WAIT_MAX: Ms = 40_000;
 
+/// The number under which it keeps nodes down. Those of other faults begin at 1.
+const HOLD: usize = 0;
+
+enum Step {
+    Kill,
+    Start,
+    Restore(Box<Content>),
+    Restart,
+}
+
 #[derive(Default)]
 pub(super) struct OlderCopy {
+    /// What is still to be done with which node, and when.
+    steps: Vec<(Ms, ProcessId, Step)>,
     /// The node, its copy, and when to restore it.
     taken: Option<(ProcessId, Content, Ms)>,
     last_trouble: Ms,
@@ -34,24 +48,70 @@ impl OlderCopy {
     /// Returns whether no other fault may begin.
     pub fn restore_if_due(&mut self, cluster: &mut Cluster, replicas: &Replicas, is_quiet: bool) -> bool {
         let now = time::tick();
+        for (_, node, step) in self.steps.extract_if(.., |(at, ..)| *at <= now) {
+            step.take(cluster, node);
+        }
         self.taken.take_if(|(.., due)| *due + WAIT_MAX < now);
         if self.taken.as_ref().is_none_or(|(.., due)| now < *due) {
             self.last_trouble = now;
             return now < self.quiet_until;
         }
         if !is_quiet
+            || !self.steps.is_empty()
             || replicas.is_any_gone_back()
             || cluster.nodes().any(|(node, _)| !replicas.ready.contains(node))
         {
             self.last_trouble = now;
         }
         if let Some((node, copy, _)) = self.taken.take_if(|_| now >= self.last_trouble + QUIET_BEFORE) {
-            trace::event(&format!("n{node} starts from the copy of its disk"));
-            cluster.kill(node);
-            cluster.machine(node).disk.restore(copy);
-            cluster.machine(node).has_gone_back = true;
-            self.quiet_until = now + QUIET_AFTER;
+            let mut others: Vec<ProcessId> = cluster.records.setup.nodes().filter(|it| *it != node).collect();
+            others.shuffle(&mut rand::rng());
+            let mut start = now;
+            if rand::random() {
+                start += rand::random_range(2_000..6_000);
+                let (lagging, down) = others.split_at(others.len() / 2);
+                for &other in lagging {
+                    self.steps.extend([(now, other, Step::Kill), (start, other, Step::Start)]);
+                }
+                for &other in down {
+                    let back = start + rand::random_range(4_000..15_000);
+                    self.steps.extend([(start, other, Step::Kill), (back, other, Step::Start)]);
+                }
+            }
+            self.steps.push((start, node, Step::Restore(Box::new(copy))));
+            if rand::random() {
+                start += rand::random_range(100..QUIET_AFTER);
+                self.steps.push((start, node, Step::Restart));
+            }
+            self.quiet_until = start + QUIET_AFTER;
         }
         true
+    }
+}
+
+impl Step {
+    fn take(self, cluster: &mut Cluster, node: ProcessId) {
+        let done = match self {
+            Step::Kill => {
+                cluster.kill(node);
+                cluster.machine(node).holds.push(HOLD);
+                "is killed for the older copy"
+            }
+            Step::Start => {
+                cluster.repair(node, |fault| fault == HOLD);
+                "may start again"
+            }
+            Step::Restore(copy) => {
+                cluster.kill(node);
+                cluster.machine(node).disk.restore(*copy);
+                cluster.machine(node).has_gone_back = true;
+                "starts from the copy of its disk"
+            }
+            Step::Restart => {
+                cluster.kill(node);
+                "is restarted after its older copy"
+            }
+        };
+        trace::event(&format!("n{node} {done}"));
     }
 }

@@ -60,6 +60,10 @@ impl<'a> Strike<'a> {
                 let (effect, directions) = (links::effect(&mut self.rng), pick(&mut self.rng, &[1, 1, 2]));
                 self.links(all, effect, &[Route::Packets, Route::Dialled], directions)
             }
+            Kind::SmallMtu => {
+                let route = pick(&mut self.rng, &[Route::Packets(own, all), Route::Packets(all, own)]);
+                self.add_rules(&[route], Effect::LargeLost)
+            }
             Kind::BadConnection => {
                 let (id, processes) = network::with(|network| network.pick(node, &mut self.rng))?;
                 let effect = links::effect(&mut self.rng);
@@ -75,6 +79,7 @@ impl<'a> Strike<'a> {
                 ));
             }
             Kind::Kill => self.kill(own, "is killed"),
+            Kind::KillOfOthers => self.kill(all.without(own), "are killed"),
             Kind::PowerLoss | Kind::PowerLossOfAll => {
                 let nodes = if self.fault.kind == Kind::PowerLoss { own } else { all };
                 network::with(|network| {
@@ -93,8 +98,12 @@ impl<'a> Strike<'a> {
                 self.cluster.machine(node).memory = Some((self.fault.number, limit));
                 format!("n{node} is restarted with {} of memory", dtkv_client::text::size(limit.0 as u64))
             }
-            Kind::Pause => self.pause(node),
-            Kind::ClientPause => self.pause(client),
+            Kind::Pause => self.pause(own),
+            Kind::PauseOfOthers => {
+                let spared = pick(&mut self.rng, &[own, ProcessSet::default()]);
+                self.pause(all.without(spared))
+            }
+            Kind::ClientPause => self.pause(ProcessSet::of(client)),
             Kind::ClientKill => {
                 self.set_clock(client);
                 self.kill(ProcessSet::of(client), "is killed, and gets another wall clock")
@@ -162,9 +171,9 @@ impl<'a> Strike<'a> {
         format!("{processes} {how}")
     }
 
-    fn pause(&mut self, id: ProcessId) -> String {
-        self.cluster.machine(id).pauses.push(self.fault.number);
-        format!("{} is paused", trace::name(id))
+    fn pause(&mut self, processes: ProcessSet) -> String {
+        processes.iter().for_each(|id| self.cluster.machine(id).pauses.push(self.fault.number));
+        format!("{processes} paused")
     }
 
     fn set_clock(&mut self, id: ProcessId) -> String {
@@ -193,6 +202,7 @@ impl<'a> Strike<'a> {
         let keys: Vec<_> = keys.filter(|key| is_first && is_node(key)).collect();
         let key = keys.get(self.rng.random_range(0..keys.len().max(1)))?;
         machine.damaged = Some(self.group);
+        trace::reach(trace::reach::RECORD_REMOVED);
         machine.disk.damage(&WriteOp::delete(Family::State, key.clone()));
         Some(format!("n{} loses a record of g{}", self.node, self.group))
     }

@@ -13,13 +13,17 @@ pub(crate) enum Kind {
     Partition,
     /// Some effect on some links, often in one direction.
     BadLinks,
+    /// One machine cannot send, or cannot receive, large packets.
+    SmallMtu,
     BadConnection,
     Reset,
     Kill,
+    KillOfOthers,
     PowerLoss,
     PowerLossOfAll,
     Stop,
     Pause,
+    PauseOfOthers,
     SlowApplies,
     ClockJump,
     SlowDisk,
@@ -41,16 +45,19 @@ pub(crate) enum Kind {
 }
 
 /// Each kind with the percentage of seeds that have it, and its weight there.
-const KINDS: [(Kind, u32, usize); 25] = [
+const KINDS: [(Kind, u32, usize); 28] = [
     (Kind::Partition, 60, 4),
     (Kind::BadLinks, 50, 4),
+    (Kind::SmallMtu, 20, 2),
     (Kind::BadConnection, 40, 3),
     (Kind::Reset, 30, 3),
     (Kind::Kill, 50, 3),
+    (Kind::KillOfOthers, 15, 1),
     (Kind::PowerLoss, 40, 3),
     (Kind::PowerLossOfAll, 25, 1),
     (Kind::Stop, 25, 2),
     (Kind::Pause, 35, 3),
+    (Kind::PauseOfOthers, 15, 1),
     (Kind::SlowApplies, 20, 2),
     (Kind::ClockJump, 20, 1),
     (Kind::SlowDisk, 35, 3),
@@ -70,11 +77,12 @@ const KINDS: [(Kind, u32, usize); 25] = [
 ];
 
 /// Every seed ends with some of these, which stay when the faults freeze.
-const LASTING: [Kind; 8] = [
+const LASTING: [Kind; 9] = [
     Kind::Partition,
     Kind::BadLinks,
     Kind::BadLinks,
     Kind::BadLinks,
+    Kind::SmallMtu,
     Kind::BadConnection,
     Kind::StalledDisk,
     Kind::Pause,
@@ -110,8 +118,10 @@ pub struct Fault {
 
 pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
     let mut kinds = vec![pick(rng, &[Kind::Partition, Kind::Kill])];
+    // With few kinds, the same ones meet often.
+    let rarer = pick(rng, &[1, 1, 3]);
     for (kind, percent, weight) in KINDS {
-        kinds.extend(vec![kind; if rng.random_ratio(percent, 100) { weight } else { 0 }]);
+        kinds.extend(vec![kind; if rng.random_ratio(percent, 100 * rarer) { weight } else { 0 }]);
     }
     kinds.extend(vec![Kind::SwitchFormat; if setup.holds_format { 2 } else { 0 }]);
     kinds.extend(vec![Kind::LessMemory; if setup.has_small_node { 2 } else { 0 }]);
@@ -121,9 +131,12 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
     }
     let (gap, lasts_max) = (pick(rng, &[2_000, 4_000, 8_000, 16_000]), pick(rng, &[4_000, 16_000, 32_000]));
     let waiting = pick(rng, &[0.0, 0.3, 0.6]);
+    // The rules for progress and TTLs need faults that last, and that others do not cover.
+    let long = if gap >= 8_000 { pick(rng, &[0.0, 0.6]) } else { 0.0 };
     let (mut faults, mut begins) = (Vec::new(), FAULTS_BEGIN);
     while begins < FAULTS_FREEZE - LASTING_BEFORE {
         let lasts = match rng.random_range(0..30) {
+            _ if rng.random_bool(long) => rng.random_range(12_000..30_000),
             0 => rng.random_range(45_000..120_000),
             1..3 => rng.random_range(22_000..30_000),
             3..12 => spread(rng, 16, 1_000),

@@ -140,6 +140,7 @@ fn limits(rng: &mut SmallRng) -> Config {
     shrink(&mut config.watch.window_bytes, 0.5, &[1, 64]);
     config.raft.compare_interval_ms = pick(rng, &[5_000, 30_000, 300_000]);
     config.raft.park_after_ms = pick(rng, &[50, 1_000, 10_000, 10_000]);
+    config.node.disk_stall_ms *= pick(rng, &[0, 1, 1, 1]);
     config.peers.snapshots_incoming_max = pick(rng, &[1, 4]);
     // So few that no machine has to lower them.
     (config.limits.connections_max, config.peers.connections_max) = (200, 100);

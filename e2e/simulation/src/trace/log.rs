@@ -1,6 +1,6 @@
 //! Puts the log of the nodes, and their panics, into the timeline.
 
-use super::reach::LOGGED;
+use super::reach::{LOGGED, RECORD_REMOVED};
 use std::fmt::{Debug, Write};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -15,6 +15,8 @@ const FORBIDDEN: [&str; 6] = [
     "malformed operations",
     "the replicas differ",
 ];
+/// Only a removed record may cause this one.
+const WRONG_RECORDS: &str = "the replica keeps its old state";
 
 pub(crate) fn capture_log() {
     tracing::subscriber::set_global_default(Log).expect("a process runs one seed");
@@ -47,6 +49,10 @@ impl Subscriber for Log {
         LOGGED.iter().filter(|(_, text)| line.contains(text)).for_each(|(path, _)| super::reach(path));
         if FORBIDDEN.iter().any(|text| line.contains(text)) {
             super::violation("replicas keep running", line);
+        } else if line.contains(WRONG_RECORDS)
+            && !super::with(|trace| trace.counts.contains_key(RECORD_REMOVED))
+        {
+            super::violation("a snapshot is stored as it was sent", line);
         }
     }
 

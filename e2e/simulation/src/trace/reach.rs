@@ -12,6 +12,7 @@ pub(crate) const JOINT_CRASH: &str = "crash in a joint configuration";
 pub(crate) const LOG_LOST: &str = "crash that lost unsynced log";
 pub(crate) const STATE_LOST: &str = "crash that lost unflushed state";
 pub(crate) const DISK_FAILED: &str = "node aborted by its disk";
+pub(crate) const RECORD_REMOVED: &str = "stored record removed";
 pub(crate) const PARKED: &str = "replica parked";
 pub(crate) const ENTRY_REPLACED: &str = "uncommitted entry replaced";
 pub(crate) const REPLICA_DESTROYED: &str = "replica destroyed";
@@ -44,7 +45,7 @@ pub(super) const LOGGED: [(&str, &str); 15] = [
     ("disk nearly full", "the disk is nearly full: refusing"),
 ];
 
-const OBSERVED: [&str; 20] = [
+const OBSERVED: [&str; 21] = [
     VOTE_GRANTED,
     LEADER_ELECTED,
     LEADERSHIP_OFFERED,
@@ -53,6 +54,7 @@ const OBSERVED: [&str; 20] = [
     LOG_LOST,
     STATE_LOST,
     DISK_FAILED,
+    RECORD_REMOVED,
     PARKED,
     ENTRY_REPLACED,
     REPLICA_DESTROYED,
