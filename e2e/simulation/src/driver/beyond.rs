@@ -29,7 +29,9 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         }
         EventDoubled | LeaseNotCheckedAgain => "it needs two threads that run at once",
         TokenGoesBack => "it needs a client that takes and frees a lock within one entry",
-        SilentAppendLaneKept | StalledLaneKept => "HTTP/2 closes a silent connection too, within what the rules allow",
+        SilentAppendLaneKept | StalledLaneKept => {
+            "HTTP/2 closes a silent connection too, within what the rules allow"
+        }
         ProgressBeforeEnd => "it needs more ended watches than fit into a response",
         TtlEndsEarly => "it is off by a millisecond, which is less than a tick",
         ResignsInVain | LaggardOffered | LaneNotProbed | QueuePlaceLost => {
@@ -53,7 +55,9 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         RemovalForgotten => "a member that misses its removal, and another that is added again and cut off",
         OfferedSnapshotDeleted => "a replica that stops in the moment of an installation",
         MoveDeletesSnapshot | EpochUsedTwice => "a snapshot during the change of the data format",
-        TermOutlastsOutage => "a new leader that was down during the outage, while a TTL from before it lasts",
+        TermOutlastsOutage => {
+            "a new leader that was down during the outage, while a TTL from before it lasts"
+        }
         HoldShortened => "a request to wait that arrives after the grant, with a shorter hold",
         FullMemberRemembered => "a full node that stays down, while the others have room",
         RepairIgnoresMemory => "a repair on a small node while its group grows",

@@ -130,13 +130,11 @@ impl Outages {
         let Some(record) = &mut *record else { return };
         if record.is_out(now) && !planted::has(Mistake::OutageCounted) {
             let is_whole = !planted::has(Mistake::OutagePartlyCounted);
-            // A process that was paused may think for a moment that its group works.
-            let began = record.worked_at;
-            let before =
-                record.delays.pop_if(|(_, until)| is_whole && began + DELAYED_FOR < *until + APART_MIN);
-            let outage = record.end_outage(now) + before.map_or(Duration::ZERO, |(by, _)| by);
+            let outage = record.end_outage(now);
+            // Only this replica knows its delays, but the clock reaches the next leader as well.
+            let earlier: Duration = record.delays.iter().filter(|_| is_whole).map(|(by, _)| *by).sum();
             // A leader whose disks hung has put the outage into the clock of its entries.
-            let left = outage - clock.set_back(outage, floor_ms, now);
+            let left = outage.saturating_sub(clock.set_back(outage + earlier, floor_ms, now));
             if is_whole && left >= APART_MIN {
                 record.add_delay(left, now + DELAYED_FOR);
             }
@@ -259,14 +257,30 @@ mod tests {
     }
 
     #[test]
-    fn the_delays_of_repeated_outages_do_not_add_up_for_ever() {
+    fn a_new_term_takes_back_an_earlier_outage_that_still_delays_expiries() {
         let mut replica = Replica::new();
-        for _ in 0..1_000 {
-            replica.pass(8_000, WORKS);
-            replica.pass(1_500, Quorum::Lost);
+        replica.pass(5_000, WORKS);
+        replica.pass(14_000, Quorum::Lost);
+        replica.pass(1_200, WORKS);
+        replica.pass(30_000, Quorum::Lost);
+        replica.elect(0);
+        assert_eq!(replica.clock.at(replica.now), 6_100);
+    }
+
+    #[test]
+    fn the_delays_of_repeated_outages_do_not_add_up_for_ever() {
+        for (has_new_terms, each_ms) in [(false, 1_600), (true, 1_500)] {
+            let mut replica = Replica::new();
+            for _ in 0..1_000 {
+                replica.pass(8_000, WORKS);
+                replica.pass(1_500, Quorum::Lost);
+                if has_new_terms {
+                    replica.elect(replica.clock.at(replica.now));
+                }
+            }
+            replica.pass(100, WORKS);
+            assert_eq!(replica.outages.delay(replica.now), Duration::from_millis(2 * each_ms));
         }
-        replica.pass(100, WORKS);
-        assert_eq!(replica.outages.delay(replica.now), Duration::from_millis(2 * 1_600));
     }
 
     #[test]

@@ -54,19 +54,23 @@ fn a_deposed_leader_that_never_searches_is_found() {
     });
 }
 
-/// n1 is idle and cut off while the others elect a leader. Afterwards it reaches only their follower.
+/// n1 is idle, and only roll calls reach it while the others elect a leader. Afterwards it reaches only their follower.
 #[test]
 fn an_idle_leader_that_misses_its_successor_is_found() {
     finds(Mistake::ReplacedLeaderSleeps, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
         play.plant();
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         let old = cluster.group(1).expect("it runs");
         // Long enough for its last heartbeat.
         sleep(Duration::from_secs(2)).await;
-        play.overtake().await;
-        let follower = if cluster.leader_among(&[2, 3]).await == 2 { 3 } else { 2 };
-        network.set_both(1, follower, Flow::Open);
+        lose_if(cluster, |from, to, message| (from == 1 || to == 1) && message.group_id != 0);
+        for id in [2, 3] {
+            cluster.group(id).expect("it runs").lose_leader(NodeId(1));
+        }
+        cluster.put_among(&[2, 3], "key", b"new").await;
+        let leader = cluster.leader_among(&[2, 3]).await;
+        lose_if(cluster, move |from, to, _| [from, to] == [1, leader] || [from, to] == [leader, 1]);
         if timeout(play.patience(), eventually("n1 steps down", || async { !old.is_leader() })).await.is_err()
         {
             play.violation("n1 still takes itself for the leader");
