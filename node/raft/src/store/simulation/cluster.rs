@@ -42,6 +42,8 @@ const ABSENT: u64 = 9;
 /// What to simulate.
 #[derive(Clone)]
 pub struct Setup {
+    /// Whether every replica gets stale reads all the time. They make the leader ask its quorum.
+    pub checks_ages: bool,
     pub seed: u64,
     /// Number of nodes. The first three are members of the group.
     pub nodes: u64,
@@ -88,6 +90,7 @@ impl Setup {
             seed,
             nodes,
             group,
+            checks_ages: true,
             disk_stall: None,
             settle_interval: Duration::from_millis(50),
             holds_format: false,
@@ -508,7 +511,9 @@ impl Cluster {
                 self.check_records(id);
                 if let Some(group) = self.group(id) {
                     self.network.audit.sample(&group);
-                    self.check_age(id, &group).await;
+                    if self.setup.checks_ages {
+                        self.check_age(id, &group).await;
+                    }
                 }
             }
             sleep(Duration::from_millis(20)).await;

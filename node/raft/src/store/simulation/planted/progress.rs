@@ -57,7 +57,8 @@ fn a_deposed_leader_that_never_searches_is_found() {
 /// n1 is idle, and only roll calls reach it while the others elect a leader. Afterwards it reaches only their follower.
 #[test]
 fn an_idle_leader_that_misses_its_successor_is_found() {
-    finds(Mistake::ReplacedLeaderSleeps, async |play: Play| {
+    let setup = Setup { checks_ages: false, ..Setup::script() };
+    finds_with(&setup, Mistake::ReplacedLeaderSleeps, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         cluster.wait_checkpointed(&[1, 2, 3]).await;
