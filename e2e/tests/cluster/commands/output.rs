@@ -146,9 +146,12 @@ async fn output_for_programs_is_json() -> Result<()> {
         &["group", "members", one],
     ] {
         let all: Vec<&str> = ["-g", one, "-o", "json"].iter().chain(arguments).copied().collect();
-        // `status` fails while the new group of another test elects its leader.
-        let succeeds = async || Ok(cluster.dtkv(&all).await?.success());
-        let stdout = wait_until(&format!("{arguments:?} succeeds"), PATIENCE, succeeds).await?;
+        let run = async || Ok(cluster.dtkv(&all).await?.success());
+        let stdout = match arguments {
+            // It fails while the new group of another test elects its leader.
+            ["status"] => wait_until("a clean status", PATIENCE, run).await?,
+            _ => run().await?.with_context(|| format!("{arguments:?}"))?,
+        };
         let parsed: Result<Vec<Value>, _> =
             serde_json::Deserializer::from_str(&stdout).into_iter::<Value>().collect();
         let parsed = parsed.with_context(|| format!("{arguments:?} printed {stdout}"))?;
