@@ -37,7 +37,8 @@ pub const GET_PAGE_BYTES_MAX: usize = 3 << 20;
 pub const WATCH_KEYS_MAX: usize = 1024;
 /// Maximum size of these keys together, in bytes.
 pub const WATCH_KEYS_BYTES_MAX: usize = 256 << 10;
-/// Maximum number of sessions in a group: clients whose numbered writes it remembers.
+/// Maximum number of sessions in a group: clients whose numbered writes it remembers. Those whose retry was
+/// applied within the last hour come on top, up to three quarters of this number.
 pub const SESSIONS_MAX: usize = 65_536;
 /// Maximum number of answers in one session.
 pub const SESSION_ANSWERS_MAX: usize = 1024;

@@ -15,14 +15,16 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The data directories of stopped nodes, of release 0.1.0, 0.8.0, 0.9.0 and 0.10.0. Each has two groups, 300 keys, some of
-/// them overwritten or removed, a temporary node, and a lock whose holder was killed. The last two nodes were killed right
-/// after they had made the temporary node with an idempotency key, so only their logs have that write.
-const FORMATS: [&[u8]; 4] = [
+/// The data directories of stopped nodes, of release 0.1.0, 0.8.0, 0.9.0, 0.10.0 and 0.15.0. Each has two groups, 300 keys,
+/// some of them overwritten or removed, a temporary node, and a lock whose holder was killed. The nodes of 0.9.0 and 0.10.0
+/// were killed right after they had made the temporary node with an idempotency key, so only their logs have that write.
+/// The last one has a pinned session.
+const FORMATS: [&[u8]; 5] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
     include_bytes!("../data/format-4.tar.gz"),
+    include_bytes!("../data/format-5.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,7 +59,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
                 let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
                 let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
                 let has_tables = files.map(|file| file.path()).any(is_table);
-                Ok(if format == "dtkv data format 4\n" && has_tables { Ok(()) } else { Err(format) })
+                Ok(if format == "dtkv data format 5\n" && has_tables { Ok(()) } else { Err(format) })
             })
             .await?;
             node.terminate(Duration::from_secs(15)).await?;

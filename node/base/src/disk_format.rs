@@ -11,7 +11,7 @@ pub use record::{
 
 /// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
 /// rolled back until then.
-pub const FORMAT_VERSION: u32 = FORMAT_RULES_IN_ENTRY;
+pub const FORMAT_VERSION: u32 = FORMAT_PINNED_SESSIONS;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -23,6 +23,13 @@ pub const FORMAT_SEPARATE_OWNER: u32 = 3;
 /// Since this format, an entry names the format by whose rules it is applied. Earlier releases would ignore that, and
 /// reach another state.
 pub const FORMAT_RULES_IN_ENTRY: u32 = 4;
+
+/// Since this format, a session in which a retry was applied is pinned. Earlier releases would drop it to make room.
+pub const FORMAT_PINNED_SESSIONS: u32 = 5;
+
+/// Since this format, an entry says by how much expiries are delayed. Earlier releases would store it without that,
+/// and their logs would seem to differ.
+pub const FORMAT_DELAY_IN_ENTRY: u32 = 5;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.

@@ -53,10 +53,16 @@ mistakes! {
     OwnLossTakenForAll,
     /// A leader stays although no majority can open connections to it.
     UnreachableLeaderStays,
+    /// A leader stays although one voter cannot call it, and has a majority with those that the leader has lost.
+    LostVotersOverlooked,
+    /// A leader stays although no majority can forward calls to it.
+    JammedLanesIgnored,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.
     StarvationIgnored,
+    /// A learner stays ready under a leader that has no quorum.
+    LearnerTrustsLoneLeader,
     /// A replica counts as removed although its whole group has no leader.
     LeaderlessTakenForRemoved,
     /// A slow follower keeps the leader from purging its log.
@@ -77,6 +83,8 @@ mistakes! {
     LossIgnored,
     /// A replica votes and counts although its disk has gone back in time.
     GoneBackCounts,
+    /// The stamp of an idle disk stands still, so its peers cannot tell it from an older copy.
+    IdleDiskStandsStill,
     /// A node does not store that its disk has gone back in time.
     GoingBackForgotten,
     /// A replica that was removed and created again helps the members of a configuration from before its removal.
@@ -101,6 +109,8 @@ mistakes! {
     MoveDeletesSnapshot,
     /// A snapshot is written over the records of one that a crash has interrupted.
     EpochUsedTwice,
+    /// The deletion of a snapshot that was given up overtakes the write of its last chunk.
+    LastChunkKept,
     /// Stored state reaches the disk before the truncation of the log, and a start does not drop such a log.
     StateAheadOfLog,
     /// Records that are read back are not compared with those that were written.
@@ -147,6 +157,8 @@ mistakes! {
     TermOutlastsOutage,
     /// Followers count the time against TTLs in which the disks of a majority hang.
     HangingDisksCounted,
+    /// The next leader does not know by how much expiries are delayed.
+    DelayNotPassedOn,
     /// A connection for entries is kept although nothing comes back on it.
     SilentAppendLaneKept,
     /// The clock is set back after an outage even within a term, so that the clocks of followers are ahead.
@@ -163,6 +175,8 @@ mistakes! {
     DoubtfulWriteApplied,
     /// A session that began under suspicion applies retries above its first sequence.
     DoubtEndsEarly,
+    /// A session makes room although the first attempt of one of its writes may still arrive.
+    SessionNotPinned,
     /// Whole sessions are dropped to make room for large answers.
     SessionDroppedForBytes,
     /// Frames share an entry whatever they write and cost.
@@ -270,6 +284,8 @@ pub enum Spot {
     Checkpoint,
     /// Before a received snapshot is loaded.
     Installation,
+    /// Before a write of state that an async task has asked for.
+    StateWrite,
 }
 
 thread_local! {

@@ -263,7 +263,10 @@ impl Engine {
     /// When the disk failed or the engine was shut down.
     pub async fn write_state(&self, ops: Vec<WriteOp>) -> io::Result<Mark> {
         let engine = self.clone();
-        let write = thread::spawn_blocking(move || engine.write_state_blocking(ops));
+        let write = thread::spawn_blocking(move || {
+            dtkv_node_base::planted::pause(dtkv_node_base::planted::Spot::StateWrite);
+            engine.write_state_blocking(ops)
+        });
         write.await.map_err(io::Error::other)?
     }
 

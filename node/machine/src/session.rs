@@ -18,12 +18,16 @@
 //! When bytes are short, sessions that take more than an equal share lose answers, the least recently used first. A
 //! session is dropped if there are too many, in the same order, or because its client has written nothing
 //! for [`Bounds::idle_ms`]. Clients must not repeat a frame after that time, so an idle client needs no trace.
+//!
+//! If a retry is applied, its first attempt may still be under way, and nothing in that shows its age. So the session is
+//! pinned for the same time: it does not make room. While too many are pinned, such a retry of another client is refused.
 
 mod changes;
 mod client;
 mod record;
 #[cfg(test)]
 mod tests;
+mod uses;
 
 pub use changes::Changed;
 pub use record::BadSession;
@@ -32,11 +36,12 @@ use changes::SessionChanges;
 use client::Client;
 use dtkv_contract::limits;
 use dtkv_contract::packed::scope::Scope;
-use dtkv_node_base::disk_format::{FORMAT_RULES_IN_ENTRY, FORMAT_VERSION};
+use dtkv_node_base::disk_format::{FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY, FORMAT_VERSION};
 use dtkv_node_base::planted::{self, Mistake};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
+use uses::Uses;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The id of a client.
@@ -45,7 +50,7 @@ pub type ClientId = [u8; 16];
 /// Limits of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Maximum clients.
+    /// Maximum clients whose sessions are not pinned.
     pub clients: usize,
     /// Maximum answers of one client.
     pub answers: usize,
@@ -61,6 +66,11 @@ impl Bounds {
     /// The bytes that every session can have at the same time.
     fn share(&self) -> usize {
         self.bytes / self.clients
+    }
+
+    /// Maximum pinned sessions. Their shares leave bytes for new clients.
+    fn pinned(&self) -> usize {
+        self.clients * 3 / 4
     }
 }
 
@@ -129,9 +139,8 @@ const FORGOTTEN_AT_ONCE: usize = 16;
 pub struct Sessions {
     bounds: Bounds,
     clients: HashMap<ClientId, Client, IdHashes>,
-    /// Index and client of the last use, oldest first, with the group clock at that time.
-    uses: BTreeMap<(u64, ClientId), u64>,
-    /// The keys in `uses` of all sessions that take more than their share, and of some that did.
+    uses: Uses,
+    /// The index of the last use and the client of all sessions that take more than their share, and of some that did.
     large: BTreeSet<(u64, ClientId)>,
     bytes: usize,
     /// The data format by whose rules scopes are judged.
@@ -147,7 +156,7 @@ impl Sessions {
         Sessions {
             bounds,
             clients: HashMap::with_hasher(IdHashes(RandomState::new().hash_one(()))),
-            uses: BTreeMap::new(),
+            uses: Uses::default(),
             large: BTreeSet::new(),
             bytes: 0,
             format: FORMAT_VERSION,
@@ -165,16 +174,20 @@ impl Sessions {
     pub fn begin(&mut self, at: Moment, scope: &Scope) -> Verdict<'_> {
         self.forget_idle(at);
         let generation = self.changes.generation();
+        let (needs_pin, pinned_max) = (self.needs_pin(scope), self.bounds.pinned());
+        let lacks_pin = |uses: &Uses| needs_pin && uses.pinned() >= pinned_max;
         // Nearly all scopes come from clients that have written recently.
         if self.clients.get(&scope.client_id).is_none_or(|client| client.generation != generation) {
             let is_suspect = at.clock_ms < self.suspect_until_ms;
-            if !self.clients.contains_key(&scope.client_id) && scope.is_retry && is_suspect {
+            if !self.clients.contains_key(&scope.client_id)
+                && scope.is_retry
+                && (is_suspect || lacks_pin(&self.uses))
+            {
                 return Verdict::Expired;
             }
             self.mark_changed(&scope.client_id);
             let client = self.clients.entry(scope.client_id).or_insert_with(|| {
                 self.bytes += client::OVERHEAD_BYTES;
-                self.uses.insert((at.index, scope.client_id), at.clock_ms);
                 // An earlier session of this client may have been dropped, with answers below this sequence, and with
                 // answers above it if frames overtook each other.
                 let mut client = Client::new(at, if is_suspect { scope.sequence } else { 0 });
@@ -184,26 +197,41 @@ impl Sessions {
                 {
                     client.doubtful_until_ms = self.suspect_until_ms;
                 }
+                self.uses.add(scope.client_id, &client);
                 client
             });
             client.generation = generation;
         }
         let Some(client) = self.clients.get_mut(&scope.client_id) else { return Verdict::Expired };
         if client.used != at {
-            self.uses.remove(&(client.used.index, scope.client_id));
-            self.uses.insert((at.index, scope.client_id), at.clock_ms);
+            self.uses.remove(scope.client_id, client);
             if self.large.remove(&(client.used.index, scope.client_id)) {
                 self.large.insert((at.index, scope.client_id));
             }
             client.used = at;
+            client.pinned_until_ms.take_if(|until_ms| *until_ms <= at.clock_ms);
+            self.uses.add(scope.client_id, client);
         }
         self.bytes -= client.acknowledge(scope.acknowledged_below);
-        client.verdict(scope)
+        match client.verdict(scope) {
+            Verdict::Fresh if lacks_pin(&self.uses) && client.pinned_until_ms.is_none() => Verdict::Expired,
+            verdict => verdict,
+        }
+    }
+
+    fn needs_pin(&self, scope: &Scope) -> bool {
+        scope.is_retry && self.format >= FORMAT_PINNED_SESSIONS && !planted::has(Mistake::SessionNotPinned)
     }
 
     /// Stores the results of operations that were [`Verdict::Fresh`].
     pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) {
+        let needs_pin = self.needs_pin(scope);
         let Some(client) = self.clients.get_mut(&scope.client_id) else { return };
+        if needs_pin {
+            self.uses.remove(scope.client_id, client);
+            client.pinned_until_ms = Some(at.clock_ms + self.bounds.idle_ms);
+            self.uses.add(scope.client_id, client);
+        }
         let before = client.bytes();
         client.remember(scope.sequence, at.index, results, &self.bounds);
         self.bytes = self.bytes - before + client.bytes();
@@ -228,8 +256,9 @@ impl Sessions {
     }
 
     fn make_room(&mut self) {
-        while self.clients.len() > self.bounds.clients || self.bytes > self.bounds.bytes {
-            let Some(((_, id), clock_ms)) = self.uses.pop_first() else { return };
+        while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
+        {
+            let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { return };
             self.suspect_until_ms = self.suspect_until_ms.max(clock_ms + self.bounds.idle_ms);
             self.forget(&id);
         }
@@ -237,12 +266,10 @@ impl Sessions {
 
     fn forget_idle(&mut self, at: Moment) {
         for _ in 0..FORGOTTEN_AT_ONCE {
-            let Some(first) = self.uses.first_entry() else { return };
-            if first.get() + self.bounds.idle_ms > at.clock_ms {
-                return;
+            match self.uses.oldest() {
+                Some((id, clock_ms)) if clock_ms + self.bounds.idle_ms <= at.clock_ms => self.forget(&id),
+                _ => return,
             }
-            let (_, id) = first.remove_entry().0;
-            self.forget(&id);
         }
     }
 
@@ -250,6 +277,7 @@ impl Sessions {
         self.mark_changed(id);
         if let Some(client) = self.clients.remove(id) {
             self.bytes -= client.bytes();
+            self.uses.remove(*id, &client);
             self.large.remove(&(client.used.index, *id));
         }
     }
@@ -305,7 +333,7 @@ impl Sessions {
             return Err(BadSession { client: id, what: "the client already has a session" });
         }
         self.bytes += client.bytes();
-        self.uses.insert((client.used.index, id), client.used.clock_ms);
+        self.uses.add(id, &client);
         if client.bytes() > self.bounds.share() {
             self.large.insert((client.used.index, id));
         }

@@ -373,7 +373,7 @@ impl Group {
     /// Whether the replica has applied the log that it had at its start, and gets the entries of its leader or, as the
     /// leader, commits its own.
     pub fn is_ready(&self) -> bool {
-        self.fatal_error().is_none()
+        !self.is_stopped()
             && !self.is_damaged()
             && !self.has_gone_back()
             && self.is_recovered()

@@ -19,8 +19,11 @@ pub(super) async fn work(program: Program) {
         sequences.shuffle(&mut rand::rng());
         // For each write that has been sent, the index of its first success.
         let mut indexes: BTreeMap<u64, Option<u64>> = BTreeMap::new();
+        // As if the network had held the first attempts back.
+        let retries_overtake = rand::random_bool(0.3);
         for sequence in sequences {
-            let (client_id, retry) = (client_id.to_vec().into(), indexes.contains_key(&sequence));
+            let (client_id, retry) =
+                (client_id.to_vec().into(), indexes.contains_key(&sequence) != retries_overtake);
             let session = Session { client_id, sequence, acknowledged_below: first, retry, generation: 0 };
             let index = put(&program, group.id(), session).await;
             let known = indexes.entry(sequence).or_default();

@@ -116,7 +116,13 @@ mod tests {
         );
         let destroyed_generations = vec![3, 4];
         check(
-            storage::ReplicaTombstone { group_id: 1, generation: 2, config_index: 8, destroyed_generations },
+            storage::ReplicaTombstone {
+                group_id: 1,
+                generation: 2,
+                config_index: 8,
+                destroyed_generations,
+                era: 0,
+            },
             "0108011002180822020304",
         );
         let addresses = vec![storage::ExternalAddress { node_id: 1, address: "e".to_owned() }];

@@ -35,6 +35,8 @@ pub(super) struct Client {
     pub(super) began_at: u64,
     /// Until the group clock reaches this value, the same is true of any other retry.
     pub(super) doubtful_until_ms: u64,
+    /// The session does not make room. That ends with its first use from this value of the group clock on.
+    pub(super) pinned_until_ms: Option<u64>,
     pub(super) used: Moment,
     /// Sorted by sequence.
     pub(super) answers: VecDeque<StoredAnswer>,
@@ -50,6 +52,7 @@ impl Client {
             lost_below: 0,
             began_at,
             doubtful_until_ms: 0,
+            pinned_until_ms: None,
             used,
             answers: VecDeque::new(),
             answer_bytes: 0,

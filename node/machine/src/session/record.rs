@@ -2,10 +2,11 @@
 //!
 //! | field | bytes | |
 //! |---|---|---|
-//! | version | 1 | 2 if the session began under suspicion, otherwise 1 |
+//! | version | 1 | 3 if the session is pinned, else 2 if it began under suspicion, else 1 |
 //! | acknowledged below, lost below, began at | 3 x 8 | |
 //! | index and clock of the last use | 2 x 8 | |
-//! | doubtful until | 8 | only in version 2 |
+//! | doubtful until | 8 | from version 2 on |
+//! | pinned until | 8 | only in version 3 |
 //! | answers, to the end: sequence, index | 2 x 8 | sorted by sequence |
 //! | length of the results | 4 | 0xFFFFFFFF: too large to keep |
 //! | results | | |
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_DOUBT: u8 = 2;
+const VERSION_WITH_PIN: u8 = 3;
 const NOT_KEPT: u32 = u32::MAX;
 
 /// A record that cannot be loaded, because it is damaged or was written by a newer release.
@@ -30,14 +32,17 @@ pub struct BadSession {
 
 pub(super) fn encode(client: &Client) -> Vec<u8> {
     let mut out = Vec::with_capacity(client.bytes());
-    let has_doubt = client.doubtful_until_ms != 0;
-    out.push(if has_doubt { VERSION_WITH_DOUBT } else { VERSION });
+    let (version, times): (u8, &[u64]) = match (client.doubtful_until_ms, client.pinned_until_ms) {
+        (0, None) => (VERSION, &[]),
+        (doubt, None) => (VERSION_WITH_DOUBT, &[doubt]),
+        (doubt, Some(pin)) => (VERSION_WITH_PIN, &[doubt, pin]),
+    };
+    out.push(version);
     let Moment { index, clock_ms } = client.used;
-    for number in [client.acknowledged_below, client.lost_below, client.began_at, index, clock_ms] {
+    for number in
+        [client.acknowledged_below, client.lost_below, client.began_at, index, clock_ms].iter().chain(times)
+    {
         out.extend_from_slice(&number.to_le_bytes());
-    }
-    if has_doubt {
-        out.extend_from_slice(&client.doubtful_until_ms.to_le_bytes());
     }
     for answer in &client.answers {
         out.extend_from_slice(&answer.sequence.to_le_bytes());
@@ -52,7 +57,7 @@ pub(super) fn encode(client: &Client) -> Vec<u8> {
 pub(super) fn decode(bytes: &[u8]) -> Result<Client, &'static str> {
     const CUT: &str = "it is too short";
     let (&version, mut rest) = bytes.split_first().ok_or(CUT)?;
-    if ![VERSION, VERSION_WITH_DOUBT].contains(&version) {
+    if !(VERSION..=VERSION_WITH_PIN).contains(&version) {
         return Err("its format version is unknown; it was written by a newer release or is damaged");
     }
     let mut number = || take_u64(&mut rest).ok_or(CUT);
@@ -60,6 +65,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Client, &'static str> {
     let used = Moment { index: number()?, clock_ms: number()? };
     let mut client = Client::new(used, began_at);
     client.doubtful_until_ms = if version == VERSION { 0 } else { number()? };
+    client.pinned_until_ms = if version == VERSION_WITH_PIN { Some(number()?) } else { None };
     client.acknowledged_below = acknowledged_below;
     client.lost_below = lost_below;
     while !rest.is_empty() {
@@ -127,6 +133,15 @@ mod tests {
     }
 
     #[test]
+    fn version_3_adds_the_end_of_the_pin() {
+        let (first, mut client) = (encode(&sample()), sample());
+        client.pinned_until_ms = Some(9);
+        let golden = [&[3], &first[1..41], &[0; 8], &[9, 0, 0, 0, 0, 0, 0, 0], &first[41..]].concat();
+        assert_eq!(encode(&client), golden);
+        assert_eq!(decode(&golden), Ok(client));
+    }
+
+    #[test]
     fn damaged_records_are_refused_with_a_reason() {
         let good = encode(&sample());
         // A record that is cut between two answers reads as a shorter session; the engine's checksums detect that.
@@ -134,7 +149,7 @@ mod tests {
         for cut in (0..good.len()).filter(|cut| !whole.contains(cut)) {
             assert_eq!(decode(&good[..cut]), Err("it is too short"), "cut at {cut}");
         }
-        let newer = [&[3], &good[1..]].concat();
+        let newer = [&[4], &good[1..]].concat();
         assert!(decode(&newer).unwrap_err().contains("version"));
         let twice = [&good[..], &good[41..]].concat();
         assert!(decode(&twice).unwrap_err().contains("sorted"));

@@ -2,6 +2,7 @@ use super::*;
 use dtkv_checker::planted::assert_found;
 use dtkv_node_base::planted::Mistake;
 use proptest::prelude::*;
+use std::collections::BTreeMap;
 
 const ME: ClientId = [1; 16];
 const OTHER: ClientId = [2; 16];
@@ -171,6 +172,37 @@ fn a_session_that_begins_again_refuses_retries_above_its_first_sequence_for_a_wh
 }
 
 #[test]
+fn a_first_attempt_that_its_retry_has_overtaken_is_recognized_however_many_clients_came_between() {
+    // Entries of format 4 keep their results.
+    for (format, expected) in
+        [(FORMAT_VERSION, EntryResult::First(1, b"r".to_vec())), (4, EntryResult::Applied)]
+    {
+        let mut sessions = Sessions::new(BOUNDS);
+        sessions.set_format(format);
+        assert_eq!(run(&mut sessions, at(1), retry(scope(ME, 1)), b"r"), EntryResult::Applied);
+        (2..20).for_each(|other| drop(run(&mut sessions, at(other.into()), scope([other; 16], 1), b"")));
+        assert_eq!(run(&mut sessions, at(20), scope(ME, 1), b"again"), expected);
+        assert_eq!(sessions.len(), BOUNDS.clients + usize::from(format > 4));
+    }
+}
+
+#[test]
+fn a_retry_is_refused_until_its_session_can_be_pinned() {
+    let (mut sessions, third) = (Sessions::new(BOUNDS), [3; 16]);
+    run(&mut sessions, at(1), retry(scope(ME, 1)), b"");
+    run(&mut sessions, at(2), retry(scope(OTHER, 1)), b"");
+    assert_eq!(run(&mut sessions, at(3), retry(scope(third, 1)), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(4), scope(third, 2), b"r"), EntryResult::Applied);
+    assert_eq!(run(&mut sessions, at(5), retry(scope(third, 2)), b""), EntryResult::First(4, b"r".to_vec()));
+    assert_eq!(run(&mut sessions, at(6), retry(scope(third, 3)), b""), EntryResult::Expired);
+    assert_eq!(run(&mut sessions, at(900), retry(scope(ME, 2)), b""), EntryResult::Applied);
+    for (index, sequence) in [(901, 2), (1002, 3)] {
+        run(&mut sessions, at(index), scope(OTHER, sequence), b"");
+    }
+    assert_eq!(run(&mut sessions, at(1003), retry(scope(third, 3)), b""), EntryResult::Applied);
+}
+
+#[test]
 fn idle_clients_are_forgotten_without_casting_doubt_on_others() {
     let mut sessions = Sessions::new(BOUNDS);
     run(&mut sessions, at(1), scope(ME, 1), b"r");
@@ -199,6 +231,7 @@ struct ModelClient {
     lost: u64,
     began: u64,
     doubtful_until: u64,
+    pinned_until: u64,
     used: u64,
 }
 
@@ -218,7 +251,8 @@ impl Model {
     fn run(&mut self, now: u64, scope: Scope, results: &[u8]) -> EntryResult {
         self.clients.retain(|_, client| client.used + BOUNDS.idle_ms > now);
         let suspect = now < self.suspect_until;
-        if !self.clients.contains_key(&scope.client_id) && scope.is_retry && suspect {
+        let is_full = self.clients.values().filter(|client| client.pinned_until > 0).count() == 2;
+        if !self.clients.contains_key(&scope.client_id) && scope.is_retry && (suspect || is_full) {
             return EntryResult::Expired;
         }
         let (began, doubtful_until) = if suspect { (scope.sequence, self.suspect_until) } else { (0, 0) };
@@ -226,6 +260,10 @@ impl Model {
         let client =
             client.or_insert_with(|| ModelClient { began, doubtful_until, ..ModelClient::default() });
         client.used = now;
+        let frees_pin = (1..=now).contains(&client.pinned_until);
+        if frees_pin {
+            client.pinned_until = 0;
+        }
         client.acknowledged = client.acknowledged.max(scope.acknowledged_below);
         client.answers = client.answers.split_off(&client.acknowledged);
         if scope.sequence < client.acknowledged {
@@ -237,8 +275,12 @@ impl Model {
             None => {}
         }
         let is_doubtful = scope.sequence < client.began || now < client.doubtful_until;
-        if scope.sequence < client.lost || (scope.is_retry && is_doubtful) {
+        let lacks_pin = is_full && !frees_pin && client.pinned_until == 0;
+        if scope.sequence < client.lost || (scope.is_retry && (is_doubtful || lacks_pin)) {
             return EntryResult::Expired;
+        }
+        if scope.is_retry {
+            client.pinned_until = now + BOUNDS.idle_ms;
         }
         client.answers.insert(scope.sequence, (now, results.to_vec()));
         while client.answers.len() > BOUNDS.answers || client.bytes() > BOUNDS.client_bytes {
@@ -258,8 +300,10 @@ impl Model {
                 client.lose_lowest();
             }
         }
-        while self.clients.len() > BOUNDS.clients || bytes(self) > BOUNDS.bytes {
-            let (used, id) = self.clients.iter().map(|(id, client)| (client.used, *id)).min().unwrap();
+        let unpinned = |model: &Model| model.clients.values().filter(|it| it.pinned_until == 0).count();
+        while unpinned(self) > BOUNDS.clients || bytes(self) > BOUNDS.bytes {
+            let unpinned = self.clients.iter().filter(|(_, client)| client.pinned_until == 0);
+            let (used, id) = unpinned.map(|(id, client)| (client.used, *id)).min().unwrap();
             self.clients.remove(&id);
             self.suspect_until = self.suspect_until.max(used + BOUNDS.idle_ms);
         }
@@ -306,10 +350,18 @@ fn image(sessions: &Sessions) -> BTreeMap<ClientId, Vec<u8>> {
 /// Checks that both make the same decisions for the same scopes, and that the limits hold.
 fn compare(steps: Vec<(Scope, u64, usize)>) -> Result<(), TestCaseError> {
     let (mut sessions, mut model, mut now) = (Sessions::new(BOUNDS), Model::default(), 0);
+    let mut applied = BTreeMap::new();
     for (index, (scope, pause, size)) in steps.into_iter().enumerate() {
         now += pause + 1;
         let results = vec![index as u8; size];
         let outcome = run(&mut sessions, Moment { index: now, clock_ms: now }, scope, &results);
+        if outcome == EntryResult::Applied
+            && let Some((at, was_retry)) =
+                applied.insert((scope.client_id, scope.sequence), (now, scope.is_retry))
+        {
+            let are_first_attempts = !was_retry && !scope.is_retry;
+            prop_assert!(are_first_attempts || now >= at + BOUNDS.idle_ms, "applied twice: {:?}", scope);
+        }
         prop_assert_eq!(outcome, model.run(now, scope, &results), "{:?}", scope);
         prop_assert_eq!(sessions.len(), model.clients.len());
         let bytes: usize = model.clients.values().map(|client| client.bytes() + 256).sum();
@@ -335,6 +387,11 @@ fn a_write_that_is_applied_on_suspicion_is_found() {
 #[test]
 fn a_retry_that_an_earlier_session_may_have_applied_is_found() {
     model_finds(Mistake::DoubtEndsEarly);
+}
+
+#[test]
+fn a_session_that_is_dropped_before_a_first_attempt_arrives_is_found() {
+    model_finds(Mistake::SessionNotPinned);
 }
 
 #[test]

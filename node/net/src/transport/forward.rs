@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a lane that has stalled is used only if there is no other way.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
+/// How long a lane counts as jammed after a probe has gone unanswered.
+const JAMMED_FOR: Duration = Duration::from_secs(5);
 /// A message of this size may need a larger packet than the network carries ...
 const LARGE_BYTES_MIN: usize = 1_000;
 /// ... so it is preceded by a probe that fills even a jumbo frame.
@@ -50,10 +52,14 @@ struct LaneHealth {
     /// When the last call that got an answer was sent, and the last large one.
     passed: Option<Instant>,
     large_passed: Option<Instant>,
+    /// When the last answer arrived.
+    answered: Option<Instant>,
     /// Ping intervals since a call has been waiting without anything coming back. They are counted rather than timed,
     /// so that a pause of this process is no silence.
     silent_pings: u32,
     stalled_at: Option<Instant>,
+    /// When a probe last went unanswered although the lane had been opened again after a stall.
+    jammed_at: Option<Instant>,
 }
 
 impl ForwardLane {
@@ -102,9 +108,10 @@ impl ForwardLane {
 
     fn note_passed(&self, bytes: usize, sent: Instant) {
         let mut health = self.health.lock();
-        health.passed = health.passed.max(Some(sent));
+        (health.passed, health.answered) = (health.passed.max(Some(sent)), Some(clock::now()));
         if bytes >= LARGE_BYTES_MIN {
             health.large_passed = health.large_passed.max(Some(sent));
+            health.jammed_at = None;
         }
     }
 
@@ -138,6 +145,12 @@ impl Transport {
         })
     }
 
+    /// Whether the lane to this peer has stalled, and a new connection has not helped.
+    pub fn is_forwarding_jammed(&self, peer: NodeId) -> bool {
+        let jammed_at = self.0.peer(peer).and_then(|peer| peer.forward.health.lock().jammed_at);
+        jammed_at.is_some_and(|at| at.elapsed() < JAMMED_FOR) && !planted::has(Mistake::JammedLanesIgnored)
+    }
+
     /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
     ///
     /// # Errors
@@ -162,7 +175,15 @@ impl Transport {
         match tokio::time::timeout_at(deadline.into(), check).await {
             Ok(Err(failure)) if !failure.outcome_unknown => Err(failure),
             Ok(Ok(())) => Ok(()),
-            _ => Err(unreachable(to, "it did not answer a probe")),
+            _ => {
+                // Neither a short deadline nor a slow lane is a jam.
+                let mut health = lane.health.lock();
+                let silence = health.answered.map_or(began, |at| at.max(began)).elapsed();
+                if had_stalled && silence >= options.ping_interval * options.silent_pings_max {
+                    health.jammed_at = Some(clock::now());
+                }
+                Err(unreachable(to, "it did not answer a probe"))
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! The hello with which every stream begins: both nodes check whether they may communicate.
 
 use super::book::{AddressBook, NodeAddress};
-use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
+use dtkv_node_base::disk_format::{FORMAT_RULES_IN_ENTRY, FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 
@@ -98,7 +98,11 @@ pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
         return Ok(());
     }
     // The first release that knows the format.
-    let release = if own == FORMAT_SEPARATE_OWNER { "0.9.0" } else { "0.10.0" };
+    let release = match own {
+        FORMAT_SEPARATE_OWNER => "0.9.0",
+        FORMAT_RULES_IN_ENTRY => "0.10.0",
+        _ => "0.15.0",
+    };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
         hello.node_id
@@ -197,18 +201,14 @@ mod tests {
     #[test]
     fn an_earlier_release_is_refused_once_the_log_may_be_too_new_for_it() {
         let new = hello(&identity(1), NodeId(2), pb::Lane::Append);
-        let old = pb::Hello { data_format: 2, ..new.clone() };
-        assert_eq!((knows_format(2, &old), knows_format(3, &new)), (Ok(()), Ok(())));
-        assert!(knows_format(3, &old).unwrap_err().message.contains("run 0.9.0 or later"));
-        let last = pb::Hello { data_format: 3, ..new.clone() };
-        assert_eq!((knows_format(3, &last), knows_format(4, &new)), (Ok(()), Ok(())));
-        assert!(
-            knows_format(4, &last)
-                .unwrap_err()
-                .message
-                .contains("format 4 of this cluster; run 0.10.0 or later")
-        );
-        assert_eq!(FORMAT_VERSION, 4, "name the first release of the new format in the refusal");
+        let knowing = |data_format| pb::Hello { data_format, ..new.clone() };
+        for (format, release) in [(3, "0.9.0"), (4, "0.10.0"), (5, "0.15.0")] {
+            let old = knowing(format - 1);
+            assert_eq!((knows_format(format - 1, &old), knows_format(format, &new)), (Ok(()), Ok(())));
+            let refusal = knows_format(format, &old).unwrap_err().message;
+            assert!(refusal.contains(&format!("format {format} of this cluster; run {release} or later")));
+        }
+        assert_eq!(FORMAT_VERSION, 5, "name the first release of the new format in the refusal");
     }
 
     #[test]

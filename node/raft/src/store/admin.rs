@@ -591,6 +591,7 @@ impl Store {
         } else {
             tombstone.generation = descriptor.generation;
             tombstone.config_index = removed_at;
+            tombstone.era = self.0.transport.disks().era();
         }
         let mut ops = lifecycle::delete_ops(id);
         ops.push(records::replica_tombstone_op(&tombstone));

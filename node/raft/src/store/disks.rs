@@ -4,29 +4,35 @@ use crate::group::Group;
 use crate::store::admin::io_failure;
 use crate::store::{Inner, Store, records};
 use dtkv_contract::v1;
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as peer;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
-use dtkv_node_engine::{Write, WriteOp};
+use dtkv_node_engine::{Durability, Write, WriteOp};
 use dtkv_node_net::transport::ReplySender;
 use futures::future::join_all;
 use std::io;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long a silent peer may delay the start of this node.
 const GREETING_MAX: Duration = Duration::from_secs(1);
 /// How long the other members may take to say whether a group is new.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// An idle node writes this often. Otherwise a peer that went down before the next write could not tell the disk from
+/// an older copy.
+const STAMP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Saves what has changed, until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>) {
     let parts =
         store.upgrade().map(|inner| (inner.transport.disks().clone(), inner.options.roll_call.interval));
     let Some((disks, interval)) = parts else { return };
+    let (mut stamp, mut stamped_at) = (0, clock::now());
     loop {
         let is_new_era = tokio::time::timeout(interval, disks.new_era()).await.is_ok();
         let Some(store) = store.upgrade().map(Store) else { return };
@@ -41,6 +47,13 @@ pub(super) async fn run(store: Weak<Inner>) {
         }
         if !store.is_disk_stalled() {
             store.save_peer_disks();
+        }
+        let acknowledged = store.0.engine.acknowledged().load(Ordering::Acquire);
+        if acknowledged != stamp || stamped_at.elapsed() >= STAMP_INTERVAL {
+            if acknowledged == stamp {
+                store.advance_stamp();
+            }
+            (stamp, stamped_at) = (acknowledged, clock::now());
         }
     }
 }
@@ -71,6 +84,15 @@ impl Store {
         self.save_unacknowledged(self.0.transport.disks().take_news().as_ref().map(records::peer_disks_op));
     }
 
+    /// Only with `fsync`. Otherwise a power cut could lose this write, and an idle node would count as gone back.
+    fn advance_stamp(&self) {
+        let is_due = self.0.engine.durability() == Durability::Fsync && !self.is_disk_late();
+        if is_due && !planted::has(Mistake::IdleDiskStandsStill) {
+            let ops = self.0.transport.disks().history().iter().map(records::disk_history_op).collect();
+            self.0.engine.submit(Write { ops, done: Some(Box::new(drop)) });
+        }
+    }
+
     /// Such a write does not change this node's own stamp, so idle nodes do not keep each other writing.
     fn save_unacknowledged(&self, op: Option<WriteOp>) {
         if let Some(op) = op {
@@ -83,12 +105,17 @@ impl Store {
         self.0.transport.disks().era() > 0
     }
 
-    /// Creates the replica that a leader is sending entries to.
-    pub(super) async fn create_lost_replica(self, group_id: u32, generation: u64) {
+    /// Creates the replica that a leader is sending entries to, which has committed up to this index.
+    pub(super) async fn create_lost_replica(self, group_id: u32, generation: u64, committed: u64) {
         let _changing = self.0.changing.lock().await;
         if matches!(records::descriptor(&self.0.engine, GroupId(group_id)), Ok(None)) {
             let descriptor = pb::Descriptor { group_id, generation, ..Default::default() };
-            if let Err(failure) = self.create(&descriptor, 0, None, true).await
+            // After a removal in this era, nothing was lost, and the entries are merely late.
+            let tombstone = records::replica_tombstone(&self.0.engine, GroupId(group_id));
+            let may_be_outdated =
+                matches!(tombstone, Ok(Some(it)) if it.era < self.0.transport.disks().era());
+            let config_index = if may_be_outdated { committed.saturating_sub(1) } else { 0 };
+            if let Err(failure) = self.create(&descriptor, config_index, None, true).await
                 && self.0.transport.disks().note_not_created(GroupId(group_id))
             {
                 tracing::warn!(

@@ -65,10 +65,11 @@ impl Inbound for StoreInbound {
                 refuse(&message, &reply, why);
             }
             Err(failure) => {
-                if matches!(message.body, Some(pb::message::Body::Append(_)))
+                if let Some(pb::message::Body::Append(append)) = &message.body
                     && store.may_have_lost_replicas()
                 {
-                    tokio::spawn(store.create_lost_replica(message.group_id, message.generation));
+                    let committed = append.leader_commit.unwrap_or_default().index;
+                    tokio::spawn(store.create_lost_replica(message.group_id, message.generation, committed));
                 }
                 refuse(&message, &reply, failure.message);
             }

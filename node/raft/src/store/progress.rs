@@ -2,15 +2,12 @@
 
 use crate::group::Group;
 use crate::group::leader::peer_liveness::Unfed;
+use crate::group::leader::progress::STALLS_OF_DISTRUST;
 use crate::store::Store;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use rustc_hash::FxHashMap;
 use std::time::Instant;
-
-/// After a resignation, the node asks for no leaderships for this many times the longest stall: a minute by default. The
-/// cause may show only when it leads.
-const STALLS_OF_DISTRUST: u32 = 24;
 
 /// The results of the last check.
 #[derive(Debug, Default)]

@@ -164,7 +164,7 @@ impl Store {
         let view = PeerView {
             unfed: starved.chain(left_out).collect(),
             reached: reply.reached.iter().copied().map(NodeId).collect(),
-            finds_us_mute: reply.asker_is_mute,
+            is_cut_off: reply.asker_is_mute || reply.cannot_forward,
         };
         self.0.peers.note_view(node, view);
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();
@@ -194,9 +194,10 @@ impl Store {
 
     fn reply_to(&self, from: NodeId, roll: &pb::RollCall) -> pb::RollCallReply {
         let asker_is_mute = self.0.peers.is_mute(from);
+        let cannot_forward = self.0.transport.is_forwarding_jammed(from);
         let reached = self.0.peers.reached().into_iter().map(|node| node.0).collect();
         let (roles, reviews) = (self.roles(), self.0.progress.lock());
-        let mut reply = pb::RollCallReply { reached, asker_is_mute, ..Default::default() };
+        let mut reply = pb::RollCallReply { reached, asker_is_mute, cannot_forward, ..Default::default() };
         for (id, asked_term) in roll.groups.iter().zip(&roll.terms) {
             let unfed = match roles.led.get(&GroupId(*id)).filter(|(term, _)| term == asked_term) {
                 Some((_, members)) => match members.get(&from) {

@@ -35,7 +35,12 @@ pub struct NodeOptions {
     pub settle_interval: Duration,
     /// Groups prefer to be led by nodes with a higher one.
     pub leader_priority: u32,
+    /// A lane has stalled after this many pings.
+    pub silent_pings_max: u32,
 }
+
+/// For tests that drop no pings, so that only a busy machine delays them.
+pub const PATIENT_PINGS: u32 = 100;
 
 /// An address for a node. It has a loopback IP of its own, so that no other test takes its port while it is down.
 pub fn new_address(id: u64) -> v1::NodeAddress {
@@ -138,8 +143,7 @@ impl Parts {
             },
             TransportOptions {
                 ping_interval: Duration::from_millis(200),
-                // No test drops pings, so only a busy machine delays them.
-                silent_pings_max: 100,
+                silent_pings_max: options.silent_pings_max,
                 reconnect_delay_max: Duration::from_millis(50),
                 ..TransportOptions::default()
             },

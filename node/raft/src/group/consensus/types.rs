@@ -42,6 +42,8 @@ pub struct Commands {
     pub format: u32,
     /// Whether the replicas compare their states at this entry, which has no operations and no clock then.
     pub compares: bool,
+    /// By how much the leader delayed expiries; see `ttl::outage`.
+    pub expiry_delays: Vec<pb::ExpiryDelay>,
 }
 
 impl fmt::Debug for Commands {
@@ -195,6 +197,7 @@ pub fn entry_to_pb(entry: &Entry) -> pb::Entry {
             ops: commands.ops.clone(),
             format: commands.format,
             compares: commands.compares,
+            expiry_delays: commands.expiry_delays.clone(),
         }),
         EntryPayload::Membership(membership) => pb::entry::Payload::Membership(membership_to_pb(membership)),
     };
@@ -233,6 +236,7 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, std::io::Error> {
             ops: c.ops,
             format: c.format,
             compares: c.compares,
+            expiry_delays: c.expiry_delays,
         }),
         pb::entry::Payload::Membership(m) => EntryPayload::Membership(membership_from_pb(&m)?),
     };

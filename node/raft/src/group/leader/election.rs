@@ -282,7 +282,7 @@ impl Group {
         is_over() || self.0.search.is_running.swap(true, Ordering::SeqCst)
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(in crate::group) fn is_stopped(&self) -> bool {
         self.fatal_error().is_some() || self.0.raft.metrics().borrow_watched().running_state.is_err()
     }
 }

@@ -35,8 +35,8 @@ pub struct PeerView {
     pub unfed: FxHashMap<GroupId, Unfed>,
     /// The nodes that it reaches.
     pub reached: Vec<NodeId>,
-    /// Whether this node is mute for it.
-    pub finds_us_mute: bool,
+    /// Whether this node is mute for it, or the calls that it forwards do not arrive here.
+    pub is_cut_off: bool,
 }
 
 /// Another node.
@@ -223,13 +223,13 @@ impl PeerLiveness {
         self.all.read().get(&leader)?.view.lock().unfed.get(&group).copied()
     }
 
-    /// The nodes that this node reaches but that cannot open connections to it, each with the nodes that it does reach.
+    /// The nodes that this node reaches but whose calls do not reach it, each with the nodes that it does reach.
     pub fn cut_off_callers(&self) -> Vec<(NodeId, Vec<NodeId>)> {
         let all = self.all.read();
         let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
         let cut_off = present.filter_map(|(node, peer)| {
             let view = peer.view.lock();
-            view.finds_us_mute.then(|| (*node, view.reached.clone()))
+            view.is_cut_off.then(|| (*node, view.reached.clone()))
         });
         cut_off.collect()
     }

@@ -19,6 +19,10 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+/// After a resignation, the node asks for no leaderships for this many times the longest stall: a minute by default. The
+/// cause may show only when it leads.
+pub const STALLS_OF_DISTRUST: u32 = 24;
+
 /// What a leader saw at its last check.
 #[derive(Debug, Default)]
 pub struct Progress(Mutex<Option<Seen>>);
@@ -31,6 +35,8 @@ struct Seen {
     own: Standstill<(u64, u64)>,
     /// The last check at which no other leader could have done better.
     excused: Instant,
+    /// Whether the voters that it has lost would complete a majority that cannot call it.
+    outnumbered: Standstill<()>,
     /// The index that each follower has.
     followers: BTreeMap<NodeId, Standstill<u64>>,
 }
@@ -89,6 +95,7 @@ impl Group {
                 checked: now,
                 own: Standstill(None),
                 excused: resumed,
+                outnumbered: Standstill(None),
                 followers: BTreeMap::new(),
             });
             seen.checked = now;
@@ -162,8 +169,9 @@ impl Group {
             };
         }
         // Its entries would keep renewing the vote holds of followers that have given it up.
-        if self.could_cut_off_callers_commit(members) && !planted::has(Mistake::UnreachableLeaderStays) {
-            return Remedy::Resign("a majority cannot open connections to it");
+        if self.is_cut_off_from_callers(seen, members, now) && !planted::has(Mistake::UnreachableLeaderStays)
+        {
+            return Remedy::Resign("the calls of a majority do not reach it");
         }
         if !self.could_others_commit(members, |_| true) {
             seen.excused = now;
@@ -198,10 +206,25 @@ impl Group {
         reached_by_quorum(members, works).is_some() || planted::has(Mistake::ResignsInVain)
     }
 
-    /// Whether a working majority cannot open connections to this replica, and one of them could lead the others.
-    fn could_cut_off_callers_commit(&self, members: &Membership) -> bool {
+    /// Whether the calls of a working majority do not reach this replica.
+    fn is_cut_off_from_callers(&self, seen: &mut Seen, members: &Membership, now: Instant) -> bool {
+        // Of a lost voter, it knows only that another node has reached it a moment ago. If the last resignation has led
+        // straight back here, that voter cannot help.
+        let (quorum, limit) = (&self.0.quorum, self.0.options.stall_max());
+        let was_in_vain = quorum.resigned_term().is_some_and(|term| seen.term <= term + 2)
+            && quorum.offered_at().is_some_and(|at| now < at + limit * STALLS_OF_DISTRUST);
+        let counts = !was_in_vain && !planted::has(Mistake::LostVotersOverlooked);
+        let with_lost =
+            self.could_cut_off_callers_commit(members, |node| counts && self.0.peers.is_lost(node));
+        seen.outnumbered.measure(with_lost.then_some(()), now) > limit
+            || (with_lost && self.could_cut_off_callers_commit(members, |_| false))
+    }
+
+    /// Whether the voters that cannot call this replica are a working majority with those that `count` too, and one of
+    /// them could lead the others.
+    fn could_cut_off_callers_commit(&self, members: &Membership, count: impl Fn(NodeId) -> bool) -> bool {
         let callers = self.0.peers.cut_off_callers();
-        let is_cut_off = |node| callers.iter().any(|(caller, _)| *caller == node);
+        let is_cut_off = |node| count(node) || callers.iter().any(|(caller, _)| *caller == node);
         let mut candidates =
             callers.iter().filter(|(node, _)| members.voter_ids().any(|voter| voter == *node));
         candidates.any(|(candidate, reached)| {
@@ -224,12 +247,14 @@ impl Group {
         let (members, applied) = (metrics.membership_config.membership(), self.applied_index());
         seen.followers.retain(|node, _| members.get_node(node).is_some());
         let others = members.nodes().map(|(node, _)| *node).filter(|node| *node != self.node_id());
+        // The group may have another leader by now, whom a learner cannot look for.
+        let is_alone = !self.0.contact.reaches_quorum() && !planted::has(Mistake::LearnerTrustsLoneLeader);
         let unfed = others.filter_map(|node| {
             let is_there = !self.is_parked() && !self.0.peers.is_lost(node);
             let behind = Some(matched(metrics, node)).filter(|index| is_there && *index < applied);
             let stalled = seen.followers.entry(node).or_insert(Standstill(None)).measure(behind, now);
-            (stalled > self.0.options.silence_max()).then(|| {
-                let is_voter = members.voter_ids().any(|voter| voter == node);
+            let is_voter = members.voter_ids().any(|voter| voter == node);
+            (stalled > self.0.options.silence_max() || (is_alone && !is_voter)).then(|| {
                 // Also between two attempts, so that the readiness of its node does not flap.
                 let needs_snapshot = matched(metrics, node) < metrics.purged.map_or(0, |id| id.index())
                     || self.0.transport.is_sending_snapshot(node, self.id());

@@ -251,8 +251,8 @@ impl Proposals {
         // been applied; read in this order, Raft refuses a proposal with such a clock.
         let term = CommittedLeaderId { term: self.replica.applied_term() };
         let (time_ms, clock_ms) = (clock::wall_ms(), self.replica.clock_ms());
-        let commands =
-            Commands { time_ms, clock_ms, count, ops, format: self.replica.entry_format(), compares: false };
+        let (format, expiry_delays) = (self.replica.entry_format(), self.replica.expiry_delays());
+        let commands = Commands { time_ms, clock_ms, count, ops, format, compares: false, expiry_delays };
         self.metrics.proposals.inc();
         self.metrics.commands.inc_by(u64::from(count));
         let completion = Completion { flight, frames, proposed_at: clock::now() };

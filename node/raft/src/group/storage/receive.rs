@@ -16,10 +16,11 @@ use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
 use dtkv_node_engine::{Engine, Mark, WriteOp};
 use dtkv_node_net::transport::{SnapshotSink, StreamSum, unpack_records};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use std::io;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
+use tokio::task::JoinHandle;
 
 /// When a leader should try again if the replica is busy with another snapshot.
 const BUSY_RETRY_AFTER_MS: u32 = 1_000;
@@ -39,6 +40,8 @@ pub struct SnapshotReceiver {
     header: pb::SnapshotHeader,
     epoch: u64,
     database: Database,
+    /// A write that goes on although its caller may have left.
+    writing: Option<JoinHandle<io::Result<Mark>>>,
     /// When the records are durable.
     mark: Mark,
     /// About how much memory the records would take.
@@ -80,6 +83,7 @@ impl Group {
             header,
             epoch,
             database,
+            writing: None,
             mark: Mark::default(),
             loaded_bytes: 0,
         });
@@ -93,7 +97,11 @@ impl Group {
 
 impl SnapshotReceiver {
     async fn write(&mut self, ops: Vec<WriteOp>) -> Result<(), Failure> {
-        self.mark = self.database.write(&self.engine, ops).await.map_err(internal)?;
+        let (database, engine) = (self.database, self.engine.clone());
+        let written =
+            self.writing.insert(tokio::spawn(async move { database.write(&engine, ops).await })).await;
+        self.writing = None;
+        self.mark = written.map_err(|_| Failure::stopping(self.group.id()))?.map_err(internal)?;
         Ok(())
     }
 
@@ -128,6 +136,10 @@ impl SnapshotReceiver {
 
     async fn check_and_install(mut self, end: pb::SnapshotEnd) -> Result<pb::SnapshotReply, Failure> {
         let (found, tally) = self.read_back().await.map_err(internal)?;
+        // The records of a replica that has stopped may have been deleted on purpose.
+        if self.group.0.replica.is_closed() {
+            return Err(Failure::stopping(self.group.id()));
+        }
         read_back::check(&self.group.0.metrics, found, StreamSum(end))
             .map_err(|error| Failure::internal(format!("{error}; the replica keeps its old state")))?;
         if let Err(failure) = self.group.set_aside_if_doubted().await {
@@ -206,7 +218,11 @@ impl Drop for SnapshotReceiver {
             let Ok(runtime) = Handle::try_current() else { return };
             let (database, engine) = (self.database, self.engine.clone());
             let ops = vec![database.delete_op(self.group.id(), self.epoch)];
-            runtime.spawn(async move { database.write(&engine, ops).await });
+            let writing = self.writing.take().filter(|_| !planted::has(Mistake::LastChunkKept));
+            runtime.spawn(async move {
+                OptionFuture::from(writing).await;
+                database.write(&engine, ops).await
+            });
         }
     }
 }

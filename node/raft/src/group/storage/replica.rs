@@ -30,6 +30,7 @@ use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::memory::{DataAccount, MemoryWatch};
+use dtkv_node_base::peer_v1::ExpiryDelay;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::tally::Tally;
@@ -345,6 +346,14 @@ impl Replica {
         self.outages.note(quorum, &self.clock, clock::now());
     }
 
+    /// See [`Outages::delays_for_entry`].
+    pub fn expiry_delays(&self) -> Vec<ExpiryDelay> {
+        match self.engine.format() >= disk_format::FORMAT_DELAY_IN_ENTRY {
+            true => self.outages.delays_for_entry(&self.clock, clock::now()),
+            false => Vec::new(),
+        }
+    }
+
     /// The outages that this replica has seen.
     pub fn outages(&self) -> &Outages {
         &self.outages
@@ -415,6 +424,12 @@ impl Replica {
             if is_sound {
                 outcome.results.reserve(commands.count as usize);
                 apply_commands(self.id, &mut state.machine, index, commands, &mut outcome);
+            }
+            // Without TTLs nobody checks on the group, which would look like an endless outage.
+            for delay in
+                commands.expiry_delays.iter().filter(|_| state.machine.tree.next_deadline().is_some())
+            {
+                self.outages.adopt(*delay, commands.clock_ms, &self.clock, clock::now());
             }
         }
         state.applied = Some(entry.log_id);

@@ -4,11 +4,14 @@
 //! sets its group clock back to that time; so a leader that loses its quorum resigns (`leader/progress`). Within a term
 //! the clock must not go back, because followers would stay ahead and expire TTLs early once they lead. So after disks
 //! have hung or processes were paused, a leader that stays only delays expiries by the outage, for as long as owners need
-//! to renew. Either way TTLs expire later, never sooner, and the time with a quorum still counts.
+//! to renew. Its entries name that delay, because the next leader may not have seen the outage. Either way TTLs
+//! expire later, never sooner, and the time with a quorum still counts.
 
 use super::group_clock::GroupClock;
+use dtkv_node_base::peer_v1::ExpiryDelay;
 use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 /// A replica checks on its group at least this often, unless it [rests](Outages::rest).
@@ -63,6 +66,17 @@ impl Record {
         self.delays.iter().map(in_force).sum::<Duration>().max(in_force(&self.grace))
     }
 
+    /// The length of an outage that has not ended yet; zero if there is none.
+    fn open_outage(&self, now: Instant) -> Duration {
+        if self.is_out(now) { now.saturating_duration_since(self.worked_at) } else { Duration::ZERO }
+    }
+
+    /// The delay once the group has worked for this long from now on.
+    fn delay_after(&self, work: Duration, now: Instant) -> Duration {
+        let outage = self.open_outage(now);
+        self.delay(now - outage + work) + if work < DELAYED_FOR { outage } else { Duration::ZERO }
+    }
+
     fn note_work(&mut self, worked_at: Instant, now: Instant) {
         (self.checked_at, self.worked_at, self.electing_since, self.is_out) = (now, worked_at, None, false);
     }
@@ -77,7 +91,7 @@ impl Record {
 
     fn add_delay(&mut self, by: Duration, until: Instant) {
         match self.delays.last_mut() {
-            Some(last) if until < last.1 + APART_MIN => last.0 += by,
+            Some(last) if until.max(last.1) < until.min(last.1) + APART_MIN => last.0 += by,
             _ => self.delays.push((by, until)),
         }
     }
@@ -143,6 +157,41 @@ impl Outages {
         record.note_work(now, now);
     }
 
+    /// What an entry that is proposed now tells the other replicas: the delay before each time at which it falls.
+    pub fn delays_for_entry(&self, clock: &GroupClock, now: Instant) -> Vec<ExpiryDelay> {
+        let record = self.0.lock();
+        let Some(record) = &*record else { return Vec::new() };
+        let outage = record.open_outage(now);
+        let ends = record.delays.iter().chain([&record.grace]).map(|(_, until)| *until);
+        let lasts = ends.map(|until| until.saturating_duration_since(now - outage));
+        let step = |lasts: Duration| {
+            let by = record.delay_after(lasts.checked_sub(APART_MIN)?, now);
+            let (by_ms, until_ms) = (by.as_millis() as u64, clock.at(now) + lasts.as_millis() as u64);
+            (by >= APART_MIN).then_some(ExpiryDelay { by_ms, until_ms })
+        };
+        let mut steps: Vec<_> =
+            lasts.chain((!outage.is_zero()).then_some(DELAYED_FOR)).filter_map(step).collect();
+        steps.sort_by_key(|step| Reverse(step.until_ms));
+        steps
+    }
+
+    /// Delays expiries at least as much as the leader did when it proposed an entry at `proposed_ms`.
+    pub fn adopt(&self, delay: ExpiryDelay, proposed_ms: u64, clock: &GroupClock, now: Instant) {
+        let mut record = self.0.lock();
+        let record = record.get_or_insert_with(|| Record::new(now));
+        let (outage, age) = (record.open_outage(now), clock.at(now).saturating_sub(proposed_ms));
+        // The entry may have waited for the end of the outage.
+        let waited_ms = age.min(outage.as_millis() as u64);
+        let lasts = Duration::from_millis((delay.until_ms + waited_ms).saturating_sub(proposed_ms + age));
+        let Some(work) = lasts.checked_sub(APART_MIN) else { return };
+        let missing =
+            Duration::from_millis(delay.by_ms + waited_ms).saturating_sub(record.delay_after(work, now));
+        if missing >= APART_MIN && !planted::has(Mistake::DelayNotPassedOn) {
+            record.delays.retain(|(_, until)| record.worked_at < *until);
+            record.add_delay(missing, now - outage + lasts);
+        }
+    }
+
     /// Whether the group has TTLs, and has not worked since an outage began.
     pub fn is_out(&self) -> bool {
         self.0.lock().as_ref().is_some_and(|record| record.is_out)
@@ -184,6 +233,15 @@ mod tests {
             self.outages.begin_term(&self.clock, floor_ms, self.now);
         }
 
+        /// The clock and the delays of an entry.
+        fn propose(&self) -> (u64, Vec<ExpiryDelay>) {
+            (self.clock.at(self.now), self.outages.delays_for_entry(&self.clock, self.now))
+        }
+
+        fn apply(&self, (proposed_ms, delays): &(u64, Vec<ExpiryDelay>)) {
+            delays.iter().for_each(|delay| self.outages.adopt(*delay, *proposed_ms, &self.clock, self.now));
+        }
+
         /// TTLs with an earlier deadline are removed.
         fn expired_ms(&self) -> u64 {
             self.clock.at(self.now).saturating_sub(self.outages.delay(self.now).as_millis() as u64)
@@ -204,6 +262,41 @@ mod tests {
             replica.pass(10_000, WORKS);
             assert_eq!(replica.expired_ms(), expected_ms + 10_000);
         }
+    }
+
+    #[test]
+    fn a_replica_that_has_missed_outages_adopts_each_delay_for_as_long_as_the_leader_has_it() {
+        let (mut leader, mut other) = (Replica::new(), Replica::new());
+        leader.pass(5_000, WORKS);
+        assert_eq!(leader.propose().1, []);
+        for outage_ms in [19_900, 900] {
+            leader.pass(outage_ms, Quorum::Lost);
+            leader.pass(4_100, WORKS);
+        }
+        other.pass(34_000, WORKS);
+        let entry = leader.propose();
+        for _ in 0..100 {
+            // Also when it comes late, and on the leader itself.
+            [&leader, &other].iter().for_each(|replica| replica.apply(&entry));
+            assert_eq!(other.expired_ms(), leader.expired_ms());
+            leader.pass(100, WORKS);
+            other.pass(100, WORKS);
+        }
+        assert_eq!((entry.1.len(), other.expired_ms()), (2, 44_000));
+    }
+
+    #[test]
+    fn an_entry_from_the_middle_of_an_outage_adds_the_part_that_a_replica_has_missed() {
+        let (mut leader, mut other) = (Replica::new(), Replica::new());
+        leader.pass(5_000, WORKS);
+        leader.pass(15_000, Quorum::Lost);
+        other.pass(18_000, WORKS);
+        other.pass(22_000, Quorum::Lost);
+        other.apply(&leader.propose());
+        other.elect(20_000);
+        assert_eq!(other.expired_ms(), 5_000);
+        other.pass(9_000, WORKS);
+        assert_eq!(other.expired_ms(), 14_000);
     }
 
     #[test]

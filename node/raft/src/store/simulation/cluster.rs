@@ -7,7 +7,7 @@ use crate::group::requests::reply::FrameResult;
 use crate::group::{Group, GroupOptions};
 use crate::store::Store;
 use crate::store::inbound::StoreInbound;
-use crate::store::test_node::{self, NodeOptions, TestNode};
+use crate::store::test_node::{self, NodeOptions, PATIENT_PINGS, TestNode};
 use bytes::Bytes;
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::scope::Scope;
@@ -54,6 +54,8 @@ pub struct Setup {
     pub settle_interval: Duration,
     /// Whether the nodes stay on the first data format until [`Cluster::switch_format`].
     pub holds_format: bool,
+    /// A lane has stalled after this many pings.
+    pub silent_pings_max: u32,
 }
 
 impl Setup {
@@ -94,6 +96,7 @@ impl Setup {
             disk_stall: None,
             settle_interval: Duration::from_millis(50),
             holds_format: false,
+            silent_pings_max: PATIENT_PINGS,
         }
     }
 }
@@ -243,9 +246,16 @@ impl Cluster {
     /// When the node refuses to start.
     pub async fn restart(&self, id: u64) -> Result<(), String> {
         let directory = self.directory(id);
-        let Setup { group, disk_stall, settle_interval, .. } = self.setup.clone();
+        let Setup { group, disk_stall, settle_interval, silent_pings_max, .. } = self.setup.clone();
         let silence_max = Duration::from_millis(group.election_timeout_min_ms);
-        let options = NodeOptions { group, silence_max, disk_stall, settle_interval, leader_priority: 1 };
+        let options = NodeOptions {
+            group,
+            silence_max,
+            disk_stall,
+            settle_interval,
+            leader_priority: 1,
+            silent_pings_max,
+        };
         let alive = Arc::new(AtomicBool::new(true));
         let connect = |store: &Store| {
             if let Some((group, error)) = store.failed_groups().first() {

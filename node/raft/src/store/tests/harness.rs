@@ -4,7 +4,7 @@ use crate::group::propose::WriteFrame;
 use crate::group::read::ReadFrame;
 use crate::group::reply::{FrameResult, Reply};
 use crate::group::{Group, GroupOptions};
-use crate::store::test_node::{self, NodeOptions, Server, TestNode};
+use crate::store::test_node::{self, NodeOptions, PATIENT_PINGS, Server, TestNode};
 use crate::store::{Store, identity};
 use bytes::Bytes;
 use dtkv_checker::wait::{PATIENCE, eventually};
@@ -65,6 +65,7 @@ impl Options {
             silence_max: PATIENCE,
             disk_stall: None,
             settle_interval: self.settle_interval,
+            silent_pings_max: PATIENT_PINGS,
         }
     }
 

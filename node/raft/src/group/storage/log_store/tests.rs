@@ -29,7 +29,7 @@ fn entry(term: u64, index: u64, ops: usize) -> Entry {
         count: 3,
         ops: Bytes::from(vec![index as u8; ops]),
         format: 4,
-        compares: false,
+        ..Commands::default()
     };
     Entry::new(log_id(term, index), EntryPayload::Normal(commands))
 }

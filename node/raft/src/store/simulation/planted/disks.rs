@@ -10,9 +10,10 @@ use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::Mistake;
 use dtkv_node_engine::crash::copy_unsynced_lost;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 impl Play {
     /// Copies the disk of a node, and waits until the running nodes durably know that it has gone on.
@@ -97,6 +98,24 @@ fn an_older_copy_that_votes_is_found() {
         play.restore_disk(2, &copy).await;
         play.restart(3).await;
         play.expect_to_wait_for_n1().await;
+    });
+}
+
+#[test]
+fn an_idle_disk_that_its_peers_cannot_tell_from_an_older_copy_is_found() {
+    finds(Mistake::IdleDiskStandsStill, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        // Long enough for the last writes of the group.
+        sleep(Duration::from_secs(2)).await;
+        let [peer, engine] = [2, 3].map(|id| cluster.store(id).expect("it runs").0.engine.clone());
+        let copied = engine.acknowledged().load(Ordering::Acquire);
+        let known = || records::peer_disks(&peer).expect("a record").stamps.get(&3).map(|at| at.sequence);
+        let moves = eventually("n2 has saved a later stamp", || async { known() > Some(copied) });
+        if timeout(play.patience(), moves).await.is_err() {
+            play.violation("the stamp of n3 stands still");
+        }
     });
 }
 
@@ -185,6 +204,21 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
         cluster.crash(2).await;
         play.restart(2).await;
         play.expect("key", "kept").await;
+    });
+}
+
+#[test]
+fn a_replica_that_was_removed_before_the_copy_and_added_after_it_is_created_again() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        set_members(cluster, &[1, 2, 4]).await;
+        eventually("n3 has no replica", || async { cluster.group(3).is_none() }).await;
+        let copy = play.copy_disk(3).await;
+        set_members(cluster, &[1, 2, 3]).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        play.restore_disk(3, &copy).await;
+        wait_counted(cluster, 3).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
     });
 }
 

@@ -7,10 +7,12 @@ use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, failure::Reason};
 use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::{self as pb, entry::Payload, message::Body};
 use dtkv_node_base::planted::Mistake;
 use dtkv_node_machine::watch::Source;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -32,6 +34,28 @@ async fn expect_writes(play: &Play, nodes: &[u64]) {
     if timeout(play.patience(), play.cluster.put_among(nodes, "key", b"after")).await.is_err() {
         play.violation(&format!("no write succeeds, although {nodes:?} can work together"));
     }
+}
+
+async fn expect_writes_beside_busy_n1(play: &Play) {
+    let write = async {
+        loop {
+            let _ = play.cluster.put(1, "busy", "value").await;
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        () = expect_writes(play, &[2, 3]) => {}
+        () = write => {}
+    }
+}
+
+/// Adds n4. Returns the index of that configuration.
+async fn add_learner(cluster: &Cluster) -> u64 {
+    let (store, node) = (cluster.store(1).expect("it runs"), Some(cluster.address(4)));
+    let add = v1::AddLearnerRequest { group_id: GROUP.0, node, wait: true, ..Default::default() };
+    let added = eventually("n4 is a learner", || store.add_learner(add.clone())).await;
+    cluster.wait_equal(&[1, 2, 3, 4]).await;
+    added.config_index
 }
 
 /// n1 is cut off while n2 takes over. It learns of n2 only from n3, whose log is too short to be elected.
@@ -130,15 +154,73 @@ fn a_leader_that_cannot_be_dialled_and_stays_is_found() {
     finds(Mistake::UnreachableLeaderStays, async |play: Play| {
         play.plant();
         lose_if(&play.cluster, |_, to, _| to == 1);
-        let write = async {
+        expect_writes_beside_busy_n1(&play).await;
+    });
+}
+
+/// n1 keeps writing with the help of n2, which cannot call it. n3 is cut off from n1 altogether.
+#[test]
+fn a_leader_that_overlooks_the_voters_that_it_has_lost_is_found() {
+    finds(Mistake::LostVotersOverlooked, async |play: Play| {
+        play.plant();
+        lose_if(&play.cluster, |from, to, _| to == 1 || [from, to] == [1, 3]);
+        expect_writes_beside_busy_n1(&play).await;
+    });
+}
+
+/// As before, but the disk of n3 hangs, so only n1 can lead.
+#[test]
+fn a_leader_that_has_resigned_for_a_lost_voter_in_vain_stays() {
+    let violations = super::play(&Setup::script(), None, async |play: Play| {
+        let (cluster, stall_max) = (&play.cluster, Setup::script().group.stall_max());
+        let store = cluster.store(1).expect("it runs");
+        hold_syncs(cluster, &[3], true);
+        cluster.put_somewhere("key", b"waits on n3").await;
+        lose_if(cluster, |from, to, _| to == 1 || [from, to] == [1, 3]);
+        eventually("n1 resigns", || async { store.0.metrics.resignations.get() > 0 }).await;
+        expect_writes(&play, &[1]).await;
+        sleep(2 * stall_max).await;
+        let resignations = store.0.metrics.resignations.get();
+        hold_syncs(cluster, &[3], false);
+        assert_eq!(resignations, 1);
+    });
+    assert_eq!(violations, Vec::<String>::new());
+}
+
+/// Only the calls that the followers forward are lost.
+#[test]
+fn a_leader_to_which_nobody_can_forward_and_that_stays_is_found() {
+    let setup = Setup { silent_pings_max: 8, ..Setup::script() };
+    finds_with(&setup, Mistake::JammedLanesIgnored, async |play: Play| {
+        play.plant();
+        play.cluster.store(1).expect("it runs").0.transport.set_forward_handler(Arc::new(|_, _| {}));
+        let forward = async |id| {
+            let transport = play.cluster.store(id).expect("it runs").0.transport.clone();
             loop {
-                let _ = play.cluster.put(1, "busy", "value").await;
+                let _ = transport.check_lane(NodeId(1), 1, clock::now() + play.patience()).await;
                 sleep(Duration::from_millis(20)).await;
             }
         };
         tokio::select! {
             () = expect_writes(&play, &[2, 3]) => {}
-            () = write => {}
+            _ = async { tokio::join!(forward(2), forward(3)) } => {}
+        }
+    });
+}
+
+#[test]
+fn a_learner_that_stays_ready_under_a_leader_without_a_quorum_is_found() {
+    finds(Mistake::LearnerTrustsLoneLeader, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        add_learner(cluster).await;
+        let learner = cluster.group(4).expect("it runs");
+        eventually("n4 is ready", || async { learner.is_ready() }).await;
+        lose_if(cluster, |from, to, _| [1, 4].contains(&from) != [1, 4].contains(&to));
+        cluster.put_among(&[2, 3], "key", b"new").await;
+        if timeout(play.patience(), eventually("n4 notices", || async { !learner.is_ready() })).await.is_err()
+        {
+            play.violation("n4 follows a replaced leader, and is ready");
         }
     });
 }
@@ -202,17 +284,41 @@ async fn register(cluster: &Cluster, outage: Duration) {
     cluster.wait_equal(&[1, 2, 3]).await;
 }
 
-/// n2 was down during the outage, so it does not know of it.
+/// n2 was down during the outage, so it does not know of it. In this format, no entry tells it.
 #[test]
 fn an_outage_that_the_next_leader_counts_against_ttls_is_found() {
     const OUTAGE: Duration = Duration::from_secs(8);
-    finds(Mistake::TermOutlastsOutage, async |play: Play| {
+    let setup = Setup { holds_format: true, ..Setup::script() };
+    finds_with(&setup, Mistake::TermOutlastsOutage, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         register(cluster, OUTAGE).await;
         tokio::join!(cluster.crash(2), cluster.crash(3));
         sleep(OUTAGE).await;
         tokio::join!(play.restart(2), play.restart(3));
+        cluster.put_somewhere("key", b"after").await;
+        cluster.lead(2).await;
+        sleep(Duration::from_millis(300)).await;
+        play.expect("service", "up").await;
+    });
+}
+
+/// The leader stays while the disks hang, and n2 is down meanwhile.
+#[test]
+fn a_delay_of_expiries_that_the_next_leader_does_not_know_is_found() {
+    const OUTAGE: Duration = Duration::from_secs(8);
+    finds(Mistake::DelayNotPassedOn, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        let engine = cluster.store(1).expect("it runs").0.engine.clone();
+        eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
+        register(cluster, OUTAGE).await;
+        cluster.crash(2).await;
+        hold_syncs(cluster, &[1, 3], true);
+        let write = cluster.write(1, Op::new(Kind::Put, b"key", b"waits"), OUTAGE);
+        let _ = tokio::join!(timeout(OUTAGE, write), sleep(OUTAGE));
+        play.restart(2).await;
+        hold_syncs(cluster, &[1, 3], false);
         cluster.put_somewhere("key", b"after").await;
         cluster.lead(2).await;
         sleep(Duration::from_millis(300)).await;
@@ -309,15 +415,7 @@ fn a_demoted_voter_that_never_campaigns_is_found() {
         let cluster = &play.cluster;
         play.plant();
         let store = cluster.store(1).expect("it runs");
-        let add = v1::AddLearnerRequest {
-            group_id: GROUP.0,
-            node: Some(cluster.address(4)),
-            wait: true,
-            ..Default::default()
-        };
-        let expected_config_index =
-            eventually("n4 is a learner", || store.add_learner(add.clone())).await.config_index;
-        cluster.wait_equal(&[1, 2, 3, 4]).await;
+        let expected_config_index = add_learner(cluster).await;
         let is_final = |entry: &pb::Entry| matches!(&entry.payload, Some(Payload::Membership(members)) if members.configs.len() == 1);
         lose_if(cluster, move |from, to, message| {
             from == 1 && to != 3 && entries(message).iter().any(is_final)

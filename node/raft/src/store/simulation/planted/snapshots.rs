@@ -11,6 +11,7 @@ use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{Mistake, Spot};
 use dtkv_node_engine::WriteOp;
 use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 /// Sorts before the ballast, so it is in the first chunk of a snapshot.
 const FIRST_KEY: &str = "a";
@@ -94,6 +95,32 @@ fn an_epoch_that_is_used_twice_is_found() {
         cluster.wait_checkpointed(&[1, 2]).await;
         play.restart(3).await;
         cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn a_chunk_that_is_stored_after_its_snapshot_was_given_up_is_found() {
+    finds(Mistake::LastChunkKept, async |play: Play| {
+        let cluster = &play.cluster;
+        let (engine, group) =
+            (cluster.store(3).expect("it runs").0.engine.clone(), cluster.group(3).expect("it runs"));
+        eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
+        play.plant();
+        let mut sink = group.receive_snapshot(engine, Default::default()).await.expect("it is the only one");
+        // One record, with a key and a value of one byte each.
+        let (chunk, pause) = (&b"\x01\0\0\0\x01\0\0\0kv"[..], cluster.plot.pause_next(Spot::StateWrite));
+        let pause = tokio::select! {
+            _ = sink.records(chunk.into()) => unreachable!("the write is paused"),
+            pause = reached(pause) => pause,
+        };
+        drop(sink);
+        sleep(Duration::from_millis(200)).await;
+        pause.release();
+        sleep(Duration::from_millis(200)).await;
+        let is_deleted = eventually("the chunk is deleted", || async { !cluster.epochs(3).contains(&2) });
+        if timeout(play.patience() / 10, is_deleted).await.is_err() {
+            play.violation("n3 keeps a chunk");
+        }
     });
 }
 
