@@ -100,8 +100,7 @@ pub(super) fn is_unsynced(disk: &Disk, group: GroupId, id: pb::LogId) -> bool {
 }
 
 /// This must hold even after the voter's disk has gone back in time, or its replica was created again.
-fn check_candidate(life: Life, voter: u64, last_index: u64) {
-    let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, voter)).copied().unwrap_or(0));
+fn check_candidate(life: Life, voter: u64, acknowledged: u64, last_index: u64) {
     require!(
         last_index >= acknowledged,
         "voters remember what they have acknowledged",
@@ -147,6 +146,8 @@ impl Inbound for Tapped {
             _ => return self.0.message(from, message, reply),
         };
         vote_in.inspect(|term| note_vote(life, *term, from.0, from.0));
+        // As of the question: the answer to later entries may overtake a vote that has waited for the disk.
+        let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, me)).copied().unwrap_or(0));
         let (sender, disk) = (reply.clone(), self.1.clone());
         reply = reply.tapped(move |answer| {
             let is_refused = matches!(answer.body, Some(Body::Refused(_)));
@@ -156,7 +157,7 @@ impl Inbound for Tapped {
                 "{answer:?}"
             );
             if let Some(Body::VoteReply(pb::VoteReply { granted: true, .. })) = &answer.body {
-                check_candidate(life, me, index);
+                check_candidate(life, me, acknowledged, index);
             }
             if let (Some(term), Some(Body::VoteReply(pb::VoteReply { granted: true, .. }))) =
                 (vote_in, &answer.body)

@@ -7,10 +7,10 @@ use crate::machine::network::ProcessSet;
 use crate::time;
 use crate::trace::{self, Detail, ProcessId, reach, require};
 use dtkv_client::v1::{GroupStatus, Integrity, Role};
-use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::LogId;
-use dtkv_node_base::storage_v1::Applied;
+use dtkv_node_base::storage_v1::{Applied, Descriptor};
 use dtkv_node_engine::databases::Databases;
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::store::Store;
@@ -40,7 +40,12 @@ pub(super) fn set_of(nodes: &[u64]) -> ProcessSet {
 /// The last entry that the database of the state contains. It may reach the disk at any time.
 fn stored_log_id(machine: &Machine, group: GroupId) -> Option<LogId> {
     let record = machine.disk.get(Family::State, &disk_format::progress_key(group)).ok()??;
-    disk_format::decode_record::<Applied>(&record).ok()?.log_id
+    let stored = disk_format::decode_record::<Applied>(&record).ok()?;
+    // A crash may bring back what an earlier replica of the group has left.
+    let key = MetaKey::Group(group, GroupKind::Descriptor).encode();
+    let descriptor: Descriptor =
+        disk_format::decode_record(&machine.disk.get(Family::Meta, &key).ok()??).ok()?;
+    stored.log_id.filter(|_| stored.epoch >= descriptor.first_epoch)
 }
 
 impl Replicas {
@@ -81,6 +86,11 @@ impl Replicas {
         require!(
             !status.gone_back || machine.has_gone_back,
             "a crash is not taken for a loss",
+            "g{id} on n{node}"
+        );
+        require!(
+            !status.ready || status.role() != Role::Shutdown,
+            "a replica that has stopped is not ready",
             "g{id} on n{node}"
         );
         let was_damaged = self.get(id, node).is_some_and(|before| before.integrity() == Integrity::Damaged);

@@ -47,18 +47,23 @@ pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
     spawn_local(probe_node(program.clone(), group, node));
 }
 
-/// Creates a key, or removes it.
-async fn write(program: &Program, group: u32, grows: bool) -> Result<(), Error> {
+/// Creates a key with a value of this size, if any, and removes it.
+async fn write(program: &Program, group: u32, bytes: Option<usize>) -> Result<(), Error> {
     let group = program.client.group(group);
-    if grows {
-        group.put(KEY, vec![b'v'; pick(&mut rand::rng(), &VALUE_BYTES)]).await?;
+    if let Some(bytes) = bytes {
+        group.put(KEY, vec![b'v'; bytes]).await?;
     }
     group.remove(KEY).await.map(drop)
 }
 
 pub(super) async fn grow_all(program: &Program) {
     for group in 1..=program.setup().groups() {
-        while noted("the last write", write(program, group, program.setup().has_room()).await).is_err() {
+        while noted(
+            "the last write",
+            write(program, group, program.setup().has_room().then_some(VALUE_BYTES[1])).await,
+        )
+        .is_err()
+        {
             time::sleep(RETRY_AFTER).await;
         }
     }
@@ -68,8 +73,10 @@ async fn probe_group(program: Program, group: u32) {
     let probes = &program.records.probes;
     if !probes.borrow().of_groups.contains_key(&group) {
         probes.borrow_mut().of_groups.insert(group, time::now());
-        let what = format!("the probe of g{group}");
-        while noted(&what, write(&program, group, program.records.may_grow.get()).await).is_err() {
+        let (what, bytes) = (format!("the probe of g{group}"), pick(&mut rand::rng(), &VALUE_BYTES));
+        while noted(&what, write(&program, group, program.records.may_grow.get().then_some(bytes)).await)
+            .is_err()
+        {
             time::sleep(RETRY_AFTER).await;
         }
         probes.borrow_mut().of_groups.remove(&group);

@@ -118,6 +118,7 @@ pub(super) async fn catch_up(program: &Program) {
             let value = |node: dtkv_client::Node| node.value.map(|bytes| registers::decode(&bytes));
             while !group.get(registers::name(*key)).await.is_ok_and(|node| node.and_then(value) == seen.get())
             {
+                trace::event(&format!("g{id}: the state watch of key {key} still shows {:?}", seen.get()));
                 time::sleep(500).await;
             }
         }
@@ -127,12 +128,15 @@ pub(super) async fn catch_up(program: &Program) {
                 Err(_) => time::sleep(200).await,
             }
         };
-        let lags = |seen: &Rc<RefCell<Seen>>| {
-            Rc::strong_count(seen) > 1
-                && seen.borrow().group == id
-                && seen.borrow().reached() < directory.update_index
+        let slowest = || {
+            let watches = watches.borrow();
+            let running = watches.events.iter().filter(|seen| Rc::strong_count(seen) > 1);
+            running.filter(|seen| seen.borrow().group == id).map(|seen| seen.borrow().reached()).min()
         };
-        while watches.borrow().events.iter().any(lags) {
+        // Watches note only the changes of keys.
+        let has_changed = directory.update_index > directory.create_index;
+        while let Some(reached) = slowest().filter(|at| has_changed && *at < directory.update_index) {
+            trace::event(&format!("g{id}: a watch is at {reached} of {}", directory.update_index));
             time::sleep(500).await;
         }
     }

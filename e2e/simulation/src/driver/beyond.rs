@@ -65,6 +65,13 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         StartedTooEarly => "a replica that is parked and woken during one slow apply",
         HangingDiskPromisesVote => "a hanging disk beside a bare majority with unequal logs",
         ReplacedLeaderSleeps => "an idle leader that returns to a follower, but not to its successor",
+        LostVotersOverlooked => "a leader that one follower cannot call, and that has lost the other",
+        JammedLanesIgnored => "a leader that clients cannot reach, and to which large packets are lost",
+        LearnerTrustsLoneLeader => "a leader and a learner that are cut off together for 10 s",
+        IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
+        LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",
+        DelayNotPassedOn => "a leader that stays through an outage, and then a restarted successor",
+        SessionNotPinned => "a first attempt that its retry and the eviction of its client overtake",
         _ => return None,
     })
 }

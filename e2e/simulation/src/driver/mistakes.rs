@@ -26,7 +26,8 @@ struct Search<'a> {
     passes: BTreeMap<u64, bool>,
 }
 
-/// Prints a table in Markdown. Returns whether all were found. Without names, it leaves out those beyond the seeds.
+/// Prints a table in Markdown. Without names, it leaves out the mistakes beyond the seeds, and may miss rare ones.
+/// Returns whether it found all others, and no seed failed without a mistake.
 pub fn find(like: &Job, named: &[Mistake], seeds: Range<u64>) -> Result<bool> {
     println!("| mistake | seeds | broken rule, or why none |\n|---|---|---|");
     let mut search = Search { like, first_seed: seeds.start, open: Vec::new(), passes: BTreeMap::new() };
@@ -47,7 +48,8 @@ pub fn find(like: &Job, named: &[Mistake], seeds: Range<u64>) -> Result<bool> {
         let why = why_rare(*mistake).map(|needs| format!("; it needs {needs}")).unwrap_or_default();
         println!("| `{mistake:?}` | | not found in {} seeds{why} |", seeds.end - seeds.start);
     }
-    Ok(search.open.is_empty())
+    let may_be_missed = |mistake: &Mistake| named.is_empty() && why_rare(*mistake).is_some();
+    Ok(search.open.iter().all(may_be_missed) && search.passes.values().all(|passes| *passes))
 }
 
 /// Runs the jobs, and returns those that have failed, in their order.
