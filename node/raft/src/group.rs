@@ -380,6 +380,8 @@ impl Group {
             && self.0.contact.is_recent(self.0.options.silence_max())
             && self.unfed().is_none()
             && self.commit_wait() <= self.0.options.silence_max()
+            // An idle leader could not even note that it has been replaced.
+            && (self.0.log.engine().disk_holds_writes_for() <= self.0.options.silence_max() || !self.is_leader())
     }
 
     /// Whether the group goes on without this replica: its leader leaves it out, or it has no leader although the nodes

@@ -255,6 +255,22 @@ fn a_leader_whose_disk_hangs_and_that_stays_is_found() {
     });
 }
 
+/// It has nothing to commit, and n2 could not lead without it.
+#[test]
+fn an_idle_leader_whose_disk_hangs_is_not_ready() {
+    let violations = super::play(&Setup::script(), None, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        cluster.crash(3).await;
+        let group = cluster.group(1).expect("it runs");
+        hold_syncs(cluster, &[1], true);
+        eventually("n1 is not ready", || async { !group.is_ready() }).await;
+        hold_syncs(cluster, &[1], false);
+        eventually("n1 is ready again", || async { group.is_ready() }).await;
+    });
+    assert_eq!(violations, Vec::<String>::new());
+}
+
 /// The disks of both followers hang, so they could not elect anybody.
 #[test]
 fn a_resignation_that_helps_nobody_is_found() {
