@@ -6,6 +6,7 @@ use dtkv_credentials::connect::{Connector, Refusal};
 use dtkv_credentials::names::{Name, Role};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::peer_client::PeerClient;
+use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 
 /// Why a peer cannot be reached.
@@ -36,10 +37,11 @@ pub(super) async fn dial(
     options: &TransportOptions,
     peer: NodeId,
     address: &str,
+    patience: Duration,
 ) -> Result<(PeerClient<Channel>, bool), Obstacle> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| e.to_string())?;
     let endpoint = endpoint
-        .connect_timeout(options.connect_timeout)
+        .connect_timeout(patience)
         .tcp_nodelay(true)
         .initial_connection_window_size(options.connection_window_bytes)
         .initial_stream_window_size(options.stream_window_bytes)

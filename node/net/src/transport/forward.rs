@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a lane that has stalled is used only if there is no other way.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
-/// How long a lane counts as jammed after a probe has gone unanswered.
-const JAMMED_FOR: Duration = Duration::from_secs(5);
+/// How long a lane counts as jammed after it was last silent, unless a call is answered.
+const JAMMED_FOR: Duration = Duration::from_secs(10);
 /// A message of this size may need a larger packet than the network carries ...
 const LARGE_BYTES_MIN: usize = 1_000;
 /// ... so it is preceded by a probe that fills even a jumbo frame.
@@ -52,13 +52,11 @@ struct LaneHealth {
     /// When the last call that got an answer was sent, and the last large one.
     passed: Option<Instant>,
     large_passed: Option<Instant>,
-    /// When the last answer arrived.
-    answered: Option<Instant>,
     /// Ping intervals since a call has been waiting without anything coming back. They are counted rather than timed,
     /// so that a pause of this process is no silence.
     silent_pings: u32,
     stalled_at: Option<Instant>,
-    /// When a probe last went unanswered although the lane had been opened again after a stall.
+    /// When the lane was last silent although it had been opened again after a stall.
     jammed_at: Option<Instant>,
 }
 
@@ -86,8 +84,7 @@ impl ForwardLane {
     /// To be called at every ping interval. Closes a connection on which nothing comes back.
     pub fn look(&self, silent_pings_max: u32) {
         let Some(link) = self.link.get() else { return };
-        // A lane that is used although it has stalled is the only way, and may just be slow.
-        let is_excused = link.take_answered() || !link.is_connected() || self.has_stalled();
+        let (is_excused, has_stalled) = (link.take_answered() || !link.is_connected(), self.has_stalled());
         let mut health = self.health.lock();
         if is_excused || health.silent_pings == 0 && !link.has_calls() {
             health.silent_pings = 0;
@@ -95,6 +92,9 @@ impl ForwardLane {
             health.silent_pings += 1;
             // The calls may be waiting for a commit or an event. A full queue does not matter here.
             drop(link.send(probe(0)));
+        } else if has_stalled {
+            // A lane that is used although it has stalled is the only way, so it stays open.
+            health.jammed_at = Some(clock::now());
         } else if !planted::has(Mistake::StalledLaneKept) {
             tracing::warn!(peer = %link.peer, "the lane for forwarded calls has stalled; calls take other ways");
             *health = LaneHealth { stalled_at: Some(clock::now()), ..LaneHealth::default() };
@@ -108,10 +108,9 @@ impl ForwardLane {
 
     fn note_passed(&self, bytes: usize, sent: Instant) {
         let mut health = self.health.lock();
-        (health.passed, health.answered) = (health.passed.max(Some(sent)), Some(clock::now()));
+        (health.passed, health.jammed_at) = (health.passed.max(Some(sent)), None);
         if bytes >= LARGE_BYTES_MIN {
             health.large_passed = health.large_passed.max(Some(sent));
-            health.jammed_at = None;
         }
     }
 
@@ -175,15 +174,7 @@ impl Transport {
         match tokio::time::timeout_at(deadline.into(), check).await {
             Ok(Err(failure)) if !failure.outcome_unknown => Err(failure),
             Ok(Ok(())) => Ok(()),
-            _ => {
-                // Neither a short deadline nor a slow lane is a jam.
-                let mut health = lane.health.lock();
-                let silence = health.answered.map_or(began, |at| at.max(began)).elapsed();
-                if had_stalled && silence >= options.ping_interval * options.silent_pings_max {
-                    health.jammed_at = Some(clock::now());
-                }
-                Err(unreachable(to, "it did not answer a probe"))
-            }
+            _ => Err(unreachable(to, "it did not answer a probe")),
         }
     }
 

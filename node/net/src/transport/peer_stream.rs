@@ -262,7 +262,7 @@ impl Link {
         if self.lane == pb::Lane::Forward && shared.predates_forwarding(self.peer) {
             return Err(unreachable(self.peer, "it was downgraded to a release without forwarding"));
         }
-        let patience = shared.options.connect_timeout;
+        let patience = self.patience(shared);
         match tokio::time::timeout(patience, self.open(shared, &basis.identity, address, outbound)).await {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(Obstacle { text, is_refused })) => {
@@ -275,6 +275,14 @@ impl Link {
         }
     }
 
+    /// How long an attempt to connect may take. The lane for forwarded calls is opened on demand, so the link may have
+    /// become slow while the other lanes go on. No call waits for it once an attempt has failed.
+    fn patience(&self, shared: &Shared) -> Duration {
+        let is_there = || shared.peer(self.peer).is_some_and(|peer| !peer.contact.is_lost());
+        let may_be_slow = self.lane == pb::Lane::Forward && self.failure().is_some() && is_there();
+        shared.options.connect_timeout * if may_be_slow { 4 } else { 1 }
+    }
+
     async fn open(
         &self,
         shared: &Shared,
@@ -283,7 +291,7 @@ impl Link {
         outbound: Arc<Outbound>,
     ) -> Result<Opened, Obstacle> {
         let certificates = shared.options.entrance.tls.changes();
-        let (mut client, is_tls) = dial(&shared.options, self.peer, address).await?;
+        let (mut client, is_tls) = dial(&shared.options, self.peer, address, self.patience(shared)).await?;
         outbound.greet(shared.hello(identity, self.peer, self.lane));
         let batches = BatchStream(outbound.clone(), shared.disks.clone());
         let answer = client.exchange(batches).await.map_err(|s| describe(&s))?;

@@ -249,8 +249,9 @@ pub(super) async fn send(
         return Err(unreachable(to, "it is not connected"));
     }
     let group = GroupId(header.group_id);
-    let (mut client, _) =
-        dial(&shared.options, to, &address).await.map_err(|why| unreachable(to, why.text))?;
+    let (mut client, _) = dial(&shared.options, to, &address, shared.options.connect_timeout)
+        .await
+        .map_err(|why| unreachable(to, why.text))?;
     let _marked = Marked::new(&shared, (to, group));
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
     dtkv_host::thread::spawn_blocking(move || pack(records, &sender));

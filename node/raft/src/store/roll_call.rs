@@ -164,7 +164,8 @@ impl Store {
         let view = PeerView {
             unfed: starved.chain(left_out).collect(),
             reached: reply.reached.iter().copied().map(NodeId).collect(),
-            is_cut_off: reply.asker_is_mute || reply.cannot_forward,
+            finds_us_mute: reply.asker_is_mute,
+            cannot_forward: reply.cannot_forward,
         };
         self.0.peers.note_view(node, view);
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();

@@ -100,6 +100,39 @@ async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
 }
 
 #[tokio::test]
+async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_for_connections() {
+    const TIMEOUT: Duration = Duration::from_millis(300);
+    let options = |_: &mut Identity, options: &mut TransportOptions| {
+        (options.silent_pings_max, options.connect_timeout) = (10_000, TIMEOUT);
+    };
+    let (a, b) = (Node::start(1, options).await, Node::start(2, options).await);
+    b.transport.set_forward_handler(Arc::new(|call, reply| reply.send(pb::Message { body: None, ..call })));
+    let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer_address = link.local_addr().unwrap().to_string();
+    a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
+    let delay = std::cell::Cell::new(Duration::ZERO);
+    let relay = async {
+        while let Ok((mut from, _)) = link.accept().await {
+            let (delay, address) = (delay.get(), b.address.clone());
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                tokio::io::copy_bidirectional(&mut from, &mut tokio::net::TcpStream::connect(address).await?)
+                    .await
+            });
+        }
+    };
+    let calls = async {
+        eventually("the peer answers", || a.transport.probe(NodeId(2), PATIENCE)).await;
+        delay.set(TIMEOUT * 3 / 2);
+        eventually("a forwarded call arrives", || forward(&a)).await;
+    };
+    tokio::select! {
+        () = relay => panic!("the link has failed"),
+        () = calls => {}
+    }
+}
+
+#[tokio::test]
 async fn a_lane_on_which_a_call_waits_for_long_is_kept_while_it_answers_probes() {
     let (a, _b, mut received) = forwarding().await;
     let peer = a.transport.0.watch(NodeId(2));

@@ -35,8 +35,10 @@ pub struct PeerView {
     pub unfed: FxHashMap<GroupId, Unfed>,
     /// The nodes that it reaches.
     pub reached: Vec<NodeId>,
-    /// Whether this node is mute for it, or the calls that it forwards do not arrive here.
-    pub is_cut_off: bool,
+    /// Whether this node is mute for it.
+    pub finds_us_mute: bool,
+    /// Whether the calls that it forwards do not arrive here.
+    pub cannot_forward: bool,
 }
 
 /// Another node.
@@ -229,9 +231,14 @@ impl PeerLiveness {
         let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
         let cut_off = present.filter_map(|(node, peer)| {
             let view = peer.view.lock();
-            view.is_cut_off.then(|| (*node, view.reached.clone()))
+            (view.finds_us_mute || view.cannot_forward).then(|| (*node, view.reached.clone()))
         });
         cut_off.collect()
+    }
+
+    /// Whether this node is mute for that one.
+    pub fn finds_us_mute(&self, node: NodeId) -> bool {
+        self.all.read().get(&node).is_some_and(|peer| peer.view.lock().finds_us_mute)
     }
 
     /// The nodes that have been heard and are not lost.

@@ -35,7 +35,7 @@ struct Seen {
     own: Standstill<(u64, u64)>,
     /// The last check at which no other leader could have done better.
     excused: Instant,
-    /// Whether the voters that it has lost would complete a majority that cannot call it.
+    /// Whether a majority seems unable to call it.
     outnumbered: Standstill<()>,
     /// The index that each follower has.
     followers: BTreeMap<NodeId, Standstill<u64>>,
@@ -208,25 +208,31 @@ impl Group {
 
     /// Whether the calls of a working majority do not reach this replica.
     fn is_cut_off_from_callers(&self, seen: &mut Seen, members: &Membership, now: Instant) -> bool {
-        // Of a lost voter, it knows only that another node has reached it a moment ago. If the last resignation has led
-        // straight back here, that voter cannot help.
-        let (quorum, limit) = (&self.0.quorum, self.0.options.stall_max());
+        let (peers, quorum, limit) = (&self.0.peers, &self.0.quorum, self.0.options.stall_max());
+        let callers = peers.cut_off_callers();
+        let is_caller = |node| callers.iter().any(|(caller, _)| *caller == node);
+        let is_lost = |node| peers.is_lost(node) && !planted::has(Mistake::LostVotersOverlooked);
+        let could_commit =
+            |is_cut_off: &dyn Fn(NodeId) -> bool| self.could_one_lead(members, &callers, is_cut_off);
+        // A jam may be mere congestion, and of a lost voter it knows only that another node has reached it. So that must
+        // last, and the last resignation must not have led straight back here.
         let was_in_vain = quorum.resigned_term().is_some_and(|term| seen.term <= term + 2)
             && quorum.offered_at().is_some_and(|at| now < at + limit * STALLS_OF_DISTRUST);
-        let counts = !was_in_vain && !planted::has(Mistake::LostVotersOverlooked);
-        let with_lost =
-            self.could_cut_off_callers_commit(members, |node| counts && self.0.peers.is_lost(node));
-        seen.outnumbered.measure(with_lost.then_some(()), now) > limit
-            || (with_lost && self.could_cut_off_callers_commit(members, |_| false))
+        let seems_so = !was_in_vain && could_commit(&|node| is_caller(node) || is_lost(node));
+        seen.outnumbered.measure(seems_so.then_some(()), now) > limit
+            || could_commit(&|node| is_caller(node) && peers.finds_us_mute(node))
     }
 
-    /// Whether the voters that cannot call this replica are a working majority with those that `count` too, and one of
-    /// them could lead the others.
-    fn could_cut_off_callers_commit(&self, members: &Membership, count: impl Fn(NodeId) -> bool) -> bool {
-        let callers = self.0.peers.cut_off_callers();
-        let is_cut_off = |node| count(node) || callers.iter().any(|(caller, _)| *caller == node);
-        let mut candidates =
-            callers.iter().filter(|(node, _)| members.voter_ids().any(|voter| voter == *node));
+    /// Whether one of the callers could lead a working majority of voters that are cut off from this replica.
+    fn could_one_lead(
+        &self,
+        members: &Membership,
+        callers: &[(NodeId, Vec<NodeId>)],
+        is_cut_off: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        let mut candidates = callers
+            .iter()
+            .filter(|(node, _)| is_cut_off(*node) && members.voter_ids().any(|voter| voter == *node));
         candidates.any(|(candidate, reached)| {
             self.could_others_commit(members, |node| {
                 is_cut_off(node) && (node == *candidate || reached.contains(&node))

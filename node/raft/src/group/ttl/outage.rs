@@ -61,9 +61,12 @@ impl Record {
         Record { checked_at: now, worked_at: now, electing_since: None, is_out: false, delays, grace }
     }
 
+    fn sum_of_delays(&self, now: Instant) -> Duration {
+        self.delays.iter().filter(|(_, until)| now < *until).map(|(by, _)| *by).sum()
+    }
+
     fn delay(&self, now: Instant) -> Duration {
-        let in_force = |(by, until): &(Duration, Instant)| if now < *until { *by } else { Duration::ZERO };
-        self.delays.iter().map(in_force).sum::<Duration>().max(in_force(&self.grace))
+        self.sum_of_delays(now).max(if now < self.grace.1 { self.grace.0 } else { Duration::ZERO })
     }
 
     /// The length of an outage that has not ended yet; zero if there is none.
@@ -184,9 +187,10 @@ impl Outages {
         let waited_ms = age.min(outage.as_millis() as u64);
         let lasts = Duration::from_millis((delay.until_ms + waited_ms).saturating_sub(proposed_ms + age));
         let Some(work) = lasts.checked_sub(APART_MIN) else { return };
-        let missing =
-            Duration::from_millis(delay.by_ms + waited_ms).saturating_sub(record.delay_after(work, now));
-        if missing >= APART_MIN && !planted::has(Mistake::DelayNotPassedOn) {
+        let wanted = Duration::from_millis(delay.by_ms + waited_ms);
+        if wanted >= record.delay_after(work, now) + APART_MIN && !planted::has(Mistake::DelayNotPassedOn) {
+            // The grace is a minimum, to which nothing adds.
+            let missing = wanted.saturating_sub(record.sum_of_delays(now - outage + work) + outage);
             record.delays.retain(|(_, until)| record.worked_at < *until);
             record.add_delay(missing, now - outage + lasts);
         }
@@ -283,6 +287,16 @@ mod tests {
             other.pass(100, WORKS);
         }
         assert_eq!((entry.1.len(), other.expired_ms()), (2, 44_000));
+    }
+
+    #[test]
+    fn a_grace_takes_nothing_from_an_adopted_delay() {
+        let mut replica = Replica::new();
+        replica.pass(20_000, WORKS);
+        replica.pass(4_000, Quorum::Lost);
+        replica.elect(0);
+        replica.apply(&(20_000, vec![ExpiryDelay { by_ms: 5_000, until_ms: 30_000 }]));
+        assert_eq!(replica.expired_ms(), 15_000);
     }
 
     #[test]

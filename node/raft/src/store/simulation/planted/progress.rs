@@ -263,8 +263,13 @@ fn an_idle_leader_whose_disk_hangs_is_not_ready() {
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         cluster.crash(3).await;
         let group = cluster.group(1).expect("it runs");
+        eventually("n1 is ready", || async { group.is_ready() }).await;
         hold_syncs(cluster, &[1], true);
-        eventually("n1 is not ready", || async { !group.is_ready() }).await;
+        eventually("n1 is not ready", || async {
+            let status = group.status_now();
+            !status.ready && status.role() == v1::Role::Leader && status.commit_wait_ms == 0
+        })
+        .await;
         hold_syncs(cluster, &[1], false);
         eventually("n1 is ready again", || async { group.is_ready() }).await;
     });
