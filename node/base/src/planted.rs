@@ -83,7 +83,7 @@ mistakes! {
     LossIgnored,
     /// A replica votes and counts although its disk has gone back in time.
     GoneBackCounts,
-    /// The stamp of an idle disk stands still, so its peers cannot tell it from an older copy.
+    /// The stamp of an idle disk never changes, so its peers cannot recognize an older copy.
     IdleDiskStandsStill,
     /// A node does not store that its disk has gone back in time.
     GoingBackForgotten,

@@ -23,8 +23,8 @@ use std::time::Duration;
 const GREETING_MAX: Duration = Duration::from_secs(1);
 /// How long the other members may take to say whether a group is new.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// An idle node writes this often. Otherwise a peer that went down before the next write could not tell the disk from
-/// an older copy.
+/// An idle node writes this often. Otherwise a peer that went down before the next write could not recognize an
+/// older copy of the disk.
 const STAMP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Saves what has changed, until the store is dropped.

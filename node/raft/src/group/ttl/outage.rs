@@ -160,7 +160,7 @@ impl Outages {
         record.note_work(now, now);
     }
 
-    /// What an entry that is proposed now tells the other replicas: the delay before each time at which it falls.
+    /// The delays for an entry that is proposed now: the total before each time at which it falls.
     pub fn delays_for_entry(&self, clock: &GroupClock, now: Instant) -> Vec<ExpiryDelay> {
         let record = self.0.lock();
         let Some(record) = &*record else { return Vec::new() };

@@ -305,7 +305,7 @@ async fn register(cluster: &Cluster, outage: Duration) {
     cluster.wait_equal(&[1, 2, 3]).await;
 }
 
-/// n2 was down during the outage, so it does not know of it. In this format, no entry tells it.
+/// n2 was down during the outage, so it does not know of it. In this format, entries carry no delay.
 #[test]
 fn an_outage_that_the_next_leader_counts_against_ttls_is_found() {
     const OUTAGE: Duration = Duration::from_secs(8);
