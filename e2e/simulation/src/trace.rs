@@ -56,6 +56,8 @@ pub(crate) struct Trace {
     pub violation: Option<Violation>,
     /// The rare paths that were taken since the nemesis last looked.
     pub recent: Vec<(&'static str, ProcessId)>,
+    /// The groups of which a fault has removed a record.
+    pub damaged_groups: Vec<u32>,
 }
 
 thread_local! {

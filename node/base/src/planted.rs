@@ -57,6 +57,8 @@ mistakes! {
     LostVotersOverlooked,
     /// A leader stays although no majority can forward calls to it.
     JammedLanesIgnored,
+    /// A leader stays although only its own links are too slow for new connections.
+    SlowLeaderStays,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.

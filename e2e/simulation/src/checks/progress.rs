@@ -15,8 +15,10 @@ use std::collections::BTreeMap;
 const WRITE_WITHIN: Ms = 20_000;
 /// A replica without a quorum, or without entries, is not ready after this time.
 const REPORTED_WITHIN: Ms = 10_000;
-/// No slow disk takes this long for one write.
-const STALLED_FROM: Ms = 8_000;
+/// A disk has stalled if one write takes this long. A leader should resign then.
+const STALLED_FROM: Ms = 2_500;
+/// If nothing else has been wrong for [`REPORTED_WITHIN`], another node leads this much later: 5 s after the stall began.
+const REPLACED_WITHIN: Ms = 2_500;
 
 #[derive(Default)]
 pub(crate) struct Progress {
@@ -31,6 +33,8 @@ pub(crate) struct Progress {
     starving: BTreeMap<(u32, ProcessId), (Ms, [u64; 2])>,
     /// Since when a leader's disk has stalled although these other nodes could work.
     stalled: BTreeMap<(u32, ProcessId, ProcessSet), Ms>,
+    /// For each node: when anything but its disk last had a fault.
+    disturbed_at: BTreeMap<ProcessId, Ms>,
     /// The longest time for which a probe has waited although a majority could work.
     pub longest_wait: Ms,
 }
@@ -166,7 +170,16 @@ impl Progress {
 
     fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas) {
         let (now, before) = (time::tick(), std::mem::take(&mut self.stalled));
+        let has_bad_links = network::with(|network| !network.rules.active.is_empty());
         for (node, machine) in cluster.nodes() {
+            let is_faulty = |(other, it): (ProcessId, &Machine)| {
+                !it.is_up() || !it.is_running() || (other != node && it.disk.has(|_| true))
+            };
+            let disturbed_at = self.disturbed_at.entry(node).or_default();
+            if has_bad_links || cluster.nodes().any(is_faulty) {
+                *disturbed_at = now;
+            }
+            let calm_from = *disturbed_at + REPORTED_WITHIN;
             if machine.inspect(|(.., engine)| engine.disk_busy_for() > time::ms(STALLED_FROM)) != Some(true) {
                 continue;
             }
@@ -181,7 +194,7 @@ impl Progress {
                     let since = before.get(&(group, node, nodes)).copied().unwrap_or(now);
                     self.stalled.insert((group, node, nodes), since);
                     require!(
-                        now - since < REPORTED_WITHIN,
+                        now - since < REPORTED_WITHIN && now < since.max(calm_from) + REPLACED_WITHIN,
                         "a leader with a stalled disk is replaced",
                         "n{node} has led since {}, although {nodes} can work{}",
                         time::show(since),

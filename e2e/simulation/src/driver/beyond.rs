@@ -67,6 +67,7 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         ReplacedLeaderSleeps => "an idle leader that returns to a follower, but not to its successor",
         LostVotersOverlooked => "a leader that one follower cannot call, and that has lost the other",
         JammedLanesIgnored => "a leader that clients cannot reach, and to which large packets are lost",
+        SlowLeaderStays => "a leader with slow links that clients cannot reach, beside a restarted follower",
         LearnerTrustsLoneLeader => "a leader and a learner that are cut off together for 10 s",
         IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",

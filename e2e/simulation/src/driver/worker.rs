@@ -13,8 +13,8 @@ use rand::rngs::StdRng;
 use std::time::Duration;
 
 const STACK_BYTES: usize = 64 << 20;
-/// A tick that takes this long in real time will never end. The checks of all histories run in the last one.
-const TICK_MAX: Duration = Duration::from_secs(60);
+/// A tick that takes this many real seconds will never end. The checks of all histories run in the last one.
+const TICK_SECONDS_MAX: f64 = 60.0;
 
 pub fn run(job: Job, detail: Detail) -> Result<bool> {
     let directory = std::env::temp_dir().join(format!("dtkv-simulation-{}", std::process::id()));
@@ -33,12 +33,26 @@ pub fn run(job: Job, detail: Detail) -> Result<bool> {
         }
         std::process::exit(0);
     })?;
-    let mut last = None;
+    let (mut last, mut seconds) = (time::tick(), 0.0);
     // The reader of a trace may take any time.
-    while (last.replace(time::tick()) != Some(time::tick()) || detail > Detail::None) && !thread.is_finished()
-    {
-        std::thread::sleep(TICK_MAX);
+    while (seconds < TICK_SECONDS_MAX || detail > Detail::None) && !thread.is_finished() {
+        let waited = seconds_in_run_queue();
+        std::thread::sleep(Duration::from_secs(1));
+        seconds += 1.0 - (seconds_in_run_queue() - waited);
+        if std::mem::replace(&mut last, time::tick()) != last {
+            seconds = 0.0;
+        }
     }
     let _ = std::fs::remove_dir_all(&directory);
     bail!("a task loops or blocks at {}; --trace shows what came before", time::show(time::tick()))
+}
+
+/// How long the threads of this process have waited for a core. A busy machine must not fail a seed.
+fn seconds_in_run_queue() -> f64 {
+    let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let waited = |thread: std::fs::DirEntry| {
+        let figures = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        figures.split(' ').nth(1)?.parse::<f64>().ok()
+    };
+    threads.filter_map(waited).sum::<f64>() / 1e9
 }

@@ -203,6 +203,7 @@ impl<'a> Strike<'a> {
         let key = keys.get(self.rng.random_range(0..keys.len().max(1)))?;
         machine.damaged = Some(self.group);
         trace::reach(trace::reach::RECORD_REMOVED);
+        trace::with(|trace| trace.damaged_groups.push(self.group));
         machine.disk.damage(&WriteOp::delete(Family::State, key.clone()));
         Some(format!("n{} loses a record of g{}", self.node, self.group))
     }

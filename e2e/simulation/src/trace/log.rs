@@ -1,6 +1,6 @@
 //! Puts the log of the nodes, and their panics, into the timeline.
 
-use super::reach::{LOGGED, RECORD_REMOVED};
+use super::reach::LOGGED;
 use std::fmt::{Debug, Write};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -15,7 +15,7 @@ const FORBIDDEN: [&str; 6] = [
     "malformed operations",
     "the replicas differ",
 ];
-/// Only a removed record may cause this one.
+/// Only a record that was removed from that group may cause this one.
 const WRONG_RECORDS: &str = "the replica keeps its old state";
 
 pub(crate) fn capture_log() {
@@ -25,6 +25,11 @@ pub(crate) fn capture_log() {
         super::violation("no panic", panic.to_string());
         super::print(super::Detail::Events, format_args!("{}", std::backtrace::Backtrace::capture()));
     }));
+}
+
+fn names_damaged_group(line: &str) -> bool {
+    let is_named = |group: &u32| line.split(' ').any(|word| word == format!("group=g{group}"));
+    super::with(|trace| trace.damaged_groups.iter().any(is_named))
 }
 
 struct Log;
@@ -49,9 +54,7 @@ impl Subscriber for Log {
         LOGGED.iter().filter(|(_, text)| line.contains(text)).for_each(|(path, _)| super::reach(path));
         if FORBIDDEN.iter().any(|text| line.contains(text)) {
             super::violation("replicas keep running", line);
-        } else if line.contains(WRONG_RECORDS)
-            && !super::with(|trace| trace.counts.contains_key(RECORD_REMOVED))
-        {
+        } else if line.contains(WRONG_RECORDS) && !names_damaged_group(&line) {
             super::violation("a snapshot is stored as it was sent", line);
         }
     }

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a lane that has stalled is used only if there is no other way.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
-/// How long a lane counts as jammed after it was last silent, unless a call is answered.
+/// How long a lane counts as jammed after it was last silent, unless anything is answered.
 const JAMMED_FOR: Duration = Duration::from_secs(10);
 /// A message of this size may need a larger packet than the network carries ...
 const LARGE_BYTES_MIN: usize = 1_000;
@@ -84,8 +84,10 @@ impl ForwardLane {
     /// To be called at every ping interval. Closes a connection on which nothing comes back.
     pub fn look(&self, silent_pings_max: u32) {
         let Some(link) = self.link.get() else { return };
-        let (is_excused, has_stalled) = (link.take_answered() || !link.is_connected(), self.has_stalled());
+        let (is_answered, has_stalled) = (link.take_answered(), self.has_stalled());
+        let is_excused = is_answered || !link.is_connected();
         let mut health = self.health.lock();
+        health.jammed_at.take_if(|_| is_answered);
         if is_excused || health.silent_pings == 0 && !link.has_calls() {
             health.silent_pings = 0;
         } else if health.silent_pings < silent_pings_max {
@@ -108,7 +110,7 @@ impl ForwardLane {
 
     fn note_passed(&self, bytes: usize, sent: Instant) {
         let mut health = self.health.lock();
-        (health.passed, health.jammed_at) = (health.passed.max(Some(sent)), None);
+        health.passed = health.passed.max(Some(sent));
         if bytes >= LARGE_BYTES_MIN {
             health.large_passed = health.large_passed.max(Some(sent));
         }
@@ -144,10 +146,11 @@ impl Transport {
         })
     }
 
-    /// Whether the lane to this peer has stalled, and a new connection has not helped.
+    /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.
     pub fn is_forwarding_jammed(&self, peer: NodeId) -> bool {
-        let jammed_at = self.0.peer(peer).and_then(|peer| peer.forward.health.lock().jammed_at);
-        jammed_at.is_some_and(|at| at.elapsed() < JAMMED_FOR) && !planted::has(Mistake::JammedLanesIgnored)
+        let Some(peer) = self.0.peer(peer) else { return false };
+        let is_silent = peer.forward.health.lock().jammed_at.is_some_and(|at| at.elapsed() < JAMMED_FOR);
+        (is_silent || peer.forward.failed_link().is_some()) && !planted::has(Mistake::JammedLanesIgnored)
     }
 
     /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.

@@ -99,6 +99,7 @@ impl Store {
     /// One round.
     async fn balance(&self, calm: Duration, evens_out: bool, paused: &mut Paused) {
         let mut takers = self.0.peers.takers(calm);
+        takers.retain(|(node, _)| !self.0.peers.is_slow(*node));
         // A node that has lost one that this node still hears would be the worse leader.
         takers.retain(|(node, other)| {
             !paused.nodes.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))

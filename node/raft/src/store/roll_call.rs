@@ -7,6 +7,7 @@
 //! stopped. The answer also names the groups in which the asker gets no entries. The question also shows a leader which
 //! members do not follow it.
 
+use crate::group::leader::election::ASK_TIMEOUT;
 use crate::group::leader::peer_liveness::{PeerView, Unfed};
 use crate::store::{Inner, Store};
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -150,8 +151,8 @@ impl Store {
 
     async fn ask(self, node: NodeId, roll: pb::RollCall, patience: Duration) {
         let message = pb::Message { body: Some(Body::RollCall(roll.clone())), ..pb::Message::default() };
-        let call = self.0.transport.call_within(patience, node, pb::Lane::Control, message);
-        let answer = call.await;
+        let sent = dtkv_node_base::clock::now();
+        let answer = self.0.transport.call_within(patience, node, pb::Lane::Control, message).await;
         let is_earlier = !self.0.transport.answers_roll_calls(node);
         self.0.peers.note_needs_heartbeats(node, is_earlier);
         if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < patience / 2) {
@@ -159,13 +160,17 @@ impl Store {
         }
         let Ok(pb::Message { body: Some(Body::RollCallReply(reply)), .. }) = answer else { return };
         self.hear_answer(node);
+        // A new connection takes two round trips.
+        let quick_max = ASK_TIMEOUT.min(self.0.transport.options().connect_timeout / 2);
+        self.0.peers.note_pace(node, sent.elapsed() > quick_max);
         let starved = reply.starved.iter().map(|id| (GroupId(*id), Unfed::Starved));
         let left_out = reply.left_out.iter().map(|id| (GroupId(*id), Unfed::LeftOut));
         let view = PeerView {
             unfed: starved.chain(left_out).collect(),
             reached: reply.reached.iter().copied().map(NodeId).collect(),
+            slow: reply.slow.iter().copied().map(NodeId).collect(),
             finds_us_mute: reply.asker_is_mute,
-            cannot_forward: reply.cannot_forward,
+            cannot_forward: reply.cannot_forward || reply.slow.contains(&self.node_id().0),
         };
         self.0.peers.note_view(node, view);
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();
@@ -196,9 +201,11 @@ impl Store {
     fn reply_to(&self, from: NodeId, roll: &pb::RollCall) -> pb::RollCallReply {
         let asker_is_mute = self.0.peers.is_mute(from);
         let cannot_forward = self.0.transport.is_forwarding_jammed(from);
-        let reached = self.0.peers.reached().into_iter().map(|node| node.0).collect();
+        let reached: Vec<u64> = self.0.peers.reached().into_iter().map(|node| node.0).collect();
+        let slow = reached.iter().copied().filter(|node| self.0.peers.is_slow(NodeId(*node))).collect();
         let (roles, reviews) = (self.roles(), self.0.progress.lock());
-        let mut reply = pb::RollCallReply { reached, asker_is_mute, cannot_forward, ..Default::default() };
+        let mut reply =
+            pb::RollCallReply { reached, slow, asker_is_mute, cannot_forward, ..Default::default() };
         for (id, asked_term) in roll.groups.iter().zip(&roll.terms) {
             let unfed = match roles.led.get(&GroupId(*id)).filter(|(term, _)| term == asked_term) {
                 Some((_, members)) => match members.get(&from) {

@@ -124,11 +124,47 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
     let calls = async {
         eventually("the peer answers", || a.transport.probe(NodeId(2), PATIENCE)).await;
         delay.set(TIMEOUT * 3 / 2);
+        assert!(forward(&a).await.is_err() && a.transport.is_forwarding_jammed(NodeId(2)));
         eventually("a forwarded call arrives", || forward(&a)).await;
+        assert!(!a.transport.is_forwarding_jammed(NodeId(2)));
     };
     tokio::select! {
         () = relay => panic!("the link has failed"),
         () = calls => {}
+    }
+}
+
+#[tokio::test]
+async fn a_jam_ends_with_the_answer_to_a_probe() {
+    let (a, _b, mut received) = forwarding().await;
+    let peer = a.transport.0.watch(NodeId(2));
+    let is_jammed = || {
+        peer.forward.look(3);
+        a.transport.is_forwarding_jammed(NodeId(2))
+    };
+    let calls = async {
+        loop {
+            let _ = forward(&a).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let jam = async {
+        eventually("the lane is jammed", || ready(is_jammed())).await;
+        let (link, jammed_at) = (a.transport.0.forward_link(&peer).unwrap(), clock::now());
+        let is_answered = || {
+            while let Ok((probe, reply)) = received.try_recv() {
+                if probe.call == 0 {
+                    reply.send(pb::Message { body: None, ..probe });
+                }
+            }
+            ready(jammed_at.elapsed() > link.silence())
+        };
+        eventually("a probe is answered", is_answered).await;
+        assert!(!is_jammed());
+    };
+    tokio::select! {
+        () = jam => {}
+        _ = calls => {}
     }
 }
 

@@ -28,8 +28,8 @@ use std::time::{Duration, Instant};
 const TURN: Duration = Duration::from_millis(200);
 /// How long a parked group leaves the processor to others before it looks for a leader.
 const TURN_OF_PARKED: Duration = Duration::from_millis(500);
-/// How long the other replicas may take to say whether they would vote.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the other replicas may take to say whether they would vote, unless their nodes are known to be slow.
+pub const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The search of a replica for a leader.
 #[derive(Debug, Default)]
@@ -214,7 +214,11 @@ impl Group {
             last_log_id: last_log_id.as_ref().map(log_id_to_pb),
             leader_transfer: false,
         }));
-        let answer = self.0.transport.call_within(ASK_TIMEOUT, node, pb::Lane::Control, question).await;
+        let (peers, slow_max) =
+            (&self.0.peers, Duration::from_millis(self.0.options.election_timeout_max_ms));
+        let is_slow = peers.is_slow(node) && !peers.is_lost(node);
+        let timeout = if is_slow { slow_max.max(ASK_TIMEOUT) } else { ASK_TIMEOUT };
+        let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, question).await;
         if let Body::VoteReply(reply) = answer.ok()?.body? { Some(reply) } else { None }
     }
 

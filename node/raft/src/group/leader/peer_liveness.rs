@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 /// A node is mute after this part of the longest silence. It is more than 1, because after a short cut, TCP resumes one
 /// connection later than another.
 const MUTE_AFTER: f64 = 1.33;
+/// A node is slow after this many late answers in a row.
+const SLOW_AFTER: u64 = 5;
 
 /// Why a follower gets no entries from its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +37,11 @@ pub struct PeerView {
     pub unfed: FxHashMap<GroupId, Unfed>,
     /// The nodes that it reaches.
     pub reached: Vec<NodeId>,
+    /// Those of them that answer it slowly.
+    pub slow: Vec<NodeId>,
     /// Whether this node is mute for it.
     pub finds_us_mute: bool,
-    /// Whether the calls that it forwards do not arrive here.
+    /// Whether the calls that it forwards do not arrive here, or too late.
     pub cannot_forward: bool,
 }
 
@@ -51,6 +55,8 @@ pub struct Peer {
     called_ms: AtomicU64,
     /// ... and the first one since it last answered.
     unanswered_ms: AtomicU64,
+    /// How many of its last answers to roll calls were late.
+    late_answers: AtomicU64,
     is_mute: AtomicBool,
     is_lost: AtomicBool,
     disk_hangs: AtomicBool,
@@ -67,6 +73,7 @@ impl Peer {
             heard_ms: AtomicU64::new(0),
             called_ms: AtomicU64::new(0),
             unanswered_ms: AtomicU64::new(0),
+            late_answers: AtomicU64::new(0),
             is_mute: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
             disk_hangs: AtomicBool::new(false),
@@ -166,6 +173,19 @@ impl PeerLiveness {
         self.hear(&peer, peer.now_ms())
     }
 
+    /// Records whether an answer to a roll call was late.
+    pub fn note_pace(&self, node: NodeId, is_late: bool) {
+        let late_answers = &self.watch(node).late_answers;
+        late_answers
+            .store(if is_late { late_answers.load(Ordering::Relaxed) + 1 } else { 0 }, Ordering::Relaxed);
+    }
+
+    /// Whether the answers of the node keep coming late.
+    pub fn is_slow(&self, node: NodeId) -> bool {
+        self.all.read().get(&node).is_some_and(|peer| peer.late_answers.load(Ordering::Relaxed) >= SLOW_AFTER)
+            && !planted::has(Mistake::SlowLeaderStays)
+    }
+
     fn hear(&self, peer: &Peer, now_ms: u64) -> bool {
         peer.heard_ms.store(now_ms, Ordering::Relaxed);
         let is_back = peer.is_lost.load(Ordering::Relaxed) && peer.is_lost.swap(false, Ordering::AcqRel);
@@ -225,13 +245,15 @@ impl PeerLiveness {
         self.all.read().get(&leader)?.view.lock().unfed.get(&group).copied()
     }
 
-    /// The nodes that this node reaches but whose calls do not reach it, each with the nodes that it does reach.
+    /// The nodes that this node reaches but whose calls do not reach it, each with the nodes that it reaches better.
     pub fn cut_off_callers(&self) -> Vec<(NodeId, Vec<NodeId>)> {
         let all = self.all.read();
         let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
         let cut_off = present.filter_map(|(node, peer)| {
             let view = peer.view.lock();
-            (view.finds_us_mute || view.cannot_forward).then(|| (*node, view.reached.clone()))
+            let is_better = |other: &NodeId| view.finds_us_mute || !view.slow.contains(other);
+            (view.finds_us_mute || view.cannot_forward)
+                .then(|| (*node, view.reached.iter().copied().filter(is_better).collect()))
         });
         cut_off.collect()
     }

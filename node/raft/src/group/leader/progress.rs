@@ -23,9 +23,13 @@ use std::time::{Duration, Instant};
 /// cause may show only when it leads.
 pub const STALLS_OF_DISTRUST: u32 = 24;
 
-/// What a leader saw at its last check.
+/// What a leader remembers between its checks.
 #[derive(Debug, Default)]
-pub struct Progress(Mutex<Option<Seen>>);
+pub struct Progress {
+    seen: Mutex<Option<Seen>>,
+    /// The term and time of its last resignation because a majority could not call it.
+    left_to_callers: Mutex<Option<(u64, Instant)>>,
+}
 
 #[derive(Debug)]
 struct Seen {
@@ -88,7 +92,7 @@ impl Group {
         let (remedy, unfed) = {
             // A copy, so that no lock is taken while openraft's is held.
             let metrics = self.0.raft.metrics().borrow_watched().clone();
-            let mut seen = self.0.progress.0.lock();
+            let mut seen = self.0.progress.seen.lock();
             seen.take_if(|seen| seen.term != term || seen.checked < resumed);
             let seen = seen.get_or_insert_with(|| Seen {
                 term,
@@ -125,7 +129,7 @@ impl Group {
 
     /// How long entries of this leader have been waiting without progress, as of the last check.
     pub(in crate::group) fn commit_wait(&self) -> Duration {
-        let seen = self.0.progress.0.lock().as_ref().map(|seen| (seen.term, seen.own.until(seen.checked)));
+        let seen = self.0.progress.seen.lock().as_ref().map(|seen| (seen.term, seen.own.until(seen.checked)));
         let current = seen.filter(|(term, _)| !self.is_parked() && self.leads() == Some(*term));
         current.map_or(Duration::ZERO, |(_, wait)| wait)
     }
@@ -171,7 +175,8 @@ impl Group {
         // Its entries would keep renewing the vote holds of followers that have given it up.
         if self.is_cut_off_from_callers(seen, members, now) && !planted::has(Mistake::UnreachableLeaderStays)
         {
-            return Remedy::Resign("the calls of a majority do not reach it");
+            *self.0.progress.left_to_callers.lock() = Some((seen.term, now));
+            return Remedy::Resign("the calls of a majority do not reach it in time");
         }
         if !self.could_others_commit(members, |_| true) {
             seen.excused = now;
@@ -208,16 +213,18 @@ impl Group {
 
     /// Whether the calls of a working majority do not reach this replica.
     fn is_cut_off_from_callers(&self, seen: &mut Seen, members: &Membership, now: Instant) -> bool {
-        let (peers, quorum, limit) = (&self.0.peers, &self.0.quorum, self.0.options.stall_max());
+        let (peers, limit) = (&self.0.peers, self.0.options.stall_max());
         let callers = peers.cut_off_callers();
         let is_caller = |node| callers.iter().any(|(caller, _)| *caller == node);
         let is_lost = |node| peers.is_lost(node) && !planted::has(Mistake::LostVotersOverlooked);
         let could_commit =
             |is_cut_off: &dyn Fn(NodeId) -> bool| self.could_one_lead(members, &callers, is_cut_off);
-        // A jam may be mere congestion, and of a lost voter it knows only that another node has reached it. So that must
-        // last, and the last resignation must not have led straight back here.
-        let was_in_vain = quorum.resigned_term().is_some_and(|term| seen.term <= term + 2)
-            && quorum.offered_at().is_some_and(|at| now < at + limit * STALLS_OF_DISTRUST);
+        // A jam or a delay may be mere congestion, which would follow the leadership from voter to voter. And of a lost
+        // voter it knows only that another node has reached it. So that must last, and the last such resignation must not
+        // have led back here.
+        let was_in_vain = self.0.progress.left_to_callers.lock().is_some_and(|(term, at)| {
+            seen.term <= term + members.voter_ids().count() as u64 && now < at + limit * STALLS_OF_DISTRUST
+        });
         let seems_so = !was_in_vain && could_commit(&|node| is_caller(node) || is_lost(node));
         seen.outnumbered.measure(seems_so.then_some(()), now) > limit
             || could_commit(&|node| is_caller(node) && peers.finds_us_mute(node))

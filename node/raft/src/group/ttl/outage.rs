@@ -74,10 +74,10 @@ impl Record {
         if self.is_out(now) { now.saturating_duration_since(self.worked_at) } else { Duration::ZERO }
     }
 
-    /// The delay once the group has worked for this long from now on.
+    /// The delay, without the grace, once the group has worked for this long from now on.
     fn delay_after(&self, work: Duration, now: Instant) -> Duration {
         let outage = self.open_outage(now);
-        self.delay(now - outage + work) + if work < DELAYED_FOR { outage } else { Duration::ZERO }
+        self.sum_of_delays(now - outage + work) + if work < DELAYED_FOR { outage } else { Duration::ZERO }
     }
 
     fn note_work(&mut self, worked_at: Instant, now: Instant) {
@@ -160,20 +160,21 @@ impl Outages {
         record.note_work(now, now);
     }
 
-    /// The delays for an entry that is proposed now: the total before each time at which it falls.
+    /// The delays for an entry that is proposed now: the total before each time at which it falls, and the grace.
     pub fn delays_for_entry(&self, clock: &GroupClock, now: Instant) -> Vec<ExpiryDelay> {
         let record = self.0.lock();
         let Some(record) = &*record else { return Vec::new() };
         let outage = record.open_outage(now);
-        let ends = record.delays.iter().chain([&record.grace]).map(|(_, until)| *until);
-        let lasts = ends.map(|until| until.saturating_duration_since(now - outage));
-        let step = |lasts: Duration| {
-            let by = record.delay_after(lasts.checked_sub(APART_MIN)?, now);
+        let lasts = record.delays.iter().map(|(_, until)| until.saturating_duration_since(now - outage));
+        let delay = |by: Duration, lasts: Duration, is_grace| {
             let (by_ms, until_ms) = (by.as_millis() as u64, clock.at(now) + lasts.as_millis() as u64);
-            (by >= APART_MIN).then_some(ExpiryDelay { by_ms, until_ms })
+            (by.min(lasts) >= APART_MIN).then_some(ExpiryDelay { by_ms, until_ms, is_grace })
         };
+        let step =
+            |lasts: Duration| delay(record.delay_after(lasts.checked_sub(APART_MIN)?, now), lasts, false);
         let mut steps: Vec<_> =
             lasts.chain((!outage.is_zero()).then_some(DELAYED_FOR)).filter_map(step).collect();
+        steps.extend(delay(record.grace.0, record.grace.1.saturating_duration_since(now), true));
         steps.sort_by_key(|step| Reverse(step.until_ms));
         steps
     }
@@ -183,14 +184,20 @@ impl Outages {
         let mut record = self.0.lock();
         let record = record.get_or_insert_with(|| Record::new(now));
         let (outage, age) = (record.open_outage(now), clock.at(now).saturating_sub(proposed_ms));
+        if delay.is_grace {
+            let until = now + Duration::from_millis(delay.until_ms.saturating_sub(proposed_ms + age));
+            if until >= record.grace.1.max(now) + APART_MIN {
+                record.grace = (Duration::from_millis(delay.by_ms), until);
+            }
+            return;
+        }
         // The entry may have waited for the end of the outage.
         let waited_ms = age.min(outage.as_millis() as u64);
         let lasts = Duration::from_millis((delay.until_ms + waited_ms).saturating_sub(proposed_ms + age));
         let Some(work) = lasts.checked_sub(APART_MIN) else { return };
-        let wanted = Duration::from_millis(delay.by_ms + waited_ms);
-        if wanted >= record.delay_after(work, now) + APART_MIN && !planted::has(Mistake::DelayNotPassedOn) {
-            // The grace is a minimum, to which nothing adds.
-            let missing = wanted.saturating_sub(record.sum_of_delays(now - outage + work) + outage);
+        let missing =
+            Duration::from_millis(delay.by_ms + waited_ms).saturating_sub(record.delay_after(work, now));
+        if missing >= APART_MIN && !planted::has(Mistake::DelayNotPassedOn) {
             record.delays.retain(|(_, until)| record.worked_at < *until);
             record.add_delay(missing, now - outage + lasts);
         }
@@ -295,8 +302,25 @@ mod tests {
         replica.pass(20_000, WORKS);
         replica.pass(4_000, Quorum::Lost);
         replica.elect(0);
-        replica.apply(&(20_000, vec![ExpiryDelay { by_ms: 5_000, until_ms: 30_000 }]));
+        replica.apply(&(20_000, vec![ExpiryDelay { by_ms: 5_000, until_ms: 30_000, is_grace: false }]));
         assert_eq!(replica.expired_ms(), 15_000);
+    }
+
+    #[test]
+    fn a_grace_neither_hides_a_delay_nor_becomes_one() {
+        let (mut replica, mut other) = (Replica::new(), Replica::new());
+        replica.pass(20_000, WORKS);
+        replica.pass(4_000, Quorum::Lost);
+        replica.elect(0);
+        other.pass(20_000, WORKS);
+        other.apply(&replica.propose());
+        assert_eq!(other.expired_ms(), 18_000);
+        for mut replica in [replica, other] {
+            replica.apply(&(20_000, vec![ExpiryDelay { by_ms: 1_500, until_ms: 30_000, is_grace: false }]));
+            replica.pass(2_900, Quorum::Lost);
+            replica.pass(100, WORKS);
+            assert_eq!(replica.expired_ms(), 18_500);
+        }
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub enum Flow {
     Held,
     /// It arrives late, and append requests one by one.
     Slow,
+    /// Likewise, but so late that a round trip is too long for a new connection.
+    Far,
 }
 
 /// What happens to messages at random.
@@ -248,8 +250,8 @@ impl Network {
                 Flow::Open => return true,
                 Flow::Cut => return false,
                 Flow::Held => sleep(POLL).await,
-                Flow::Slow => {
-                    sleep(SLOW_DELAY).await;
+                flow @ (Flow::Slow | Flow::Far) => {
+                    sleep(if flow == Flow::Far { 2 * SLOW_DELAY } else { SLOW_DELAY }).await;
                     return true;
                 }
             }

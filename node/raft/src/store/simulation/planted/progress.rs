@@ -3,6 +3,7 @@
 use super::super::cluster::GROUP;
 use super::super::network::{Fate, Flow};
 use super::{Cluster, Play, Setup, finds, finds_with};
+use crate::group::leader::progress::STALLS_OF_DISTRUST;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, failure::Reason};
@@ -206,6 +207,54 @@ fn a_leader_to_which_nobody_can_forward_and_that_stays_is_found() {
             _ = async { tokio::join!(forward(2), forward(3)) } => {}
         }
     });
+}
+
+/// So that a busy machine does not make nodes lose each other on far links.
+fn patient_setup() -> Setup {
+    let mut setup = Setup::script();
+    (setup.group.election_timeout_min_ms, setup.group.election_timeout_max_ms) = (2_000, 2_500);
+    setup
+}
+
+#[test]
+fn a_leader_with_slow_links_that_stays_is_found() {
+    finds_with(&patient_setup(), Mistake::SlowLeaderStays, async |play: Play| {
+        play.plant();
+        play.cluster.network.set_all(1, &play.cluster.ids(), Flow::Far);
+        expect_writes(&play, &[2, 3]).await;
+    });
+}
+
+#[test]
+fn if_all_links_are_slow_a_leader_stays_and_another_can_be_elected() {
+    let violations = super::play(&patient_setup(), None, async |play: Play| {
+        let (cluster, store) = (&play.cluster, play.cluster.store(1).expect("it runs"));
+        [2, 3, 1].into_iter().for_each(|id| cluster.network.set_all(id, &cluster.ids(), Flow::Far));
+        eventually("both find n1 slow", || async { store.0.peers.cut_off_callers().len() == 2 }).await;
+        sleep(2 * patient_setup().group.stall_max()).await;
+        assert_eq!(store.0.metrics.resignations.get(), 0);
+        drop(store);
+        cluster.crash(1).await;
+        cluster.leader_among(&[2, 3]).await;
+    });
+    assert_eq!(violations, Vec::<String>::new());
+}
+
+/// n1 resigns because it cannot dial, leads again, and then its links are slow.
+#[test]
+fn a_resignation_for_another_cause_does_not_keep_a_slow_leader() {
+    let violations = super::play(&patient_setup(), None, async |play: Play| {
+        let cluster = &play.cluster;
+        lose_if(cluster, |from, _, _| from == 1);
+        expect_writes(&play, &[2, 3]).await;
+        cluster.network.caught();
+        cluster.lead(1).await;
+        cluster.network.set_all(1, &cluster.ids(), Flow::Far);
+        // Half of the time for which a resignation in vain is remembered.
+        let limit = patient_setup().group.stall_max() * STALLS_OF_DISTRUST / 2;
+        timeout(limit, cluster.leader_among(&[2, 3])).await.expect("n1 has resigned");
+    });
+    assert_eq!(violations, Vec::<String>::new());
 }
 
 #[test]
