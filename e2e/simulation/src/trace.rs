@@ -33,7 +33,7 @@ pub enum Detail {
     None,
     /// Faults, leaders, failed calls, and the logs of the nodes
     Events,
-    /// Also every call of a client, and the state of every replica each second
+    /// Also every call of a client, every entry, and the state of every replica each second
     All,
 }
 
@@ -115,9 +115,14 @@ pub(crate) fn mix(numbers: [u64; 3]) {
     with(|trace| trace.hash = xxh3_64_with_seed(numbers.map(u64::to_le_bytes).as_flattened(), trace.hash));
 }
 
+/// Whether lines of this detail are printed.
+pub(crate) fn shows(detail: Detail) -> bool {
+    DETAIL.get() >= detail
+}
+
 /// Prints a line that is not part of the hash.
 pub(crate) fn print(detail: Detail, text: fmt::Arguments<'_>) {
-    if DETAIL.get() >= detail {
+    if shows(detail) {
         // The reader may have seen enough.
         let _ = writeln!(std::io::stdout(), "{:>10} {:<5} {text}", time::show(time::now()), name(running()));
     }

@@ -179,6 +179,10 @@ mistakes! {
     DoubtEndsEarly,
     /// A session makes room although the first attempt of one of its writes may still arrive.
     SessionNotPinned,
+    /// A request that its client has given up is applied, although the client has taken a lock since.
+    DisplacedOwnerForgotten,
+    /// A replica that gets its first TTL late takes the time before for time with a quorum.
+    LateTtlTrusted,
     /// Whole sessions are dropped to make room for large answers.
     SessionDroppedForBytes,
     /// Frames share an entry whatever they write and cost.

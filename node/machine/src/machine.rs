@@ -6,6 +6,7 @@
 //! are frozen in the same instant, so a checkpoint or a snapshot contains everything at exactly one index.
 
 mod digest;
+mod displaced;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -13,9 +14,10 @@ mod tests;
 pub use digest::{SortedRecords, Walked, walk_records};
 pub use record::BadState;
 
-use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
+use crate::session::{Bounds, Changed, ClientId, Moment, Sessions, Verdict};
 use crate::tree::{ApplyContext, Dirty, Lookahead, Meta, Tree};
 use bytes::Bytes;
+use displaced::DisplacedOwners;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, SESSION_BYTES_MAX};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
@@ -102,6 +104,7 @@ pub struct Machine {
     /// The keys.
     pub tree: Tree,
     sessions: Sessions,
+    displaced: DisplacedOwners,
     /// The machine's own record when the changes were frozen, or as it was loaded.
     frozen: Vec<u8>,
 }
@@ -115,7 +118,12 @@ impl Default for Machine {
 impl Machine {
     /// An empty machine with these limits for its sessions.
     pub fn new(bounds: Bounds) -> Machine {
-        Machine { tree: Tree::new(), sessions: Sessions::new(bounds), frozen: Vec::new() }
+        Machine {
+            tree: Tree::new(),
+            sessions: Sessions::new(bounds),
+            displaced: DisplacedOwners::default(),
+            frozen: Vec::new(),
+        }
     }
 
     /// Applies one log entry: packed operations, in order, in one step.
@@ -168,7 +176,9 @@ impl Machine {
                     // The session must get all results, or see that they are too large to keep.
                     outcome.cut_to(offset + SESSION_BYTES_MAX + 1);
                 }
-                self.sessions.record(moment, &scope, &outcome.results[offset..]);
+                for (id, session) in self.sessions.record(moment, &scope, &outcome.results[offset..]) {
+                    self.displaced.add(id, session, &self.tree);
+                }
             }
             Verdict::Repeated(index, results) => {
                 let offset = ops.offset() - Scope::PACKED_BYTES;
@@ -192,6 +202,22 @@ impl Machine {
     #[inline]
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
+    }
+
+    /// Whether [`Machine::is_given_up`] may recognize a frame that its session will no longer refuse when it is applied.
+    pub fn may_displace_owners(&self) -> bool {
+        self.tree.ttl_count() > 0 && self.sessions.is_crowded(self.tree.counters().clock_ms)
+    }
+
+    /// Whether the client is known to be done with this frame. Replicas may differ in what they know.
+    pub fn is_given_up(&self, scope: &Scope) -> bool {
+        let displaced = self.displaced.acknowledged_below(&scope.client_id, &self.tree).unwrap_or(0);
+        scope.sequence < displaced.max(self.sessions.acknowledged_below(&scope.client_id))
+    }
+
+    /// The lowest sequence of the client that is not refused for being too low; None if none is.
+    pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
+        self.sessions.lowest_sequence(id).max(self.displaced.acknowledged_below(id, &self.tree))
     }
 
     /// Approximate heap bytes.

@@ -105,6 +105,15 @@ pub enum Verdict<'a> {
     Expired,
 }
 
+/// What is left of a session that has made room.
+#[derive(Clone, Copy, Debug)]
+pub struct Displaced {
+    /// Its client is done with all lower sequences.
+    pub acknowledged_below: u64,
+    /// The value of the group clock at which it would have been dropped as idle.
+    pub idle_at_ms: u64,
+}
+
 /// Hashes client ids with a random seed, because clients choose their ids.
 struct IdHashes(u64);
 
@@ -223,10 +232,10 @@ impl Sessions {
         scope.is_retry && self.format >= FORMAT_PINNED_SESSIONS && !planted::has(Mistake::SessionNotPinned)
     }
 
-    /// Stores the results of operations that were [`Verdict::Fresh`].
-    pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) {
+    /// Stores the results of operations that were [`Verdict::Fresh`]. Returns the sessions that have made room.
+    pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) -> Vec<(ClientId, Displaced)> {
         let needs_pin = self.needs_pin(scope);
-        let Some(client) = self.clients.get_mut(&scope.client_id) else { return };
+        let Some(client) = self.clients.get_mut(&scope.client_id) else { return Vec::new() };
         if needs_pin {
             self.uses.remove(scope.client_id, client);
             client.pinned_until_ms = Some(at.clock_ms + self.bounds.idle_ms);
@@ -241,7 +250,7 @@ impl Sessions {
         if self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
             self.drop_answers();
         }
-        self.make_room();
+        self.make_room()
     }
 
     /// Frees bytes without forgetting a client, so that its repeated frames are still recognized.
@@ -255,13 +264,17 @@ impl Sessions {
         }
     }
 
-    fn make_room(&mut self) {
+    fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
+        let mut displaced = Vec::new();
         while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
         {
-            let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { return };
-            self.suspect_until_ms = self.suspect_until_ms.max(clock_ms + self.bounds.idle_ms);
+            let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { break };
+            let idle_at_ms = clock_ms + self.bounds.idle_ms;
+            self.suspect_until_ms = self.suspect_until_ms.max(idle_at_ms);
+            displaced.push((id, Displaced { acknowledged_below: self.acknowledged_below(&id), idle_at_ms }));
             self.forget(&id);
         }
+        displaced
     }
 
     fn forget_idle(&mut self, at: Moment) {
@@ -285,6 +298,18 @@ impl Sessions {
     /// The lowest sequence that is not refused for being too low; None if the client has no session.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
         self.clients.get(id).map(|client| client.acknowledged_below.max(client.lost_below))
+    }
+
+    /// The client is done with all lower sequences; 0 if it has no session.
+    pub fn acknowledged_below(&self, id: &ClientId) -> u64 {
+        self.clients.get(id).map_or(0, |client| client.acknowledged_below)
+    }
+
+    /// Whether a session has made room within the idle time, or one may have to soon.
+    pub fn is_crowded(&self, clock_ms: u64) -> bool {
+        clock_ms < self.suspect_until_ms
+            || 2 * self.len() >= self.bounds.clients
+            || 2 * self.bytes >= self.bounds.bytes
     }
 
     /// How many clients are known.

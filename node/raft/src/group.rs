@@ -42,6 +42,7 @@ use crate::group::storage::log_store::{LogBudget, LogStore};
 use crate::group::storage::replica::{Replica, State};
 use crate::group::storage::upkeep::Upkeep;
 use crate::group::ttl::expiry::Scheduler;
+use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -341,7 +342,13 @@ impl Group {
 
     /// The lowest sequence that the session of this client accepts now, if this replica can tell.
     pub fn lowest_sequence(&self, client: &ClientId) -> Option<u64> {
-        self.0.replica.state().ok()?.machine.sessions().lowest_sequence(client)
+        self.0.replica.state().ok()?.machine.lowest_sequence(client)
+    }
+
+    /// Whether this frame must not be proposed: its client is done with it, and its session may be unable to refuse it.
+    pub fn is_given_up(&self, scope: &Scope) -> bool {
+        let replica = &self.0.replica;
+        replica.may_displace_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
     }
 
     /// The index of the last entry that this replica has applied.

@@ -10,6 +10,7 @@ use dtkv_contract::v1::kv_client::KvClient;
 use dtkv_contract::v1::{self, Frame};
 use dtkv_node::{Node, NodeError};
 use dtkv_node_base::config::{Config, Sources};
+use dtkv_node_base::planted::Plot;
 use prost::Message;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -169,4 +170,13 @@ pub fn frame(id: u64, ops: &[Op<'_>]) -> Frame {
 
 pub fn put<'a>(key: &'a [u8], value: &'a [u8]) -> Op<'a> {
     Op::new(Kind::Put, key, value)
+}
+
+/// Runs a test on threads that all have the mistakes of one plot.
+pub fn with_plot(test: impl AsyncFnOnce(&Plot)) {
+    let plot = Plot::default();
+    let for_threads = plot.clone();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(2).enable_all().on_thread_start(move || for_threads.enter());
+    builder.build().expect("a runtime").block_on(test(&plot));
 }

@@ -1,23 +1,14 @@
 //! Readiness, the health path and findings, with faults that real nodes have.
 
-use crate::harness::{Running, exchange};
+use crate::harness::{Running, exchange, with_plot};
 use dtkv_checker::wait::eventually;
 use dtkv_client::admin::NodeAdmin;
 use dtkv_client::admin::health::{FindingKind, Reports, assess};
 use dtkv_contract::v1::NodeAddress;
 use dtkv_node_base::config::Config;
-use dtkv_node_base::planted::{Mistake, Plot};
+use dtkv_node_base::planted::Mistake;
 
 const CLUSTER: &str = "c";
-
-/// Runs a test on threads that all have the mistakes of one plot.
-fn with_plot(test: impl AsyncFnOnce(&Plot)) {
-    let plot = Plot::default();
-    let for_threads = plot.clone();
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(2).enable_all().on_thread_start(move || for_threads.enter());
-    builder.build().expect("a runtime").block_on(test(&plot));
-}
 
 async fn admin(node: &Running) -> NodeAdmin {
     node.client().await.admin().node(node.config.client_address().as_str())

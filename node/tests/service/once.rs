@@ -1,6 +1,6 @@
 //! Writes with a sequence, and transactions.
 
-use crate::harness::{GROUP, Running, failure, frame, put};
+use crate::harness::{GROUP, Running, failure, frame, put, with_plot};
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::failure::Reason;
@@ -89,6 +89,37 @@ async fn a_refusal_names_the_lowest_sequence_that_is_accepted() {
     let accepted = kv.put(write(session(60, false))).await.expect("an answer").into_inner();
     assert_eq!(accepted.code(), Code::SuccessOverwrite);
     node.stop().await;
+}
+
+#[test]
+fn a_late_unlock_does_not_release_the_next_grant_of_a_displaced_client() {
+    with_plot(async |plot| {
+        plot.limit_sessions(Some(1));
+        plot.enter();
+        let node = Running::start().await;
+        let (mut kv, group_id) = (node.kv().await, GROUP);
+        let later = session(8, false).map(|session| v1::Session { acknowledged_below: 8, ..session });
+        let lock = v1::TryLockRequest {
+            group_id,
+            key: "l".into(),
+            hold_ms: 600_000,
+            session: later,
+            ..Default::default()
+        };
+        assert_eq!(kv.try_lock(lock).await.expect("an answer").into_inner().code(), Code::Success);
+        let other = session(1, false).map(|session| v1::Session { client_id: vec![6; 16].into(), ..session });
+        kv.put(v1::PutRequest { session: other, ..put_request("a", "1") }).await.expect("an answer");
+        for (sequence, code) in [(7, Code::SessionExpired), (9, Code::Success)] {
+            let unlock = v1::UnlockRequest {
+                group_id,
+                key: "l".into(),
+                session: session(sequence, false),
+                guard: None,
+            };
+            assert_eq!(kv.unlock(unlock).await.expect("an answer").into_inner().code(), code);
+        }
+        node.stop().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

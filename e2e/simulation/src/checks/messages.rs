@@ -2,7 +2,8 @@
 
 use crate::machine::disk::Disk;
 use crate::time::{self, Ms};
-use crate::trace::{self, reach, require};
+use crate::trace::{self, Detail, reach, require};
+use dtkv_client::packed::{self, Op, scope::Scope};
 use dtkv_node_base::disk_format::{Family, log_key, record_body};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -68,6 +69,19 @@ fn note_vote(life: Life, term: u64, voter: u64, candidate: u64) {
     });
 }
 
+/// The first operations of an entry.
+fn describe(commands: &pb::Commands) -> String {
+    let describe = |op: Op<'_>| match Scope::read(&op) {
+        Some(Scope { client_id, sequence, acknowledged_below, is_retry, .. }) => {
+            let (client, retry) = (xxh3_64(&client_id) as u16, if is_retry { " again" } else { "" });
+            format!("client {client:04x} frame {sequence}{retry}, done below {acknowledged_below}:")
+        }
+        None => format!("{:?} {}", op.kind, op.key.escape_ascii()),
+    };
+    let ops: Vec<String> = packed::ops(&commands.ops).map_while(Result::ok).take(8).map(describe).collect();
+    format!("clock {}, {}", time::show(commands.clock_ms), ops.join(" "))
+}
+
 fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
     let commit = append.leader_commit.unwrap_or_default();
     for entry in &append.entries {
@@ -79,6 +93,12 @@ fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
             other => xxh3_64(format!("{other:?}").as_bytes()),
         };
         let is_new = always("entries never change", &mut seen.entries, (life, id.term, id.index), hash);
+        if let Some(Payload::Commands(commands)) = &entry.payload
+            && is_new
+            && trace::shows(Detail::All)
+        {
+            trace::print(Detail::All, format_args!("g{} entry {}: {}", life.0, id.index, describe(commands)));
+        }
         if is_new && matches!(&entry.payload, Some(Payload::Membership(members)) if members.configs.len() > 1)
         {
             trace::reach(reach::MEMBERS_CHANGING);

@@ -72,6 +72,8 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",
         DelayNotPassedOn => "a leader that stays through an outage, and then a restarted successor",
+        DisplacedOwnerForgotten => "an unlock that a later grant and the eviction of its client overtake",
+        LateTtlTrusted => "a node that is paused from before a TTL until after an outage, and then leads",
         SessionNotPinned => "a first attempt that its retry and the eviction of its client overtake",
         _ => return None,
     })

@@ -17,6 +17,12 @@ impl Service {
     }
 }
 
+/// The scope of a frame that has been checked.
+pub fn first(ops: &[u8]) -> Option<Scope> {
+    let is_scope = ops.first() == Some(&(Kind::Scope as u8));
+    Scope::read(&is_scope.then(|| packed::ops(ops).next())??.ok()?)
+}
+
 /// Splits the scope, if there is one, from the operations of a frame.
 ///
 /// # Errors

@@ -4,7 +4,6 @@ use crate::access::{Pass, Writes};
 use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
-use dtkv_contract::packed::Kind;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::failure::Failure;
@@ -39,7 +38,7 @@ impl Service {
         F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
     {
         match self.admit(&submission, pass) {
-            Ok((_, group, _, writes)) if is_of_another_group(&submission, &group) => {
+            Ok((_, group, _, writes)) if has_invalid_sequence(&submission, &group) => {
                 writes.discard();
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
@@ -146,10 +145,10 @@ pub(crate) fn unknown_consistency(number: i32) -> Failure {
     .in_field("consistency")
 }
 
-/// Whether the sequence in the scope belongs to a destroyed group. The outcome of the write is then unknown.
-fn is_of_another_group(submission: &Submission, group: &Group) -> bool {
-    let is_other = submission.generation != 0 && submission.generation != group.generation();
-    is_other && submission.ops.first() == Some(&(Kind::Scope as u8))
+/// Whether the sequence belongs to a destroyed group, or its client is done with it. The outcome of the write is then unknown.
+fn has_invalid_sequence(submission: &Submission, group: &Group) -> bool {
+    let Some(scope) = scope::first(&submission.ops) else { return false };
+    (submission.generation != 0 && submission.generation != group.generation()) || group.is_given_up(&scope)
 }
 
 fn pass_to_group<F>(submission: Submission, checked: Checked, group: &Group, hold: Hold, reply: F)

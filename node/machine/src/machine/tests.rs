@@ -58,6 +58,28 @@ fn a_frame_that_comes_again_is_answered_with_its_first_results_and_index() {
 }
 
 #[test]
+fn an_unlock_that_was_given_up_is_recognized_after_the_session_of_the_holder_has_made_room() {
+    let is_recognized = || {
+        let mut machine = Machine::new(Bounds { clients: 1, ..Bounds::default() });
+        let lock =
+            Op { ttl_ms: Some(10 * Bounds::default().idle_ms), ..Op::new(Kind::TryLock, b"lock", &[0; 8]) };
+        apply(&mut machine, 1, &frame(Some(Scope { acknowledged_below: 8, ..scope(8, 1) }), &[lock]));
+        let put = frame(Some(Scope { client_id: [2; 16], ..scope(1, 1) }), &[Op::new(Kind::Put, b"a", b"1")]);
+        apply(&mut machine, 2, &put);
+        assert_eq!((machine.sessions().lowest_sequence(&ME), machine.tree.lock_token(b"lock")), (None, 1));
+        let is_recognized = machine.is_given_up(&scope(7, 1)) && machine.lowest_sequence(&ME) == Some(8);
+        assert!(!machine.is_given_up(&scope(8, 1)));
+        // After an hour, the client may begin with any number, as if its session had stayed.
+        apply(&mut machine, 3_601, &put);
+        assert!(!machine.is_given_up(&scope(7, 1)));
+        is_recognized
+    };
+    assert!(is_recognized());
+    let _planted = Mistake::DisplacedOwnerForgotten.plant();
+    assert!(!is_recognized());
+}
+
+#[test]
 fn twice_in_one_entry_is_applied_once() {
     let mut machine = Machine::default();
     let put = frame(Some(scope(1, 1)), &[Op::new(Kind::Put, b"a", b"1")]);

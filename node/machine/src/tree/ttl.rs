@@ -137,6 +137,11 @@ impl Tree {
         self.ttls.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
+    /// Whether the client has a temporary node or a lock entry.
+    pub fn is_owner(&self, client: &ClientId) -> bool {
+        self.ttls.owned.contains_key(client)
+    }
+
     /// Number of nodes with a TTL, including lock entries.
     #[inline]
     pub fn ttl_count(&self) -> u64 {

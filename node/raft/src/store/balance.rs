@@ -99,7 +99,10 @@ impl Store {
     /// One round.
     async fn balance(&self, calm: Duration, evens_out: bool, paused: &mut Paused) {
         let mut takers = self.0.peers.takers(calm);
-        takers.retain(|(node, _)| !self.0.peers.is_slow(*node));
+        let peers = &self.0.peers;
+        // A slow node would resign, unless the others are no better.
+        let are_all_slow = peers.reached().into_iter().all(|node| peers.is_slow(node));
+        takers.retain(|(node, _)| are_all_slow || !peers.is_slow(*node));
         // A node that has lost one that this node still hears would be the worse leader.
         takers.retain(|(node, other)| {
             !paused.nodes.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))

@@ -202,7 +202,8 @@ impl Store {
         let asker_is_mute = self.0.peers.is_mute(from);
         let cannot_forward = self.0.transport.is_forwarding_jammed(from);
         let reached: Vec<u64> = self.0.peers.reached().into_iter().map(|node| node.0).collect();
-        let slow = reached.iter().copied().filter(|node| self.0.peers.is_slow(NodeId(*node))).collect();
+        let is_slow = |node| self.0.peers.is_slow(node) || self.0.transport.is_forwarding_jammed(node);
+        let slow = reached.iter().copied().filter(|node| is_slow(NodeId(*node))).collect();
         let (roles, reviews) = (self.roles(), self.0.progress.lock());
         let mut reply =
             pb::RollCallReply { reached, slow, asker_is_mute, cannot_forward, ..Default::default() };

@@ -37,7 +37,7 @@ pub struct PeerView {
     pub unfed: FxHashMap<GroupId, Unfed>,
     /// The nodes that it reaches.
     pub reached: Vec<NodeId>,
-    /// Those of them that answer it slowly.
+    /// Those of them that answer it slowly, or to which it cannot forward calls.
     pub slow: Vec<NodeId>,
     /// Whether this node is mute for it.
     pub finds_us_mute: bool,

@@ -102,6 +102,8 @@ impl Group {
                 outnumbered: Standstill(None),
                 followers: BTreeMap::new(),
             });
+            // Parked groups are checked only while something is wrong.
+            seen.outnumbered.0.take_if(|_| now > seen.checked + self.0.options.stall_max());
             seen.checked = now;
             (self.remedy(seen, &metrics, now), self.unfed_followers(seen, &metrics, now))
         };

@@ -178,8 +178,13 @@ impl LogStore {
     /// # Errors
     /// When the engine fails.
     pub fn mark_at(&self, index: u64) -> io::Result<peer_v1::EntryMark> {
-        if let Some(entry) = self.0.read(index, index.saturating_add(1), usize::MAX)?.first().map(entry_to_pb)
+        if let Some(mut entry) =
+            self.0.read(index, index.saturating_add(1), usize::MAX)?.first().map(entry_to_pb)
         {
+            if let Some(peer_v1::entry::Payload::Commands(commands)) = &mut entry.payload {
+                // 0.15.0 stores the entry without this field.
+                commands.expiry_delays.iter_mut().for_each(|delay| delay.is_grace = false);
+            }
             let checksum = xxhash_rust::xxh3::xxh3_64(&prost::Message::encode_to_vec(&entry));
             return Ok(peer_v1::EntryMark { log_id: entry.log_id, checksum: Some(checksum) });
         }

@@ -137,6 +137,8 @@ pub struct Replica {
     is_loaded: AtomicBool,
     clock: GroupClock,
     outages: Outages,
+    /// A copy from the machine, so that writes need not lock the state to ask.
+    may_displace_owners: AtomicBool,
     expiry_pace: ExpiryPace,
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
@@ -232,6 +234,7 @@ impl Replica {
             is_loaded: AtomicBool::new(false),
             clock,
             outages: Outages::default(),
+            may_displace_owners: AtomicBool::new(false),
             expiry_pace: ExpiryPace::default(),
             earlier_deadline: Arc::default(),
         };
@@ -354,6 +357,11 @@ impl Replica {
         }
     }
 
+    /// See [`Machine::may_displace_owners`].
+    pub fn may_displace_owners(&self) -> bool {
+        self.may_displace_owners.load(Ordering::Relaxed)
+    }
+
     /// The outages that this replica has seen.
     pub fn outages(&self) -> &Outages {
         &self.outages
@@ -425,11 +433,15 @@ impl Replica {
                 outcome.results.reserve(commands.count as usize);
                 apply_commands(self.id, &mut state.machine, index, commands, &mut outcome);
             }
+            self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);
             // Without TTLs nobody checks on the group, which would look like an endless outage.
-            for delay in
-                commands.expiry_delays.iter().filter(|_| state.machine.tree.next_deadline().is_some())
-            {
-                self.outages.adopt(*delay, commands.clock_ms, &self.clock, clock::now());
+            if state.machine.tree.next_deadline().is_some() {
+                self.outages.note_entry(
+                    &commands.expiry_delays,
+                    commands.clock_ms,
+                    &self.clock,
+                    clock::now(),
+                );
             }
         }
         state.applied = Some(entry.log_id);

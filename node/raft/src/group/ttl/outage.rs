@@ -179,15 +179,30 @@ impl Outages {
         steps
     }
 
-    /// Delays expiries at least as much as the leader did when it proposed an entry at `proposed_ms`.
-    pub fn adopt(&self, delay: ExpiryDelay, proposed_ms: u64, clock: &GroupClock, now: Instant) {
+    /// To be called for each entry or snapshot after which the group has TTLs. Delays expiries at least as much as the leader did when
+    /// it proposed the entry at `proposed_ms`.
+    pub fn note_entry(&self, delays: &[ExpiryDelay], proposed_ms: u64, clock: &GroupClock, now: Instant) {
         let mut record = self.0.lock();
-        let record = record.get_or_insert_with(|| Record::new(now));
+        let record = record.get_or_insert_with(|| {
+            // Nobody has checked on the group since the first TTL was proposed.
+            let age = Duration::from_millis(clock.at(now).saturating_sub(proposed_ms));
+            Record::new(
+                now.checked_sub(age).filter(|_| !planted::has(Mistake::LateTtlTrusted)).unwrap_or(now),
+            )
+        });
+        delays.iter().for_each(|delay| Outages::adopt(record, *delay, proposed_ms, clock, now));
+    }
+
+    fn adopt(record: &mut Record, delay: ExpiryDelay, proposed_ms: u64, clock: &GroupClock, now: Instant) {
         let (outage, age) = (record.open_outage(now), clock.at(now).saturating_sub(proposed_ms));
         if delay.is_grace {
             let until = now + Duration::from_millis(delay.until_ms.saturating_sub(proposed_ms + age));
-            if until >= record.grace.1.max(now) + APART_MIN {
-                record.grace = (Duration::from_millis(delay.by_ms), until);
+            let (by, (own, own_until)) = (Duration::from_millis(delay.by_ms), record.grace);
+            // With a margin, so that rounding does not prolong the leader's own grace with each entry.
+            if until >= own_until.max(now) + APART_MIN {
+                record.grace = (by, until);
+            } else if until > now {
+                record.grace.0 = by.max(own);
             }
             return;
         }
@@ -250,7 +265,7 @@ mod tests {
         }
 
         fn apply(&self, (proposed_ms, delays): &(u64, Vec<ExpiryDelay>)) {
-            delays.iter().for_each(|delay| self.outages.adopt(*delay, *proposed_ms, &self.clock, self.now));
+            self.outages.note_entry(delays, *proposed_ms, &self.clock, self.now);
         }
 
         /// TTLs with an earlier deadline are removed.
@@ -335,6 +350,18 @@ mod tests {
         assert_eq!(other.expired_ms(), 5_000);
         other.pass(9_000, WORKS);
         assert_eq!(other.expired_ms(), 14_000);
+    }
+
+    #[test]
+    fn a_replica_that_gets_its_first_ttl_late_takes_the_time_since_for_an_outage() {
+        for (is_planted, expected_ms) in [(false, 4_000), (true, 30_000)] {
+            let _planted = is_planted.then(|| Mistake::LateTtlTrusted.plant());
+            let mut paused = Replica::new();
+            paused.now += Duration::from_secs(30);
+            paused.apply(&(6_000, Vec::new()));
+            paused.elect(6_000);
+            assert_eq!(paused.expired_ms(), expected_ms);
+        }
     }
 
     #[test]

@@ -78,6 +78,19 @@ fn every_kind_of_entry_comes_back_after_a_restart() {
     });
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_has_the_same_mark_where_an_earlier_release_has_stored_it() {
+    let mark = async |is_grace| {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = LogStore::open(engine(dir.path()), GROUP, Arc::default()).unwrap();
+        let expiry_delays = vec![peer_v1::ExpiryDelay { by_ms: 2_000, until_ms: 9_000, is_grace }];
+        let commands = Commands { expiry_delays, ..Commands::default() };
+        append(&mut store, [Entry::new(log_id(1, 0), EntryPayload::Normal(commands))]).await;
+        store.mark_at(0).unwrap().checksum.unwrap()
+    };
+    assert_eq!(mark(true).await, mark(false).await);
+}
+
 #[test]
 fn a_log_record_has_golden_bytes() {
     let (op, (entry, bytes)) = append_op(GROUP, entry(2, 300, 2));
