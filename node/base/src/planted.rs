@@ -165,6 +165,8 @@ mistakes! {
     SilentAppendLaneKept,
     /// The clock is set back after an outage even within a term, so that the clocks of followers are ahead.
     ClockSetBackInTerm,
+    /// A leader sets its clock back to its own first entry, so that followers which applied it sooner are ahead.
+    OwnEntrySetsClockBack,
     /// A lane for forwarded calls is kept although nothing comes back on it.
     StalledLaneKept,
     /// A write is forwarded on a lane that has not shown recently that it works.

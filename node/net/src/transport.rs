@@ -103,8 +103,8 @@ pub(crate) struct Shared {
     tasks: Mutex<JoinSet<()>>,
     snapshot_rate: RateLimit,
     snapshots_incoming: Semaphore,
-    /// Number of snapshots on their way; normally one.
-    snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), usize>>,
+    /// Number of snapshots on their way, normally one, and when a part of them was last sent.
+    snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), (usize, std::time::Instant)>>,
     log_limit: LogLimit,
 }
 
@@ -121,6 +121,7 @@ struct Peer {
     append: Arc<Link>,
     control: Arc<Link>,
     forward: ForwardLane,
+    refused_snapshots: snapshot_stream::Refused,
     contact: Contact,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
     answers_roll_calls: AtomicBool,
@@ -293,6 +294,11 @@ impl Transport {
         snapshot_stream::send(self.0.clone(), to, header, records)
     }
 
+    /// After the peer has refused a snapshot as overloaded: waits until it should be sent again.
+    pub async fn snapshot_turn(&self, to: NodeId) {
+        self.0.watch(to).refused_snapshots.turn().await;
+    }
+
     /// The tonic service of the peer port.
     pub fn server(&self) -> PeerServer {
         PeerServer::new(PeerService(self.0.clone()))
@@ -351,9 +357,10 @@ impl Transport {
             .is_some_and(|peer| peer.append.silence() > limit || peer.contact.was_append_cut(2 * limit))
     }
 
-    /// Time since a part of any snapshot was sent to this peer.
+    /// Time since a part was sent of any snapshot that is on its way to this peer.
     pub fn snapshot_idle(&self, to: NodeId) -> Duration {
-        let moved_at = self.0.peer(to).and_then(|peer| *peer.contact.snapshot_moved_at.lock());
+        let outgoing = self.0.snapshots_outgoing.lock();
+        let moved_at = outgoing.iter().filter(|((peer, _), _)| *peer == to).map(|(_, (_, at))| *at).max();
         moved_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
@@ -421,6 +428,7 @@ impl Shared {
             append: Link::new(node, pb::Lane::Append, self),
             control: Link::new(node, pb::Lane::Control, self),
             forward: ForwardLane::default(),
+            refused_snapshots: snapshot_stream::Refused::default(),
             contact: Contact::new(),
             answers_roll_calls: AtomicBool::new(true),
             data_format: AtomicU32::new(0),

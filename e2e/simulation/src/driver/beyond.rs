@@ -73,6 +73,9 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",
         DelayNotPassedOn => "a leader that stays through an outage, and then a restarted successor",
         DisplacedOwnerForgotten => "an unlock that a later grant and the eviction of its client overtake",
+        OwnEntrySetsClockBack => {
+            "a leader that is slow to apply its first entry, and a TTL that outlasts its term"
+        }
         LateTtlTrusted => "a node that is paused from before a TTL until after an outage, and then leads",
         SessionNotPinned => "a first attempt that its retry and the eviction of its client overtake",
         _ => return None,

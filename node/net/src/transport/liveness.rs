@@ -26,8 +26,6 @@ pub(super) struct Contact {
     ever: AtomicBool,
     lost: AtomicBool,
     append_cut_at: Mutex<Option<Instant>>,
-    /// When a part of a snapshot was last sent to it.
-    pub snapshot_moved_at: Mutex<Option<Instant>>,
 }
 
 impl Contact {
@@ -39,7 +37,6 @@ impl Contact {
             ever: AtomicBool::new(false),
             lost: AtomicBool::new(false),
             append_cut_at: Mutex::default(),
-            snapshot_moved_at: Mutex::default(),
         }
     }
 

@@ -20,7 +20,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tonic::{Code, Status, Streaming};
 
 /// Records of one group's state (key and record bytes), in key order.
@@ -32,6 +32,10 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 4;
 /// Two lengths before each record.
 const RECORD_HEAD: usize = 8;
+/// How often a peer that has refused snapshots is offered one of them.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
+/// After a snapshot that has taken longer, the next one waits for that interval, so that other senders get their share.
+const QUICK_MAX: Duration = Duration::from_secs(2);
 
 /// Splits a chunk into records: (u32 key length, u32 value length, key, value)*, little endian. Keys and
 /// values are slices of the chunk.
@@ -116,6 +120,25 @@ impl RateLimit {
     }
 }
 
+/// The snapshots that one peer has refused because it receives too many others.
+#[derive(Debug, Default)]
+pub(super) struct Refused {
+    /// When the next regular attempt is due. Locked by the first in line.
+    line: tokio::sync::Mutex<Option<Instant>>,
+    /// A snapshot from this node has been installed.
+    room: Notify,
+}
+
+impl Refused {
+    /// Lets one of them go when there is room. Snapshots from other nodes end unnoticed, so it also lets one try regularly.
+    pub async fn turn(&self) {
+        let (mut due, now) = (self.line.lock().await, clock::now());
+        let at = due.filter(|at| *at > now).unwrap_or(now + ATTEMPT_INTERVAL);
+        *due = Some(at);
+        let _ = tokio::time::timeout_at(at.into(), self.room.notified()).await;
+    }
+}
+
 /// Packs records into chunks, on a thread for blocking work. It ends when the receiver is gone.
 fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
     let send = |chunk| dtkv_host::thread::block_on(chunks.send(chunk));
@@ -164,7 +187,7 @@ struct Progress {
 /// The stream of a snapshot: header, records, end. If reading fails, the stream stops without an end, and the
 /// receiver refuses the snapshot.
 struct Outgoing {
-    peer: Arc<super::Peer>,
+    key: (NodeId, GroupId),
     shared: Arc<Shared>,
     progress: Arc<Progress>,
     header: Option<pb::SnapshotHeader>,
@@ -177,7 +200,7 @@ impl Outgoing {
         futures::stream::unfold(self, async |mut this| {
             let part = this.next().await?;
             this.progress.chunks.fetch_add(1, Ordering::Relaxed);
-            *this.peer.contact.snapshot_moved_at.lock() = Some(dtkv_node_base::clock::now());
+            this.shared.snapshots_outgoing.lock().entry(this.key).and_modify(|(_, at)| *at = clock::now());
             this.progress.is_sent.store(matches!(part, Part::End(_)), Ordering::Relaxed);
             Some((pb::SnapshotChunk { part: Some(part) }, this))
         })
@@ -216,7 +239,7 @@ struct Marked {
 
 impl Marked {
     fn new(shared: &Arc<Shared>, key: (NodeId, GroupId)) -> Marked {
-        *shared.snapshots_outgoing.lock().entry(key).or_default() += 1;
+        shared.snapshots_outgoing.lock().entry(key).or_insert((0, clock::now())).0 += 1;
         Marked { shared: shared.clone(), key }
     }
 }
@@ -224,7 +247,7 @@ impl Marked {
 impl Drop for Marked {
     fn drop(&mut self) {
         let mut outgoing = self.shared.snapshots_outgoing.lock();
-        if let Some(count) = outgoing.get_mut(&self.key) {
+        if let Some((count, _)) = outgoing.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
                 outgoing.remove(&self.key);
@@ -257,9 +280,9 @@ pub(super) async fn send(
     dtkv_host::thread::spawn_blocking(move || pack(records, &sender));
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
-    let stop = shared.stop.clone();
+    let (stop, peer, began) = (shared.stop.clone(), shared.watch(to), clock::now());
     let outgoing = Outgoing {
-        peer: shared.watch(to),
+        key: (to, group),
         shared,
         progress: progress.clone(),
         header: Some(header),
@@ -277,7 +300,11 @@ pub(super) async fn send(
     if let Some(error) = progress.broken.lock().take() {
         return Err(Failure::internal(format!("reading the snapshot of {group} failed: {error}")));
     }
-    reply.map(tonic::Response::into_inner).map_err(|status| failure(to, group, &status))
+    let reply = reply.map_err(|status| failure(to, group, &status))?;
+    if began.elapsed() < QUICK_MAX {
+        peer.refused_snapshots.room.notify_one();
+    }
+    Ok(reply.into_inner())
 }
 
 /// Completes when no chunk was sent for `idle_max`. The installation after the last one takes as long as the group is

@@ -522,8 +522,10 @@ async fn too_many_incoming_snapshots_are_refused_for_now() {
         .await;
     let failure = a.transport.send_snapshot(NodeId(2), header(2), iterate(records(10))).await.unwrap_err();
     assert!(failure.reason == Reason::Overloaded && failure.retry_after_ms.is_some(), "{failure}");
-    b.recorder.snapshot_gate.add_permits(1);
+    b.recorder.snapshot_gate.add_permits(2);
+    a.transport.snapshot_turn(NodeId(2)).await;
     first.await.unwrap().unwrap();
+    a.transport.send_snapshot(NodeId(2), header(2), iterate(records(10))).await.unwrap();
 }
 
 #[tokio::test]

@@ -231,15 +231,29 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
             return Err(StreamingError::Unreachable(Unreachable::from_string(text)));
         };
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
-        let _sending = self.network.catch_up.sending(self.target, index);
+        let kept_log = self.network.catch_up.sending(self.target, index);
         let header = snapshot_header(self.network.group, self.network.generation, &snapshot.meta);
         let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), ..header };
-        let sending = self.network.transport.send_snapshot(self.target, header, records);
+        let (transport, target, began) = (&self.network.transport, self.target, clock::now());
+        let sending = async {
+            let reply = transport.send_snapshot(target, header, records).await;
+            drop(kept_log);
+            match reply {
+                Err(failure) if failure.reason == Reason::Overloaded => {
+                    transport.snapshot_turn(target).await;
+                    // After any other error, openraft would pause for seconds although the peer has room.
+                    let (action, id, timeout) = (RPCTypes::InstallSnapshot, self.network.me, began.elapsed());
+                    Err(StreamingError::Timeout(Timeout { action, id, target, timeout }))
+                }
+                reply => {
+                    reply.map_err(|failure| StreamingError::Unreachable(Unreachable::from_string(failure)))
+                }
+            }
+        };
         let reply = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            reply = sending => reply,
+            reply = sending => reply?,
         };
-        let reply = reply.map_err(|f| StreamingError::Unreachable(Unreachable::from_string(f)))?;
         Ok(SnapshotResponse::new(vote_of(reply.vote.as_ref()).map_err(StreamingError::from)?))
     }
 

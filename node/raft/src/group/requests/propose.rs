@@ -25,6 +25,7 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::machine::EntryResult;
 use futures::FutureExt;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
 use openraft::vote::leader_id_std::CommittedLeaderId;
@@ -250,7 +251,12 @@ impl Proposals {
         // First the term, then the clock. The clock is unreliable until all entries of earlier terms have
         // been applied; read in this order, Raft refuses a proposal with such a clock.
         let term = CommittedLeaderId { term: self.replica.applied_term() };
-        let (time_ms, clock_ms) = (clock::wall_ms(), self.replica.clock_ms());
+        let leads = || {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.current_leader == Some(self.raft.node_id()) && metrics.vote.leader_id.term == term.term
+        };
+        let (time_ms, clock_ms) = (clock::wall_ms(), self.replica.clock_for_entry(term.term, leads));
         let (format, expiry_delays) = (self.replica.entry_format(), self.replica.expiry_delays());
         let commands = Commands { time_ms, clock_ms, count, ops, format, compares: false, expiry_delays };
         self.metrics.proposals.inc();

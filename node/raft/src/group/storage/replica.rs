@@ -339,6 +339,14 @@ impl Replica {
         self.clock.at(clock::now())
     }
 
+    /// The same for an entry of this term. `leads` says whether this replica is the leader of that term.
+    pub fn clock_for_entry(&self, term: u64, leads: impl FnOnce() -> bool) -> u64 {
+        if !self.clock.is_led_in(term) && leads() {
+            self.clock.lead(term);
+        }
+        self.clock_ms()
+    }
+
     /// The TTLs whose deadline is before this reading of the group clock are to be removed.
     pub fn expired_ms(&self) -> u64 {
         self.clock_ms().saturating_sub(self.outages.delay(clock::now()).as_millis() as u64)

@@ -6,14 +6,20 @@
 //!
 //! A replica that was down misses the time since the last entry, so its clock is behind when it leads.
 //! Therefore the first entry of a term sets the clocks of the other replicas, even backwards: if a clock
-//! stayed ahead and its replica led next, TTLs of that term would expire too early. Within a term the clock
-//! only moves forward. A leader proposes nothing before it has applied all entries of earlier terms (see
+//! stayed ahead and its replica led next, TTLs of that term would expire too early. Within a term, the leader's
+//! clock only moves forward. A leader proposes nothing before it has applied all entries of earlier terms (see
 //! `propose`). So no clock is ever ahead of the clock of the leader under which a TTL began: a TTL may expire
 //! late, but never early.
+//!
+//! A follower cannot distinguish an entry that is late from a machine whose time runs faster than the leader's. So within a
+//! term, entries pull its clock back slowly. Otherwise it would gain seconds under a leader that stays for days.
 
 use dtkv_node_base::planted::{self, Mistake};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+/// Entries pull a follower's clock back by at most one ms in this many.
+const PULL_EVERY_MS: u64 = 10;
 
 /// One replica's view of the group clock.
 #[derive(Debug)]
@@ -23,12 +29,17 @@ pub struct GroupClock {
     base_ms: AtomicI64,
     /// The term whose leader the clock follows; 0 before the first entry.
     term: AtomicU64,
+    /// The last term in which this replica has proposed entries.
+    led_term: AtomicU64,
+    /// The time from `started` to the last entry, in units of [`PULL_EVERY_MS`].
+    pulled: AtomicU64,
 }
 
 impl GroupClock {
     /// A clock that showed `clock_ms` or more at `now`.
     pub fn new(clock_ms: u64, now: Instant) -> GroupClock {
-        GroupClock { started: now, base_ms: AtomicI64::new(clock_ms as i64), term: AtomicU64::new(0) }
+        let [term, led_term, pulled] = [0; 3].map(AtomicU64::new);
+        GroupClock { started: now, base_ms: AtomicI64::new(clock_ms as i64), term, led_term, pulled }
     }
 
     /// The reading at `now`, in ms.
@@ -40,11 +51,28 @@ impl GroupClock {
     /// thread at a time.
     pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) {
         let base_ms = self.base_for(clock_ms, now);
-        if self.term.swap(term, Ordering::AcqRel) == term || planted::has(Mistake::ClockNotSetBack) {
-            self.base_ms.fetch_max(base_ms, Ordering::AcqRel);
-        } else {
-            self.base_ms.store(base_ms, Ordering::Release);
+        let pulled = self.elapsed(now).as_millis() as u64 / PULL_EVERY_MS;
+        let pull_ms = pulled.saturating_sub(self.pulled.swap(pulled, Ordering::AcqRel)) as i64;
+        let is_new_term = self.term.swap(term, Ordering::AcqRel) != term;
+        let lowest_ms = match self.base_ms.load(Ordering::Acquire) {
+            own_ms if self.is_led_in(term) || planted::has(Mistake::ClockNotSetBack) => own_ms,
+            _ if is_new_term => base_ms,
+            own_ms => own_ms - pull_ms,
+        };
+        self.base_ms.store(base_ms.max(lowest_ms), Ordering::Release);
+    }
+
+    /// To be called before this replica, as the leader of `term`, reads the clock for an entry. Its own entries must
+    /// not set it back: followers that have applied them sooner would be ahead.
+    pub fn lead(&self, term: u64) {
+        if !planted::has(Mistake::OwnEntrySetsClockBack) {
+            self.led_term.fetch_max(term, Ordering::AcqRel);
         }
+    }
+
+    /// Whether [`GroupClock::lead`] was called for this term.
+    pub fn is_led_in(&self, term: u64) -> bool {
+        self.led_term.load(Ordering::Acquire) == term
     }
 
     /// The clock showed `clock_ms` or more at some earlier time, in whichever term.
@@ -107,6 +135,17 @@ mod tests {
     }
 
     #[test]
+    fn a_follower_on_a_faster_machine_does_not_get_ahead() {
+        let start = dtkv_node_base::clock::now();
+        for every_ms in [1, 7, 30_000] {
+            let clock = GroupClock::new(0, start);
+            let own_time = |leaders_ms: u64| start + Duration::from_micros(leaders_ms * 1_001);
+            (0..=100_000).for_each(|entry| clock.observe(1, entry * every_ms, own_time(entry * every_ms)));
+            assert!(clock.at(own_time(100_000 * every_ms)).abs_diff(100_000 * every_ms) <= 1);
+        }
+    }
+
+    #[test]
     fn a_new_leader_sets_it_back_even_before_its_own_beginning() {
         let start = dtkv_node_base::clock::now();
         let clock = GroupClock::new(7_000, start);
@@ -119,8 +158,8 @@ mod tests {
     /// What happens to three replicas, after some ms.
     #[derive(Clone, Debug)]
     enum Step {
-        /// The leader proposes, and applies, an entry.
-        Propose,
+        /// The leader proposes an entry. It applies it at once, or when it catches up.
+        Propose(bool),
         CatchUp(usize),
         Restart(usize),
         /// The leader has the whole log, and applies it first.
@@ -131,7 +170,7 @@ mod tests {
 
     fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
         let step = prop_oneof![
-            4 => Just(Step::Propose),
+            4 => any::<bool>().prop_map(Step::Propose),
             2 => (0..3usize).prop_map(Step::CatchUp),
             1 => (0..3usize).prop_map(Step::Restart),
             1 => (0..3usize).prop_map(Step::Lead),
@@ -173,16 +212,19 @@ mod tests {
         for (waited_ms, step) in steps {
             all.now += Duration::from_millis(waited_ms);
             match (step, leader) {
-                (Step::Propose, Some(who)) => {
+                (Step::Propose(is_applied), Some(who)) => {
+                    all.replicas[who].0.lead(all.term);
                     let clock_ms = all.replicas[who].0.at(all.now);
                     for (_, began_ms, began) in &all.log {
                         prop_assert!(clock_ms >= *began_ms);
                         prop_assert!(u128::from(clock_ms - began_ms) <= (all.now - *began).as_millis());
                     }
                     all.log.push((all.term, clock_ms, all.now));
-                    all.catch_up(who);
+                    if is_applied {
+                        all.catch_up(who);
+                    }
                 }
-                (Step::Propose, None) => {}
+                (Step::Propose(_), None) => {}
                 (Step::Outage(who, ms), _) => {
                     let (clock, silence) = (&all.replicas[who].0, Duration::from_millis(ms.min(waited_ms)));
                     outages[who].note(Some(Quorum::Heard(silence)), clock, all.now);
@@ -217,6 +259,11 @@ mod tests {
     #[test]
     fn a_clock_that_is_set_back_within_a_term_is_found() {
         assert_found(|| Mistake::ClockSetBackInTerm.plant(), &steps(), no_ttl_expires_early);
+    }
+
+    #[test]
+    fn a_leader_that_its_own_entry_sets_back_is_found() {
+        assert_found(|| Mistake::OwnEntrySetsClockBack.plant(), &steps(), no_ttl_expires_early);
     }
 
     proptest! {
