@@ -115,8 +115,19 @@ impl RateLimit {
             start - now
         };
         if !wait.is_zero() {
+            let mut booked = Booked(self, cost);
             tokio::time::sleep(wait).await;
+            booked.1 = Duration::ZERO;
         }
+    }
+}
+
+/// Gives time back if its chunk is not sent, as when the snapshot is refused.
+struct Booked<'a>(&'a RateLimit, Duration);
+
+impl Drop for Booked<'_> {
+    fn drop(&mut self) {
+        *self.0.paid.lock() -= self.1;
     }
 }
 

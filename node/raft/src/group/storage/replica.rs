@@ -435,7 +435,7 @@ impl Replica {
             self.outages.begin_term(&self.clock, state.machine.tree.counters().clock_ms, began);
         }
         if let Some(commands) = commands {
-            self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
+            let age = self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {
                 outcome.results.reserve(commands.count as usize);
@@ -444,12 +444,10 @@ impl Replica {
             self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);
             // Without TTLs nobody checks on the group, which would look like an endless outage.
             if state.machine.tree.next_deadline().is_some() {
-                self.outages.note_entry(
-                    &commands.expiry_delays,
-                    commands.clock_ms,
-                    &self.clock,
-                    clock::now(),
-                );
+                self.outages.note_ttl(age, clock::now());
+                for delay in &commands.expiry_delays {
+                    self.outages.adopt(*delay, commands.clock_ms, &self.clock, clock::now());
+                }
             }
         }
         state.applied = Some(entry.log_id);

@@ -48,8 +48,9 @@ impl GroupClock {
     }
 
     /// The leader of `term` read `clock_ms` at `now` or earlier. Calls come in the order of terms, from one
-    /// thread at a time.
-    pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) {
+    /// thread at a time. Returns how long ago that was by this clock, unless the term is new to it.
+    pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) -> Duration {
+        let age = Duration::from_millis(self.at(now).saturating_sub(clock_ms));
         let base_ms = self.base_for(clock_ms, now);
         let pulled = self.elapsed(now).as_millis() as u64 / PULL_EVERY_MS;
         let pull_ms = pulled.saturating_sub(self.pulled.swap(pulled, Ordering::AcqRel)) as i64;
@@ -60,6 +61,7 @@ impl GroupClock {
             own_ms => own_ms - pull_ms,
         };
         self.base_ms.store(base_ms.max(lowest_ms), Ordering::Release);
+        if is_new_term && !self.is_led_in(term) { Duration::ZERO } else { age }
     }
 
     /// To be called before this replica, as the leader of `term`, reads the clock for an entry. Its own entries must
@@ -140,7 +142,9 @@ mod tests {
         for every_ms in [1, 7, 30_000] {
             let clock = GroupClock::new(0, start);
             let own_time = |leaders_ms: u64| start + Duration::from_micros(leaders_ms * 1_001);
-            (0..=100_000).for_each(|entry| clock.observe(1, entry * every_ms, own_time(entry * every_ms)));
+            for entry in 0..=100_000 {
+                clock.observe(1, entry * every_ms, own_time(entry * every_ms));
+            }
             assert!(clock.at(own_time(100_000 * every_ms)).abs_diff(100_000 * every_ms) <= 1);
         }
     }
@@ -191,7 +195,9 @@ mod tests {
     impl Replicas {
         fn catch_up(&mut self, who: usize) {
             let (clock, applied) = &mut self.replicas[who];
-            self.log[*applied..].iter().for_each(|(term, ms, _)| clock.observe(*term, *ms, self.now));
+            for (term, ms, _) in &self.log[*applied..] {
+                clock.observe(*term, *ms, self.now);
+            }
             *applied = self.log.len();
         }
 

@@ -179,21 +179,17 @@ impl Outages {
         steps
     }
 
-    /// To be called for each entry or snapshot after which the group has TTLs. Delays expiries at least as much as the leader did when
-    /// it proposed the entry at `proposed_ms`.
-    pub fn note_entry(&self, delays: &[ExpiryDelay], proposed_ms: u64, clock: &GroupClock, now: Instant) {
-        let mut record = self.0.lock();
-        let record = record.get_or_insert_with(|| {
-            // Nobody has checked on the group since the first TTL was proposed.
-            let age = Duration::from_millis(clock.at(now).saturating_sub(proposed_ms));
-            Record::new(
-                now.checked_sub(age).filter(|_| !planted::has(Mistake::LateTtlTrusted)).unwrap_or(now),
-            )
-        });
-        delays.iter().for_each(|delay| Outages::adopt(record, *delay, proposed_ms, clock, now));
+    /// To be called for each entry or snapshot of this age after which the group has TTLs. Nobody has checked on the group
+    /// since the first one was proposed.
+    pub fn note_ttl(&self, age: Duration, now: Instant) {
+        let since = now.checked_sub(age).filter(|_| !planted::has(Mistake::LateTtlTrusted));
+        self.0.lock().get_or_insert_with(|| Record::new(since.unwrap_or(now)));
     }
 
-    fn adopt(record: &mut Record, delay: ExpiryDelay, proposed_ms: u64, clock: &GroupClock, now: Instant) {
+    /// Delays expiries at least as much as the leader did when it proposed an entry at `proposed_ms`.
+    pub fn adopt(&self, delay: ExpiryDelay, proposed_ms: u64, clock: &GroupClock, now: Instant) {
+        let mut record = self.0.lock();
+        let record = record.get_or_insert_with(|| Record::new(now));
         let (outage, age) = (record.open_outage(now), clock.at(now).saturating_sub(proposed_ms));
         if delay.is_grace {
             let until = now + Duration::from_millis(delay.until_ms.saturating_sub(proposed_ms + age));
@@ -265,7 +261,7 @@ mod tests {
         }
 
         fn apply(&self, (proposed_ms, delays): &(u64, Vec<ExpiryDelay>)) {
-            self.outages.note_entry(delays, *proposed_ms, &self.clock, self.now);
+            delays.iter().for_each(|delay| self.outages.adopt(*delay, *proposed_ms, &self.clock, self.now));
         }
 
         /// TTLs with an earlier deadline are removed.
@@ -354,12 +350,15 @@ mod tests {
 
     #[test]
     fn a_replica_that_gets_its_first_ttl_late_takes_the_time_since_for_an_outage() {
-        for (is_planted, expected_ms) in [(false, 4_000), (true, 30_000)] {
+        for (is_planted, expected_ms) in [(false, 600_000), (true, 630_000)] {
             let _planted = is_planted.then(|| Mistake::LateTtlTrusted.plant());
             let mut paused = Replica::new();
-            paused.now += Duration::from_secs(30);
-            paused.apply(&(6_000, Vec::new()));
-            paused.elect(6_000);
+            paused.clock.observe(1, 0, paused.now);
+            paused.now += Duration::from_secs(630);
+            for clock_ms in [600_000, 630_000] {
+                paused.outages.note_ttl(paused.clock.observe(1, clock_ms, paused.now), paused.now);
+            }
+            paused.elect(630_000);
             assert_eq!(paused.expired_ms(), expected_ms);
         }
     }

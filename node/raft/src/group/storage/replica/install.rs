@@ -39,10 +39,9 @@ impl Replica {
         (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
         let term = term_of(meta.last_log_id);
         if let Loaded::Machine(machine) = &loaded {
-            let clock_ms = machine.tree.counters().clock_ms;
-            self.clock.observe(term, clock_ms, clock::now());
+            let age = self.clock.observe(term, machine.tree.counters().clock_ms, clock::now());
             if machine.tree.next_deadline().is_some() {
-                self.outages.note_entry(&[], clock_ms, &self.clock, clock::now());
+                self.outages.note_ttl(age, clock::now());
             }
         }
         self.applied_index.store(state.applied_index(), Ordering::Release);
