@@ -422,6 +422,24 @@ fn status(failure: &Failure) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
+
+    #[tokio::test]
+    async fn a_chunk_that_is_not_sent_does_not_count_against_the_rate() {
+        let limit = RateLimit::new(1);
+        limit.take(3_600).await;
+        let paid = *limit.paid.lock();
+        assert_eq!(limit.take(100).now_or_never(), None);
+        assert_eq!(*limit.paid.lock(), paid);
+    }
+
+    #[tokio::test]
+    async fn room_lets_one_refused_snapshot_go_at_once_and_the_next_later() {
+        let refused = Refused::default();
+        refused.room.notify_one();
+        assert_eq!([refused.turn().now_or_never(), refused.turn().now_or_never()], [Some(()), None]);
+        refused.turn().await;
+    }
 
     fn packed(records: Vec<(usize, usize)>) -> Vec<Chunk> {
         let records = records
