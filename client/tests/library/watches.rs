@@ -119,7 +119,8 @@ async fn watches_avoid_a_stalled_node() {
     for _ in 0..20 {
         assert_eq!(value(&mut group.watch("k")).await.unwrap(), "1");
     }
-    assert_eq!(nodes[1].watches_seen().len(), 1);
+    let seen = nodes.iter().map(FakeNode::watches_seen).collect::<Vec<_>>();
+    assert_eq!(seen[1].len(), 1, "after {:?}: {seen:?}", begun.elapsed());
 }
 
 #[tokio::test]

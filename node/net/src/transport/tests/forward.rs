@@ -105,10 +105,15 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
     let options = |_: &mut Identity, options: &mut TransportOptions| {
         (options.silent_pings_max, options.connect_timeout) = (10_000, TIMEOUT);
     };
-    let (a, b) = (Node::start(1, options).await, Node::start(2, options).await);
-    b.transport.set_forward_handler(Arc::new(|call, reply| reply.send(pb::Message { body: None, ..call })));
     let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer_address = link.local_addr().unwrap().to_string();
+    // Its hello must not lead around the link.
+    let behind_link = |identity: &mut Identity, transport: &mut TransportOptions| {
+        options(identity, transport);
+        identity.peer_address.clone_from(&peer_address);
+    };
+    let (a, b) = (Node::start(1, options).await, Node::start(2, behind_link).await);
+    b.transport.set_forward_handler(Arc::new(|call, reply| reply.send(pb::Message { body: None, ..call })));
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     let delay = std::cell::Cell::new(Duration::ZERO);
     let relay = async {

@@ -235,7 +235,8 @@ fn if_all_links_are_slow_a_leader_stays_and_another_can_be_elected() {
         assert_eq!(store.0.metrics.resignations.get(), 0);
         drop(store);
         cluster.crash(1).await;
-        cluster.leader_among(&[2, 3]).await;
+        let leads = |id| cluster.group(id).expect("it runs").is_leader();
+        eventually("another is elected", || async { leads(2) || leads(3) }).await;
     });
     assert_eq!(violations, Vec::<String>::new());
 }
