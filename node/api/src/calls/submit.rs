@@ -145,7 +145,7 @@ pub(crate) fn unknown_consistency(number: i32) -> Failure {
     .in_field("consistency")
 }
 
-/// Whether the sequence belongs to a destroyed group, or its client is done with it. The outcome of the write is then unknown.
+/// Whether the sequence belongs to a destroyed group, or its client is done with it. The outcome is then unknown.
 fn has_invalid_sequence(submission: &Submission, group: &Group) -> bool {
     let Some(scope) = scope::first(&submission.ops) else { return false };
     (submission.generation != 0 && submission.generation != group.generation()) || group.is_given_up(&scope)
