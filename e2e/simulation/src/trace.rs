@@ -35,6 +35,8 @@ pub enum Detail {
     Events,
     /// Also every call of a client, every entry, and the state of every replica each second
     All,
+    /// Also every message between replicas, and its answer
+    Messages,
 }
 
 /// A rule that was broken.

@@ -82,6 +82,29 @@ fn describe(commands: &pb::Commands) -> String {
     format!("clock {}, {}", time::show(commands.clock_ms), ops.join(" "))
 }
 
+/// Prints a message from that node, or the answer to it.
+fn show(node: NodeId, message: &pb::Message) {
+    if !trace::shows(Detail::Messages) {
+        return;
+    }
+    let id = |id: Option<pb::LogId>| {
+        id.map_or("none".to_owned(), |id| format!("{} of term {}", id.index, id.term))
+    };
+    let text = match &message.body {
+        Some(Body::Append(it)) => {
+            let (count, previous, commit) = (it.entries.len(), id(it.prev_log_id), id(it.leader_commit));
+            format!("{count} entries after {previous}, committed {commit}")
+        }
+        Some(Body::AppendReply(it)) => format!("{:?} {}", it.kind(), id(it.log_id)),
+        Some(body) => format!("{body:?}"),
+        None => String::new(),
+    };
+    trace::print(
+        Detail::Messages,
+        format_args!("g{} call {} of {node}: {text}", message.group_id, message.call),
+    );
+}
+
 fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
     let commit = append.leader_commit.unwrap_or_default();
     for entry in &append.entries {
@@ -165,11 +188,13 @@ impl Inbound for Tapped {
             Some(Body::PreVote(_)) => None,
             _ => return self.0.message(from, message, reply),
         };
+        show(from, &message);
         vote_in.inspect(|term| note_vote(life, *term, from.0, from.0));
         // As of the question: the answer to later entries may overtake a vote that has waited for the disk.
         let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, me)).copied().unwrap_or(0));
         let (sender, disk) = (reply.clone(), self.1.clone());
         reply = reply.tapped(move |answer| {
+            show(from, &answer);
             let is_refused = matches!(answer.body, Some(Body::Refused(_)));
             require!(
                 is_refused || answer.generation == life.1,
