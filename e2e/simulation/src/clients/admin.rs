@@ -84,6 +84,10 @@ impl Program {
             setup.nodes().map(async |node| self.node(node).join_cluster(CLUSTER, nodes.clone()).await),
         )
         .await?;
+        if setup.sessions_max.is_some() {
+            // Sessions are pinned only once the nodes have found that they all know the newest data format.
+            time::sleep(1_500).await;
+        }
         let create = async |(id, voters): (u32, &Vec<u64>)| {
             self.bootstrap(id, voters, "first").await?;
             let group = self.client.group(id);
