@@ -151,14 +151,15 @@ impl Group {
         }
         let began = clock::now();
         let until = give_up.min(began + Duration::from_millis(self.0.options.election_timeout_min_ms / 2));
-        let metrics = self.raft().metrics();
-        let end = metrics.borrow_watched().last_log_index;
+        // Not from openraft, which has reported nothing yet if it was just woken.
+        let end = Some(self.0.log.last_index());
         loop {
             if !self.is_leader() {
                 return Err(Failure::not_leader(self.id(), self.leader()));
             }
+            let metrics = (!self.0.raft.is_resting()).then(|| self.raft().metrics());
             let has_log = |node: &NodeId| {
-                let metrics = metrics.borrow_watched();
+                let Some(metrics) = metrics.as_ref().map(WatchReceiver::borrow_watched) else { return false };
                 let matched = metrics.replication.as_ref().and_then(|all| all.get(node).copied().flatten());
                 matched.map(|id| id.index()) >= end && !self.0.transport.is_sending_snapshot(*node, self.id())
             };
