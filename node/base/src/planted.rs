@@ -59,6 +59,10 @@ mistakes! {
     JammedLanesIgnored,
     /// A leader stays although only its own links are too slow for new connections.
     SlowLeaderStays,
+    /// A leader that begins or wakes searches the committed part of a follower's log, one round trip for each step.
+    CommittedLogSearched,
+    /// A follower is spared the last step of that search as well.
+    LastStepSpared,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.

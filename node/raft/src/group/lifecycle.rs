@@ -108,11 +108,11 @@ impl Group {
         let lease = election_timeout.mul_f64(LEASE_PART);
         let network = GroupNetwork::new(
             parts.transport.clone(),
-            id,
-            parts.generation,
+            (id, parts.generation),
             quorum.clone(),
             leader_view.clone(),
             catch_up.clone(),
+            replica.shared_applied_index(),
             lease,
         );
         let (node_id, log_store, replica_to_start) = (parts.node_id, log.clone(), replica.clone());

@@ -289,11 +289,16 @@ where
         let rpc = append_from_pb(append)?;
         let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
         let leader = rpc.vote.leader_id.voted_for;
+        // Read first: afterwards it may come from a later leader, whose entries this one does not have.
+        let committed_index = self.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index());
         let answer = self.vote_hold.keep(lease, self.raft.get().append_entries(rpc)).await?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.leader_view.note_leader(leader);
+        let reply =
+            pb::AppendReply { gone_back: self.rollback_guard.has_gone_back(), ..append_reply(&answer, last) };
+        if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            return Ok(reply);
         }
-        Ok(pb::AppendReply { gone_back: self.rollback_guard.has_gone_back(), ..append_reply(&answer, last) })
+        self.leader_view.note_leader(leader);
+        Ok(pb::AppendReply { committed_index, ..reply })
     }
 
     async fn heartbeat(self: Arc<Self>, append: pb::AppendRequest) -> Result<Body, Refusal> {

@@ -1,6 +1,7 @@
 //! The client side of a group's network: sends openraft's requests as messages of the transport.
 
 mod appends;
+mod known_log;
 
 use crate::group::consensus::types::{
     SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
@@ -18,6 +19,7 @@ use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_net::transport::Transport;
 use futures::{Stream, StreamExt};
+use known_log::KnownLog;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes};
@@ -29,6 +31,7 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 type RpcError = RPCError<TypeConfig>;
@@ -43,6 +46,7 @@ pub struct GroupNetwork {
     quorum: Arc<QuorumClock>,
     leader_view: Arc<LeaderView>,
     catch_up: Arc<CatchUp>,
+    applied_index: Arc<AtomicU64>,
     lease_ms: u32,
 }
 
@@ -51,19 +55,30 @@ impl GroupNetwork {
     /// requests, and sends followers the progress in `leader_view` and how long its leases are.
     pub fn new(
         transport: Transport,
-        group: GroupId,
-        generation: u64,
+        (group, generation): (GroupId, u64),
         quorum: Arc<QuorumClock>,
         leader_view: Arc<LeaderView>,
         catch_up: Arc<CatchUp>,
+        applied_index: Arc<AtomicU64>,
         lease: Duration,
     ) -> GroupNetwork {
         let (me, lease_ms) = (transport.identity().node, lease.as_millis() as u32);
-        GroupNetwork { transport, group, generation, me, quorum, leader_view, catch_up, lease_ms }
+        GroupNetwork {
+            transport,
+            group,
+            generation,
+            me,
+            quorum,
+            leader_view,
+            catch_up,
+            applied_index,
+            lease_ms,
+        }
     }
 
     fn client(&self, target: NodeId, appends: Appends) -> NetworkClient {
-        NetworkClient { network: self.clone(), target, appends, shown: Mutex::default() }
+        let known_log = KnownLog::new(self.applied_index.clone());
+        NetworkClient { network: self.clone(), target, appends, shown: Mutex::default(), known_log }
     }
 }
 
@@ -96,6 +111,7 @@ pub struct NetworkClient {
     appends: Appends,
     /// The reading of the replica's clock in its last answer, and when this answer arrived.
     shown: Mutex<Option<(u64, Instant)>>,
+    known_log: KnownLog,
 }
 
 impl NetworkClient {
@@ -163,8 +179,9 @@ impl NetworkClient {
         reply: &pb::AppendReply,
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
         let result = append_result(sent, reply)?;
+        self.known_log.note(reply.committed_index);
         if result.is_ok() && !reply.gone_back {
-            self.network.quorum.note(self.target, sent.term, sent.at, sent.told);
+            self.network.quorum.note(self.target, sent.term, sent.at, sent.told.max(reply.committed_index));
         }
         Ok(result)
     }
@@ -192,7 +209,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         let client = &*self;
         Box::pin(async move {
             let answers: BoxStream<'s, _> = match client.appends {
-                Appends::Pipelined => Box::pin(AppendStream::open(client, input, &option).await?),
+                Appends::Pipelined => AppendStream::open(client, input, &option).await?,
                 Appends::Heartbeats => Box::pin(input.then(move |rpc| {
                     let option = option.clone();
                     async move { client.append_once(rpc, &option).await }

@@ -114,7 +114,7 @@ pub struct Replica {
     disk: tokio::sync::Mutex<()>,
     settling: Mutex<Settling>,
     next_epoch: AtomicU64,
-    applied_index: AtomicU64,
+    applied_index: Arc<AtomicU64>,
     applied_term: AtomicU64,
     unsaved_bytes: AtomicU64,
     /// Index of the last entry with operations, as far as it is known.
@@ -211,7 +211,7 @@ impl Replica {
         let replica = Replica {
             id,
             engine,
-            applied_index: AtomicU64::new(applied.map_or(0, |id| id.index())),
+            applied_index: Arc::new(AtomicU64::new(applied.map_or(0, |id| id.index()))),
             applied_term: AtomicU64::new(term_of(applied)),
             state: RwLock::new(state),
             disk: tokio::sync::Mutex::new(()),
@@ -292,6 +292,11 @@ impl Replica {
     /// Index of the last applied entry, without taking the lock.
     pub fn applied_index(&self) -> u64 {
         self.applied_index.load(Ordering::Acquire)
+    }
+
+    /// The same, for a reader that must not keep the replica.
+    pub fn shared_applied_index(&self) -> Arc<AtomicU64> {
+        self.applied_index.clone()
     }
 
     /// Term of the last applied entry, without taking the lock. If the group clock is read after it, the
@@ -435,7 +440,9 @@ impl Replica {
             self.outages.begin_term(&self.clock, state.machine.tree.counters().clock_ms, began);
         }
         if let Some(commands) = commands {
-            let age = self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, clock::now());
+            let now = clock::now();
+            let age = self.clock.age_of(commands.clock_ms, now);
+            self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, now);
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {
                 outcome.results.reserve(commands.count as usize);

@@ -47,10 +47,14 @@ impl GroupClock {
         (self.base_ms.load(Ordering::Acquire) + self.elapsed(now).as_millis() as i64).max(0) as u64
     }
 
+    /// How long ago it showed `clock_ms`.
+    pub fn age_of(&self, clock_ms: u64, now: Instant) -> Duration {
+        Duration::from_millis(self.at(now).saturating_sub(clock_ms))
+    }
+
     /// The leader of `term` read `clock_ms` at `now` or earlier. Calls come in the order of terms, from one
-    /// thread at a time. Returns how long ago that was by this clock, unless the term is new to it.
-    pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) -> Duration {
-        let age = Duration::from_millis(self.at(now).saturating_sub(clock_ms));
+    /// thread at a time.
+    pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) {
         let base_ms = self.base_for(clock_ms, now);
         let pulled = self.elapsed(now).as_millis() as u64 / PULL_EVERY_MS;
         let pull_ms = pulled.saturating_sub(self.pulled.swap(pulled, Ordering::AcqRel)) as i64;
@@ -61,7 +65,6 @@ impl GroupClock {
             own_ms => own_ms - pull_ms,
         };
         self.base_ms.store(base_ms.max(lowest_ms), Ordering::Release);
-        if is_new_term && !self.is_led_in(term) { Duration::ZERO } else { age }
     }
 
     /// To be called before this replica, as the leader of `term`, reads the clock for an entry. Its own entries must

@@ -353,10 +353,10 @@ mod tests {
         for (is_planted, expected_ms) in [(false, 600_000), (true, 630_000)] {
             let _planted = is_planted.then(|| Mistake::LateTtlTrusted.plant());
             let mut paused = Replica::new();
-            paused.clock.observe(1, 0, paused.now);
             paused.now += Duration::from_secs(630);
             for clock_ms in [600_000, 630_000] {
-                paused.outages.note_ttl(paused.clock.observe(1, clock_ms, paused.now), paused.now);
+                paused.outages.note_ttl(paused.clock.age_of(clock_ms, paused.now), paused.now);
+                paused.clock.observe(1, clock_ms, paused.now);
             }
             paused.elect(630_000);
             assert_eq!(paused.expired_ms(), expected_ms);

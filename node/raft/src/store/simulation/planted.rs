@@ -5,6 +5,7 @@ mod busy_disks;
 mod disks;
 mod integrity;
 mod leases;
+mod log_search;
 mod progress;
 mod promises;
 mod snapshots;

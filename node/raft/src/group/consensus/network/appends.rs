@@ -10,7 +10,8 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_net::transport::Session;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, stream};
+use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::error::NetworkError;
 use openraft::network::{RPCOption, RPCTypes};
@@ -42,7 +43,7 @@ pub(super) struct Sent {
 impl Sent {
     /// Must be called before the request is sent.
     pub fn of(rpc: &AppendEntriesRequest<TypeConfig>, only_tells: bool) -> Sent {
-        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
+        let last = last_of(rpc);
         Sent {
             term: rpc.vote.leader_id.term,
             at: clock::now(),
@@ -52,6 +53,11 @@ impl Sent {
             only_tells,
         }
     }
+}
+
+/// Up to where a follower's log matches if it accepts the request.
+fn last_of(rpc: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id)
 }
 
 type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RpcError>;
@@ -78,21 +84,26 @@ pub(super) struct AppendStream<'c, S> {
 
 impl<'c, S> AppendStream<'c, S>
 where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin + Send + 'c,
 {
-    /// Opens a session.
+    /// Opens a session, unless the answer to the first request is known. openraft then asks for another session.
     pub async fn open(
         client: &'c NetworkClient,
         mut input: S,
         option: &RPCOption,
-    ) -> Result<AppendStream<'c, S>, RpcError> {
+    ) -> Result<BoxStream<'c, AppendOutcome>, RpcError> {
         let patience = option.soft_ttl().max(PROGRESS_MIN);
         let network = &client.network;
         // openraft waits out its backoff in the stream of requests and nowhere else. Without this read, it would try an
         // unreachable peer a hundred thousand times a second.
         let (first, outlined_by) = with_outlines(input.next()).await;
+        if let Some(last) =
+            first.as_ref().and_then(last_of).filter(|last| client.known_log.covers(last.index()))
+        {
+            return Ok(Box::pin(stream::iter([Ok(Ok(Some(last)))])));
+        }
         let session = network.transport.session(client.target, network.group, network.generation);
-        Ok(AppendStream {
+        Ok(Box::pin(AppendStream {
             client,
             session: session.map_err(|failure| client.error(RPCTypes::AppendEntries, patience, &failure))?,
             input: first.is_some().then_some(input),
@@ -105,9 +116,14 @@ where
             alarm: None,
             is_given_up: false,
             ended: false,
-        })
+        }))
     }
+}
 
+impl<S> AppendStream<'_, S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
     /// Sends requests from the input while there is room.
     fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         while let Some(input) = &mut self.input {

@@ -299,10 +299,10 @@ impl Node {
         let leader_view = Arc::new(LeaderView::default());
         let network = GroupNetwork::new(
             transport.clone(),
-            GroupId(1),
-            5,
+            (GroupId(1), 5),
             quorum.clone(),
             leader_view.clone(),
+            Arc::default(),
             Arc::default(),
             Duration::from_millis(400),
         );

@@ -39,10 +39,11 @@ impl Replica {
         (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
         let term = term_of(meta.last_log_id);
         if let Loaded::Machine(machine) = &loaded {
-            let age = self.clock.observe(term, machine.tree.counters().clock_ms, clock::now());
+            let (clock_ms, now) = (machine.tree.counters().clock_ms, clock::now());
             if machine.tree.next_deadline().is_some() {
-                self.outages.note_ttl(age, clock::now());
+                self.outages.note_ttl(self.clock.age_of(clock_ms, now), now);
             }
+            self.clock.observe(term, clock_ms, now);
         }
         self.applied_index.store(state.applied_index(), Ordering::Release);
         self.applied_term.store(term, Ordering::Release);

@@ -1,0 +1,71 @@
+//! Spares a follower the search for the end of its log.
+//!
+//! A leader that is elected or wakes knows nothing of its followers. openraft then bisects its whole log with requests
+//! that carry old entries, and no write is committed before that ends: about 20 round trips for 10,000 entries. But the
+//! first answer already says how much the follower has committed, and it would accept every request up to there. So those
+//! are answered here.
+//!
+//! Such an answer can commit nothing, because it covers only what is committed. It confirms no leader either: only real
+//! answers reach the [`QuorumClock`](crate::group::leader::quorum_clock::QuorumClock).
+
+use dtkv_node_base::clock;
+use dtkv_node_base::planted::{self, Mistake};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// The search follows an answer at once. A later one has another cause: the follower may have lost its log.
+const VALID_FOR: Duration = Duration::from_secs(1);
+
+/// What a leader knows to be committed in the log of one follower.
+#[derive(Debug)]
+pub(super) struct KnownLog {
+    /// The leader's own. After `accept-loss`, a replica that returns may have committed other entries beyond it.
+    applied_index: Arc<AtomicU64>,
+    /// The index, and when the follower's answer arrived.
+    committed: Mutex<Option<(u64, Instant)>>,
+}
+
+impl KnownLog {
+    pub fn new(applied_index: Arc<AtomicU64>) -> KnownLog {
+        KnownLog { applied_index, committed: Mutex::default() }
+    }
+
+    /// The follower has answered. It says 0 if it knows of nothing committed, or runs an earlier release.
+    pub fn note(&self, committed_index: u64) {
+        let index = committed_index.min(self.applied_index.load(Ordering::Acquire));
+        *self.committed.lock() = Some((index, clock::now()));
+    }
+
+    /// Whether the follower can be spared a request that ends at this index. It needs the one that reaches the end: after
+    /// it has woken, openraft takes over a leadership only with a log that a request has confirmed.
+    pub fn covers(&self, index: u64) -> bool {
+        let index = index.saturating_sub(planted::has(Mistake::LastStepSpared).into());
+        self.committed.lock().is_some_and(|(committed, at)| index < committed && at.elapsed() < VALID_FOR)
+            && !planted::has(Mistake::CommittedLogSearched)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_answer_counts_and_not_for_long() {
+        let known = KnownLog::new(Arc::new(AtomicU64::new(9)));
+        known.note(7);
+        assert!(known.covers(6) && !known.covers(7));
+        known.note(0);
+        assert!(!known.covers(0));
+        *known.committed.lock() = Some((7, clock::now() - VALID_FOR));
+        assert!(!known.covers(6));
+    }
+
+    #[test]
+    fn a_follower_is_not_believed_beyond_what_the_leader_has_applied() {
+        let known = KnownLog::new(Arc::new(AtomicU64::new(500)));
+        known.note(1_000);
+        assert!(known.covers(499) && !known.covers(500));
+    }
+}
