@@ -63,6 +63,10 @@ mistakes! {
     CommittedLogSearched,
     /// A follower is spared the last step of that search as well.
     LastStepSpared,
+    /// A leader that commits nothing stays for the sake of a snapshot that keeps breaking off.
+    FailingSnapshotAwaited,
+    /// Replicas that have missed their removal agree that the group has no leader, and keep their nodes not ready.
+    RemovedReplicasAgree,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.

@@ -69,6 +69,12 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         JammedLanesIgnored => "a leader that clients cannot reach, and to which large packets are lost",
         SlowLeaderStays => "a leader with slow links that clients cannot reach, beside a restarted follower",
         CommittedLogSearched => "a leader that wakes while a follower has round trips of more than a second",
+        FailingSnapshotAwaited => {
+            "a leader whose large packets are lost, and whose only follower needs a snapshot"
+        }
+        RemovedReplicasAgree => {
+            "two members that miss their removal, and are a majority of those that one knows"
+        }
         LearnerTrustsLoneLeader => "a leader and a learner that are cut off together for 10 s",
         IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",

@@ -240,8 +240,8 @@ impl Group {
         if matches!(message.body, Some(Body::PreVote(_))) && (refusal.is_some() || cannot_store()) {
             // A bare refusal would let the candidate think that it was removed.
             let may_be_member = self.has_gone_back() || self.member_nodes().contains(&from);
-            let answer =
-                pb::VoteReply { lacks_leader: may_be_member && !self.has_leader(), ..Default::default() };
+            let lacks_leader = may_be_member && !self.has_leader() && !self.knows_of_removal();
+            let answer = pb::VoteReply { lacks_leader, ..Default::default() };
             return reply
                 .send(pb::Message { call: message.call, ..self.message_of(Body::VoteReply(answer)) });
         }

@@ -324,13 +324,13 @@ where
 
     /// Refuses a candidate while the group has a leader. If it is this replica, the candidate hears it now: it may have
     /// been restarted, and leaders send no heartbeats of their own accord.
-    async fn refuse_beside_leader(&self, candidate: NodeId) -> Result<Option<Body>, Refusal> {
+    async fn refuse_beside_leader(&self, candidate: NodeId) -> Result<Option<pb::VoteReply>, Refusal> {
         let Some(leader) = self.other_leader(candidate) else { return Ok(None) };
         if leader == self.raft.node_id() {
             self.raft.get().trigger().heartbeat().await?;
             self.raft.get().trigger().reset_backoff([candidate]).await?;
         }
-        Ok(Some(Body::VoteReply(self.own_vote(false))))
+        Ok(Some(self.own_vote(false)))
     }
 
     fn own_vote(&self, granted: bool) -> pb::VoteReply {
@@ -348,7 +348,7 @@ where
             self.raft.get().vote(rpc).await?
         } else {
             if let Some(refused) = self.refuse_beside_leader(rpc.vote.leader_id.voted_for).await? {
-                return Ok(refused);
+                return Ok(Body::VoteReply(refused));
             }
             // The vote hold replaces openraft's own rule, which this flag switches off.
             rpc.leadership_transfer = true;
@@ -361,17 +361,20 @@ where
     async fn pre_vote(self: Arc<Self>, request: pb::VoteRequest) -> Result<Body, Refusal> {
         let rpc = vote_request(&request)?;
         let (candidate, term) = (rpc.vote.leader_id.voted_for, rpc.vote.leader_id.term);
-        if let Some(refused) = self.refuse_beside_leader(candidate).await? {
-            return Ok(refused);
-        }
         let (own, is_member) = {
             let metrics = self.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             (metrics.vote.leader_id, metrics.membership_config.membership().get_node(&candidate).is_some())
         };
+        let last_log_id = self.last_log_id();
+        let candidate_removed = !is_member && rpc.last_log_id < last_log_id;
+        if let Some(refused) = self.refuse_beside_leader(candidate).await? {
+            return Ok(Body::VoteReply(pb::VoteReply { candidate_removed, ..refused }));
+        }
         let is_free = term > own.term || (term == own.term && own.voted_for == candidate);
-        let reply = self.own_vote(is_free && rpc.last_log_id >= self.last_log_id());
-        Ok(Body::VoteReply(pb::VoteReply { lacks_leader: is_member, ..reply }))
+        let reply = self.own_vote(is_free && rpc.last_log_id >= last_log_id);
+        let lacks_leader = is_member && !self.leader_view.is_removed(last_log_id);
+        Ok(Body::VoteReply(pb::VoteReply { lacks_leader, candidate_removed, ..reply }))
     }
 
     async fn transfer(self: Arc<Self>, request: pb::TransferRequest) -> Result<Body, Refusal> {
@@ -435,6 +438,6 @@ fn vote_reply(vote: &Vote, last_log_id: Option<&LogId>, granted: bool) -> pb::Vo
         vote: Some(vote_to_pb(vote)),
         last_log_id: last_log_id.map(log_id_to_pb),
         granted,
-        lacks_leader: false,
+        ..pb::VoteReply::default()
     }
 }

@@ -262,9 +262,11 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
                     let (action, id, timeout) = (RPCTypes::InstallSnapshot, self.network.me, began.elapsed());
                     Err(StreamingError::Timeout(Timeout { action, id, target, timeout }))
                 }
-                reply => {
-                    reply.map_err(|failure| StreamingError::Unreachable(Unreachable::from_string(failure)))
+                Err(failure) => {
+                    self.network.catch_up.note_failure(target, began);
+                    Err(StreamingError::Unreachable(Unreachable::from_string(failure)))
                 }
+                Ok(reply) => Ok(reply),
             }
         };
         let reply = tokio::select! {

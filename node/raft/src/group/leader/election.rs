@@ -126,9 +126,11 @@ impl Group {
         self.find_leader();
     }
 
-    /// Whether a majority has said within this time that it has no leader either.
+    /// Whether a majority has said within this time that it has no leader either. Replicas that have missed their removal
+    /// may be a majority of the members that they know.
     pub(in crate::group) fn was_group_leaderless(&self, within: Duration) -> bool {
         self.0.search.leaderless_at.lock().is_some_and(|at| at.elapsed() < within)
+            && !self.knows_of_removal()
             && !planted::has(Mistake::LeaderlessTakenForRemoved)
     }
 
@@ -171,6 +173,15 @@ impl Group {
         self.0.log.engine().disk_holds_writes_for() <= self.0.options.stall_max()
     }
 
+    /// Whether another replica has said that the group has removed this one.
+    pub(in crate::group) fn knows_of_removal(&self) -> bool {
+        self.0.leader_view.is_removed(self.last_log_id())
+    }
+
+    fn last_log_id(&self) -> Option<LogId> {
+        self.0.raft.data_metrics().borrow_watched().last_log
+    }
+
     fn members(&self) -> Membership {
         self.0.raft.server_metrics().borrow_watched().membership_config.membership().clone()
     }
@@ -208,7 +219,7 @@ impl Group {
 
     /// Asks a node whether it would vote for this replica in the term after this one.
     pub(in crate::group) async fn ask_for_vote(&self, node: NodeId, term: u64) -> Option<pb::VoteReply> {
-        let last_log_id: Option<LogId> = self.0.raft.data_metrics().borrow_watched().last_log;
+        let last_log_id = self.last_log_id();
         let question = self.message_of(Body::PreVote(pb::VoteRequest {
             vote: Some(pb::Vote { term: term + 1, node_id: self.node_id().0, committed: false }),
             last_log_id: last_log_id.as_ref().map(log_id_to_pb),
@@ -219,7 +230,11 @@ impl Group {
         let is_slow = peers.is_slow(node) && !peers.is_lost(node);
         let timeout = if is_slow { slow_max.max(ASK_TIMEOUT) } else { ASK_TIMEOUT };
         let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, question).await;
-        if let Body::VoteReply(reply) = answer.ok()?.body? { Some(reply) } else { None }
+        let Body::VoteReply(reply) = answer.ok()?.body? else { return None };
+        if reply.candidate_removed {
+            self.0.leader_view.note_removal(last_log_id);
+        }
+        Some(reply)
     }
 
     async fn ask_for_votes_after(&self, term: u64, members: &Membership) -> (BTreeSet<NodeId>, u64) {

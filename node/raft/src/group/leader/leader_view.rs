@@ -6,10 +6,12 @@
 //! neither a delayed heartbeat nor one of a replaced leader makes old data look new. Between heartbeats, a replica
 //! that serves stale reads asks its leader.
 
+use crate::group::consensus::types::LogId;
 use crate::group::leader::peer_liveness::PeerLiveness;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,6 +46,8 @@ struct State {
     reached: Option<CommitMark>,
     /// The next mark, which the replica may not have reached yet. Later marks are ignored until it has.
     next: Option<CommitMark>,
+    /// The end of its log when it last heard that it was removed.
+    removed_with: Option<LogId>,
 }
 
 impl State {
@@ -93,6 +97,18 @@ impl LeaderView {
     /// The leader that the replica follows. None since its start, or since the leader has turned out to be gone.
     pub fn leader(&self) -> Option<NodeId> {
         self.state.lock().leader
+    }
+
+    /// Another replica says that the group has removed this one, whose log ends here.
+    pub fn note_removal(&self, last_log_id: Option<LogId>) {
+        self.state.lock().removed_with = last_log_id;
+    }
+
+    /// Whether that still holds. Any later leader would have changed the log.
+    pub fn is_removed(&self, last_log_id: Option<LogId>) -> bool {
+        last_log_id.is_some()
+            && self.state.lock().removed_with == last_log_id
+            && !planted::has(Mistake::RemovedReplicasAgree)
     }
 
     /// When a leader was last heard.

@@ -189,10 +189,13 @@ impl Group {
             !self.is_parked() && self.does_disk_hang() && !planted::has(Mistake::HangingDiskIgnored);
         let is_stalled = stalled > limit && !planted::has(Mistake::StalledLeaderStays);
         // Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again.
-        // But a snapshot that stands still while entries do not pass either is stuck because of this node.
+        // But this node may be the cause if a snapshot breaks off, or stands still while entries do not pass either.
         let transport = &self.0.transport;
         let is_jammed = |node| !self.0.peers.is_lost(node) && transport.is_append_jammed(node, limit);
-        let is_stuck = |node| transport.snapshot_idle(node) > limit && members.voter_ids().any(is_jammed);
+        let is_stuck = |node| {
+            self.0.catch_up.has_broken_off(node, limit)
+                || (transport.snapshot_idle(node) > limit && members.voter_ids().any(is_jammed))
+        };
         let has_state = |node| !transport.is_sending_snapshot(node, self.id()) || is_stuck(node);
         if is_to_blame && disk_hangs {
             Remedy::Resign("its disk hangs")

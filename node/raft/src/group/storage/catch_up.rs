@@ -31,6 +31,8 @@ struct Follower {
     progress_at: Instant,
     /// Bytes of log that it lacked when it had its snapshot.
     first_backlog: Option<u64>,
+    /// When a snapshot began that has failed, and when it failed.
+    failed: Option<(Instant, Instant)>,
 }
 
 /// A snapshot on its way.
@@ -43,11 +45,24 @@ impl CatchUp {
     /// Notes that `to` gets a snapshot up to `index`, until the result is dropped.
     pub fn sending(self: &Arc<CatchUp>, to: NodeId, index: u64) -> Sending {
         let mut followers = self.followers.lock();
-        let new = Follower { index, snapshots: 0, progress_at: clock::now(), first_backlog: None };
+        let new =
+            Follower { index, snapshots: 0, progress_at: clock::now(), first_backlog: None, failed: None };
         let follower = followers.entry(to).or_insert(new);
         (follower.index, follower.snapshots) = (index, follower.snapshots + 1);
         follower.first_backlog = None;
         Sending { all: self.clone(), to }
+    }
+
+    /// A snapshot that began at this time has failed.
+    pub fn note_failure(&self, to: NodeId, began: Instant) {
+        self.followers.lock().entry(to).and_modify(|follower| follower.failed = Some((began, clock::now())));
+    }
+
+    /// Whether a snapshot has just failed after taking longer than `limit`.
+    pub fn has_broken_off(&self, to: NodeId, limit: Duration) -> bool {
+        let failed = self.followers.lock().get(&to).and_then(|follower| follower.failed);
+        failed.is_some_and(|(began, at)| at > began + limit && at.elapsed() < 2 * limit)
+            && !planted::has(Mistake::FailingSnapshotAwaited)
     }
 
     /// The index up to which all of them have the log; None if there are none. `matched` is what the leader knows of a

@@ -456,6 +456,40 @@ fn a_node_that_is_ready_although_its_group_has_no_leader_is_found() {
     });
 }
 
+/// n3 misses its demotion, and both n2 and n3 miss their removal. Then n3 reaches only n2, which still counts it.
+#[test]
+fn removed_replicas_that_keep_a_node_not_ready_are_found() {
+    let patience = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
+    finds(Mistake::RemovedReplicasAgree, async |play: Play| {
+        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        play.plant();
+        let (store, leader) = (cluster.store(1).expect("it runs"), cluster.group(1).expect("it runs"));
+        add_learner(cluster).await;
+        for (left, voters, learners) in [(3, vec![1, 2, 4], vec![3]), (2, vec![1, 4], Vec::new())] {
+            network.set_all(left, &[1, 4], Flow::Cut);
+            let change =
+                v1::ChangeMembershipRequest { group_id: GROUP.0, voters, learners, ..Default::default() };
+            eventually("the members change", || {
+                let expected_config_index = leader.status_now().config_index;
+                store.change_membership(v1::ChangeMembershipRequest {
+                    expected_config_index,
+                    ..change.clone()
+                })
+            })
+            .await;
+            cluster.wait_equal(&change.voters).await;
+        }
+        let second = cluster.store(2).expect("it runs");
+        eventually("n2 loses n1", || async { second.0.peers.is_lost(NodeId(1)) }).await;
+        network.set_all(2, &[1, 4], Flow::Open);
+        let third = cluster.store(3).expect("it runs");
+        let ready = eventually("n3 is ready", || async { third.is_ready() });
+        if timeout(2 * patience + play.patience(), ready).await.is_err() {
+            play.violation("n3 is not ready, although the group works without it");
+        }
+    });
+}
+
 #[test]
 fn a_slow_follower_that_stops_all_purges_is_found() {
     finds(Mistake::SlowFollowerPinsLog, async |play: Play| {

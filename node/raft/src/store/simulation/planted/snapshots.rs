@@ -205,3 +205,36 @@ fn an_offer_to_a_replica_that_receives_a_snapshot_is_found() {
         cluster.lead(3).await;
     });
 }
+
+/// n1 has lost n2, so it needs n3, which needs a snapshot. n2 could send one as well.
+#[test]
+fn a_leader_that_stays_for_a_snapshot_that_breaks_off_is_found() {
+    let setup = Setup::script();
+    let stall_max = setup.group.stall_max();
+    finds_with(&setup, Mistake::FailingSnapshotAwaited, async |play: Play| {
+        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        play.plant();
+        cluster.lead(2).await;
+        leave_behind(cluster).await;
+        // n1 must have no failed attempts behind it, or it would pause for long before the next.
+        network.break_next_snapshot(1);
+        network.stall_snapshots(1);
+        network.set_both(1, 3, Flow::Open);
+        cluster.lead(1).await;
+        receive_first_chunk(cluster).await;
+        network.set_both(1, 2, Flow::Cut);
+        let (store, leader) = (cluster.store(1).expect("it runs"), cluster.group(1).expect("it runs"));
+        eventually("n1 loses n2", || async { store.0.peers.is_lost(NodeId(2)) }).await;
+        let _ = cluster.put(1, "key", "waits").await;
+        let is_stalled = || u128::from(leader.status_now().commit_wait_ms) > stall_max.as_millis();
+        eventually("n1 commits nothing", || async { is_stalled() || leader.leads().is_none() }).await;
+        // The snapshot breaks off, and the next one is held.
+        network.stall_snapshots(u64::MAX);
+        let resigned = eventually("n1 resigns", || async { leader.leads().is_none() });
+        if timeout(play.patience(), resigned).await.is_err() {
+            play.violation("n1 stays, although its snapshots do not arrive");
+        }
+        network.repair();
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
