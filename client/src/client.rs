@@ -135,7 +135,8 @@ impl ClientBuilder {
 
     /// Id of the client: random by default. With the id that it had before a restart, a client still owns its temporary
     /// nodes and locks, even if its clock is behind that of the earlier run. Avoid running several clients with one id
-    /// at a time: they share what they own, and have to repeat some requests.
+    /// at a time: they share what they own and have to repeat some requests, and in rare cases a write of one is taken for
+    /// a repetition of the other's, and acknowledged without being applied.
     ///
     /// With a token or certificate, the id is mapped to one that belongs to this identity, the same one each time.
     /// [`Client::client_id`] returns it.

@@ -295,9 +295,13 @@ impl Sessions {
         }
     }
 
-    /// The lowest sequence that is not refused for being too low; None if the client has no session.
+    /// The lowest sequence that is not refused for being too low; None if the client has no session. Clients skip only a
+    /// limited number of sequences from there, so if an answer lies far above, it is the sequence after that answer.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
-        self.clients.get(id).map(|client| client.acknowledged_below.max(client.lost_below))
+        let client = self.clients.get(id)?;
+        let lowest = client.acknowledged_below.max(client.lost_below);
+        let unused = client.answers.back().map_or(0, |answer| answer.sequence.saturating_add(1));
+        Some(if unused.saturating_sub(lowest) > limits::SESSION_ANSWERS_MAX as u64 { unused } else { lowest })
     }
 
     /// The client is done with all lower sequences; 0 if it has no session.

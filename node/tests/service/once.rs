@@ -88,6 +88,11 @@ async fn a_refusal_names_the_lowest_sequence_that_is_accepted() {
     assert_eq!(named, [Some(60); 6]);
     let accepted = kv.put(write(session(60, false))).await.expect("an answer").into_inner();
     assert_eq!(accepted.code(), Code::SuccessOverwrite);
+
+    // The client has begun a new range while 60 was still open. Its successor must not run into that range.
+    let ahead = session(500_000, false).map(|session| v1::Session { acknowledged_below: 60, ..session });
+    kv.put(write(ahead)).await.expect("an answer");
+    assert_eq!(kv.put(write(low())).await.expect("an answer").into_inner().lowest_sequence, Some(500_001));
     node.stop().await;
 }
 
