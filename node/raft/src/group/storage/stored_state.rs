@@ -109,7 +109,10 @@ impl Database {
     /// When the engine fails.
     pub async fn write(self, engine: &Engine, ops: Vec<WriteOp>) -> io::Result<Mark> {
         match self {
-            Database::Log => engine.write(ops).await.map(|()| Mark::default()),
+            Database::Log => {
+                engine.room().await;
+                engine.write(ops).await.map(|()| Mark::default())
+            }
             Database::State => engine.write_state(ops).await,
         }
     }
@@ -120,7 +123,7 @@ impl Database {
     /// When the engine fails.
     pub fn write_blocking(self, engine: &Engine, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
         match self {
-            Database::Log => engine.write_blocking(ops.into_iter().collect()).map(|()| Mark::default()),
+            Database::Log => dtkv_host::thread::block_on(self.write(engine, ops.into_iter().collect())),
             Database::State => engine.write_state_blocking(ops),
         }
     }
@@ -306,4 +309,28 @@ pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
 /// When the engine fails.
 pub fn copy_to_state_database(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
     store(engine, (id, Database::State, epoch), Database::Log.records(engine, id, epoch)).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_node_engine::{EngineMetrics, EngineOptions};
+    use futures::FutureExt;
+
+    #[tokio::test]
+    async fn a_state_in_the_database_of_the_log_waits_for_room_in_the_queue() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = EngineOptions { queue_bytes_max: 1_000, ..EngineOptions::new(directory.path()) };
+        let engine = Engine::open(options, EngineMetrics::register(&prometheus::Registry::new())).unwrap();
+        let write = || {
+            let key = disk_format::state_key(GroupId(1), 1, b"key");
+            Box::pin(Database::Log.write(&engine, vec![WriteOp::put(Family::State1, key, vec![1; 2_000])]))
+        };
+        engine.hold_syncs(true);
+        let mut writes = [write(), write()];
+        let queued = writes.each_mut().map(|write| (write.now_or_never().is_none(), engine.queue_bytes()));
+        engine.hold_syncs(false);
+        assert_eq!(queued, [(true, queued[0].1); 2]);
+        futures::future::try_join_all(writes).await.unwrap();
+    }
 }
