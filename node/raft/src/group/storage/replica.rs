@@ -442,6 +442,9 @@ impl Replica {
         if let Some(commands) = commands {
             let now = clock::now();
             let age = self.clock.age_of(commands.clock_ms, now);
+            if commands.format < disk_format::FORMAT_DELAY_IN_ENTRY {
+                self.outages.note_jump(self.clock.until(commands.clock_ms, now));
+            }
             self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, now);
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {

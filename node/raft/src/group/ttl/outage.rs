@@ -53,12 +53,22 @@ struct Record {
     delays: Vec<(Duration, Instant)>,
     /// Likewise, the grace after the last outage that ended with a new term.
     grace: (Duration, Instant),
+    /// How much of that outage was taken back from the clock.
+    taken_back: Duration,
 }
 
 impl Record {
     fn new(now: Instant) -> Record {
-        let (delays, grace) = (Vec::new(), (Duration::ZERO, now));
-        Record { checked_at: now, worked_at: now, electing_since: None, is_out: false, delays, grace }
+        let (delays, grace, taken_back) = (Vec::new(), (Duration::ZERO, now), Duration::ZERO);
+        Record {
+            checked_at: now,
+            worked_at: now,
+            electing_since: None,
+            is_out: false,
+            delays,
+            grace,
+            taken_back,
+        }
     }
 
     fn sum_of_delays(&self, now: Instant) -> Duration {
@@ -150,14 +160,27 @@ impl Outages {
             let outage = record.end_outage(now);
             // Only this replica knows its delays, but the clock reaches the next leader as well.
             let earlier: Duration = record.delays.iter().filter(|_| is_whole).map(|(by, _)| *by).sum();
+            record.taken_back = clock.set_back(outage + earlier, floor_ms, now).min(outage);
             // A leader whose disks hung has put the outage into the clock of its entries.
-            let left = outage.saturating_sub(clock.set_back(outage + earlier, floor_ms, now));
+            let left = outage - record.taken_back;
             if is_whole && left >= APART_MIN {
                 record.add_delay(left, now + DELAYED_FOR);
             }
             record.grace = ((outage / 2).min(GRACE_MAX), now + DELAYED_FOR);
         }
         record.note_work(now, now);
+    }
+
+    /// To be called for an entry of a format that names no delays, which moves the clock ahead by this much. The term
+    /// may have begun before the outage, and then the clock of its leader includes what this replica has taken back.
+    pub fn note_jump(&self, by: Duration) {
+        let mut record = self.0.lock();
+        let Some(record) = record.as_mut().filter(|record| record.worked_at < record.grace.1) else { return };
+        let again = by.min(record.taken_back);
+        if !again.is_zero() {
+            record.taken_back -= again;
+            record.add_delay(again, record.grace.1);
+        }
     }
 
     /// The delays for an entry that is proposed now: the total before each time at which it falls, and the grace.
@@ -305,6 +328,33 @@ mod tests {
             other.pass(100, WORKS);
         }
         assert_eq!((entry.1.len(), other.expired_ms()), (2, 44_000));
+    }
+
+    #[test]
+    fn an_outage_that_returns_with_the_clock_of_the_leader_delays_expiries() {
+        let mut replica = Replica::new();
+        replica.pass(5_000, WORKS);
+        replica.pass(16_000, Quorum::Lost);
+        replica.elect(0);
+        for (leaders_ms, expired_ms) in [(6_000, 5_000), (21_000, 5_000), (30_000, 14_000)] {
+            let jump = Duration::from_millis(leaders_ms - replica.clock.at(replica.now));
+            replica.outages.note_jump(jump);
+            replica.clock.observe(1, leaders_ms, replica.now);
+            assert_eq!(replica.expired_ms(), expired_ms);
+        }
+    }
+
+    #[test]
+    fn an_outage_that_returns_during_the_next_one_delays_expiries() {
+        let mut replica = Replica::new();
+        replica.pass(5_000, WORKS);
+        replica.pass(60_000, Quorum::Lost);
+        replica.elect(0);
+        replica.pass(11_000, Quorum::Lost);
+        replica.outages.note_jump(Duration::from_secs(49));
+        replica.clock.observe(1, 65_000, replica.now);
+        replica.elect(65_000);
+        assert_eq!(replica.expired_ms(), 5_000);
     }
 
     #[test]
