@@ -67,6 +67,14 @@ mistakes! {
     FailingSnapshotAwaited,
     /// Replicas that have missed their removal agree that the group has no leader, and keep their nodes not ready.
     RemovedReplicasAgree,
+    /// After a large message has stalled a lane, nobody checks whether a new connection would carry it.
+    StalledLaneNotTried,
+    /// A leader whose followers answer too late thinks that it reaches nobody, and keeps them from voting.
+    LateAnswersOverlooked,
+    /// An idle leader relies on roll calls to learn of its successor, although those of a majority do not arrive.
+    MissingRollCallsTrusted,
+    /// The snapshot of a replaced leader goes on, and holds up that of its successor.
+    OutdatedSnapshotReceived,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.

@@ -82,6 +82,10 @@ pub trait SnapshotSink: Send {
         self: Box<Self>,
         end: pb::SnapshotEnd,
     ) -> BoxFuture<'static, Result<pb::SnapshotReply, Failure>>;
+    /// Completes with the answer for the sender if the snapshot would not be installed any more.
+    fn outdated(&self) -> BoxFuture<'static, pb::SnapshotReply> {
+        Box::pin(std::future::pending())
+    }
 }
 
 /// The network of this node. Cheap to clone.

@@ -205,6 +205,16 @@ impl Group {
         self.wake();
     }
 
+    /// The answer to a write that the disk of this node cannot take. Callers come back to an overloaded node, so one that
+    /// does not lead names the leader instead. A parked leader wakes, so that it resigns if its disk hangs.
+    pub fn refuse_write(&self, why: Failure) -> Failure {
+        if !self.is_leader() {
+            return Failure::not_leader(self.id(), self.leader().filter(|leader| *leader != self.node_id()));
+        }
+        self.touch();
+        why
+    }
+
     /// Reads packed gets without waiting. The reply is called exactly once.
     pub fn read(&self, frame: ReadFrame) {
         self.touch();

@@ -75,6 +75,12 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         RemovedReplicasAgree => {
             "two members that miss their removal, and are a majority of those that one knows"
         }
+        StalledLaneNotTried => {
+            "as for JammedLanesIgnored, and clients that try one of the followers only once"
+        }
+        LateAnswersOverlooked => "a leader that gets all answers seconds late, and one follower that lags",
+        MissingRollCallsTrusted => "an idle leader cut off from one follower, while the other cannot dial",
+        OutdatedSnapshotReceived => "a leader that is replaced during a snapshot on a narrow link",
         LearnerTrustsLoneLeader => "a leader and a learner that are cut off together for 10 s",
         IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",

@@ -103,7 +103,7 @@ impl Service {
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
         let in_flight = (hold.of_others() + expected.created_bytes) as u64;
         self.0.store.check_memory(group, proceeding, in_flight)?;
-        self.check_disk(&submission.ops)?;
+        self.check_disk(&submission.ops).map_err(|failure| group.refuse_write(failure))?;
         Ok(hold)
     }
 

@@ -52,12 +52,23 @@ struct LaneHealth {
     /// When the last call that got an answer was sent, and the last large one.
     passed: Option<Instant>,
     large_passed: Option<Instant>,
+    /// When the last large call was sent.
+    large_sent: Option<Instant>,
+    large_probe: Option<LargeProbe>,
     /// Ping intervals since a call has been waiting without anything coming back. They are counted rather than timed,
     /// so that a pause of this process is no silence.
     silent_pings: u32,
     stalled_at: Option<Instant>,
     /// When the lane was last silent although it had been opened again after a stall.
     jammed_at: Option<Instant>,
+}
+
+/// Follows a stall that a large call may have caused. Calls avoid the lane then, so they cannot show whether it is jammed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LargeProbe {
+    Due,
+    Sent,
+    Lost,
 }
 
 impl ForwardLane {
@@ -88,18 +99,29 @@ impl ForwardLane {
         let is_excused = is_answered || !link.is_connected();
         let mut health = self.health.lock();
         health.jammed_at.take_if(|_| is_answered);
-        if is_excused || health.silent_pings == 0 && !link.has_calls() {
+        if health.large_probe == Some(LargeProbe::Due) && link.is_connected() {
+            (health.large_probe, health.silent_pings) = (Some(LargeProbe::Sent), 1);
+            drop(link.send(probe(LARGE_PROBE_BYTES)));
+        } else if is_excused || health.silent_pings == 0 && !link.has_calls() {
             health.silent_pings = 0;
+            health.large_probe.take_if(|probe| *probe == LargeProbe::Sent);
         } else if health.silent_pings < silent_pings_max {
             health.silent_pings += 1;
             // The calls may be waiting for a commit or an event. A full queue does not matter here.
             drop(link.send(probe(0)));
+        } else if health.large_probe == Some(LargeProbe::Sent) {
+            // Small calls must not wait behind it.
+            (health.large_probe, health.silent_pings) = (Some(LargeProbe::Lost), 0);
+            link.cut();
         } else if has_stalled {
             // A lane that is used although it has stalled is the only way, so it stays open.
             health.jammed_at = Some(clock::now());
         } else if !planted::has(Mistake::StalledLaneKept) {
             tracing::warn!(peer = %link.peer, "the lane for forwarded calls has stalled; calls take other ways");
-            *health = LaneHealth { stalled_at: Some(clock::now()), ..LaneHealth::default() };
+            let is_large =
+                health.large_sent > health.large_passed && !planted::has(Mistake::StalledLaneNotTried);
+            let large_probe = is_large.then_some(LargeProbe::Due);
+            *health = LaneHealth { stalled_at: Some(clock::now()), large_probe, ..LaneHealth::default() };
             link.cut();
         }
     }
@@ -108,11 +130,18 @@ impl ForwardLane {
         self.health.lock().stalled_at.is_some_and(|at| at.elapsed() < AVOIDED_FOR)
     }
 
+    /// Whether a new connection has not helped after a stall.
+    fn is_jammed(&self) -> bool {
+        let (has_stalled, health) = (self.has_stalled(), self.health.lock());
+        health.jammed_at.is_some_and(|at| at.elapsed() < JAMMED_FOR)
+            || (has_stalled && health.large_probe == Some(LargeProbe::Lost))
+    }
+
     fn note_passed(&self, bytes: usize, sent: Instant) {
         let mut health = self.health.lock();
         health.passed = health.passed.max(Some(sent));
         if bytes >= LARGE_BYTES_MIN {
-            health.large_passed = health.large_passed.max(Some(sent));
+            (health.large_passed, health.large_probe) = (health.large_passed.max(Some(sent)), None);
         }
     }
 
@@ -149,8 +178,8 @@ impl Transport {
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.
     pub fn is_forwarding_jammed(&self, peer: NodeId) -> bool {
         let Some(peer) = self.0.peer(peer) else { return false };
-        let is_silent = peer.forward.health.lock().jammed_at.is_some_and(|at| at.elapsed() < JAMMED_FOR);
-        (is_silent || peer.forward.failed_link().is_some()) && !planted::has(Mistake::JammedLanesIgnored)
+        (peer.forward.is_jammed() || peer.forward.failed_link().is_some())
+            && !planted::has(Mistake::JammedLanesIgnored)
     }
 
     /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
@@ -197,6 +226,9 @@ impl Transport {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
         let (bytes, sent) = (message.encoded_len(), clock::now());
+        if bytes >= LARGE_BYTES_MIN {
+            peer.forward.health.lock().large_sent = Some(sent);
+        }
         let answer =
             self.call_within(deadline.saturating_duration_since(sent), to, pb::Lane::Forward, message);
         answer.await.inspect(|_| peer.forward.note_passed(bytes, sent))

@@ -364,8 +364,10 @@ pub(super) async fn receive(
     };
     let group = GroupId(header.group_id);
     let sink = inbound.snapshot(NodeId(theirs.node_id), header).await.map_err(|f| status(&f))?;
+    let outdated = sink.outdated();
     let taken = tokio::select! {
         () = shared.stop.cancelled() => Err(Status::unavailable("the node is stopping")),
+        reply = outdated => Ok(reply),
         taken = fill(shared, stream, sink) => taken,
     };
     taken.inspect_err(|status| {

@@ -5,6 +5,7 @@ pub mod contact;
 pub mod election;
 pub(super) mod heartbeat;
 pub mod leader_view;
+mod pace;
 pub mod peer_liveness;
 pub(super) mod pin;
 pub mod progress;

@@ -62,6 +62,8 @@ impl Group {
         let state = if broken.is_some() { ServerState::Shutdown } else { state };
         let runs = broken.is_none() && contradiction.is_none() && stopped.is_none();
         let (integrity, integrity_detail, compared_index) = self.integrity();
+        // Only the status reports this. It may be mere overload, which must not take nodes out of service.
+        let too_slow = Some(self.commit_time()).filter(|time| *time > self.0.options.silence_max());
         v1::GroupStatus {
             group_id: self.id().0,
             node_id: self.node_id().0,
@@ -83,11 +85,11 @@ impl Group {
             tree_nodes,
             history_bytes: self.0.replica.hub().history_bytes(),
             peers: leader.map(|_| self.peers(&metrics)).unwrap_or_default(),
-            commit_wait_ms: millis(self.commit_wait()),
+            commit_wait_ms: millis(self.commit_wait().max(too_slow.unwrap_or_default())),
             confirmed: false,
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
-            ready: self.is_ready(),
+            ready: self.is_ready() && too_slow.is_none(),
             gone_back: self.has_gone_back(),
             last_term: last_log.map_or(0, |id| id.committed_leader_id().term),
             failure: broken

@@ -99,6 +99,34 @@ async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
     }
 }
 
+/// One large call stalls the lane, and no other one follows. Returns whether the lane then counts as jammed.
+async fn is_jammed_after_one_stall() -> bool {
+    let (a, b, mut received) = forwarding().await;
+    let peer = a.transport.0.watch(NodeId(2));
+    let stall = async {
+        received.recv().await.unwrap();
+        (0..4).for_each(|_| peer.forward.look(3));
+    };
+    let (checked, ()) =
+        tokio::join!(a.transport.check_lane(NodeId(2), 2_000, clock::now() + PATIENCE), stall);
+    assert!(checked.is_err() && !a.transport.is_forwarding_jammed(NodeId(2)));
+    let link = a.transport.0.forward_link(&peer).unwrap();
+    eventually("a new connection", || ready(link.is_connected())).await;
+    (0..4).for_each(|_| peer.forward.look(3));
+    // Small calls pass again, which does not end the jam.
+    b.transport.set_forward_handler(Arc::new(|call, reply| reply.send(pb::Message { body: None, ..call })));
+    eventually("a small call passes", || forward(&a)).await;
+    peer.forward.look(3);
+    a.transport.is_forwarding_jammed(NodeId(2))
+}
+
+#[tokio::test]
+async fn a_jam_is_noticed_although_calls_avoid_the_stalled_lane() {
+    assert!(is_jammed_after_one_stall().await);
+    let _planted = Mistake::StalledLaneNotTried.plant();
+    assert!(!is_jammed_after_one_stall().await);
+}
+
 #[tokio::test]
 async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_for_connections() {
     const TIMEOUT: Duration = Duration::from_millis(300);

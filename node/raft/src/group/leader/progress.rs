@@ -6,6 +6,7 @@
 
 use crate::group::Group;
 use crate::group::consensus::types::{Membership, TypeConfig};
+use crate::group::leader::pace::{CommitTime, Standstill};
 use crate::group::leader::peer_liveness::Unfed;
 use crate::group::leader::quorum_clock::reached_by_quorum;
 use dtkv_contract::v1::failure::Reason;
@@ -37,30 +38,17 @@ struct Seen {
     checked: Instant,
     /// The index that a quorum has, and the applied index.
     own: Standstill<(u64, u64)>,
+    commit_time: CommitTime,
     /// The last check at which no other leader could have done better.
     excused: Instant,
     /// Whether a majority seems unable to call it.
     outnumbered: Standstill<()>,
+    /// Whether it hears voters although no quorum answers in time.
+    overheard: Standstill<()>,
+    /// Whether the roll calls of a majority are missing.
+    uninformed: Standstill<()>,
     /// The index that each follower has.
     followers: BTreeMap<NodeId, Standstill<u64>>,
-}
-
-/// Measures how long a value has stood still although it should move.
-#[derive(Debug)]
-struct Standstill<T>(Option<(T, Instant)>);
-
-impl<T: PartialEq> Standstill<T> {
-    /// `value` is None while it need not move.
-    fn measure(&mut self, value: Option<T>, now: Instant) -> Duration {
-        if self.0.as_ref().map(|(known, _)| known) != value.as_ref() {
-            self.0 = value.map(|value| (value, now));
-        }
-        self.until(now)
-    }
-
-    fn until(&self, now: Instant) -> Duration {
-        self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(*since))
-    }
 }
 
 /// The result of a check.
@@ -98,13 +86,21 @@ impl Group {
                 term,
                 checked: now,
                 own: Standstill(None),
+                commit_time: CommitTime::default(),
                 excused: resumed,
                 outnumbered: Standstill(None),
+                overheard: Standstill(None),
+                uninformed: Standstill(None),
                 followers: BTreeMap::new(),
             });
             // Parked groups are checked only while something is wrong.
-            seen.outnumbered.0.take_if(|_| now > seen.checked + self.0.options.stall_max());
+            if now > seen.checked + self.0.options.stall_max() {
+                (seen.outnumbered.0, seen.overheard.0, seen.commit_time) =
+                    (None, None, CommitTime::default());
+            }
             seen.checked = now;
+            seen.commit_time.measure(self.0.log.last_index(), self.applied_index(), now);
+            self.ask_for_successor(seen, metrics.membership_config.membership(), now);
             (self.remedy(seen, &metrics, now), self.unfed_followers(seen, &metrics, now))
         };
         match remedy {
@@ -131,7 +127,16 @@ impl Group {
 
     /// How long entries of this leader have been waiting without progress, as of the last check.
     pub(in crate::group) fn commit_wait(&self) -> Duration {
-        let seen = self.0.progress.seen.lock().as_ref().map(|seen| (seen.term, seen.own.until(seen.checked)));
+        self.last_seen(|seen| seen.own.until(seen.checked))
+    }
+
+    /// How long its entries take to be applied, as of the last check. A slow disk makes progress, but too late for callers.
+    pub(in crate::group) fn commit_time(&self) -> Duration {
+        self.last_seen(|seen| seen.commit_time.at(seen.checked))
+    }
+
+    fn last_seen(&self, time: impl FnOnce(&Seen) -> Duration) -> Duration {
+        let seen = self.0.progress.seen.lock().as_ref().map(|seen| (seen.term, time(seen)));
         let current = seen.filter(|(term, _)| !self.is_parked() && self.leads() == Some(*term));
         current.map_or(Duration::ZERO, |(_, wait)| wait)
     }
@@ -164,8 +169,7 @@ impl Group {
         if !self.0.contact.reaches_quorum() {
             seen.excused = now;
             // A leader that reaches nobody holds nobody back, and can go on when the others return.
-            let is_in_touch = |node| !self.0.peers.is_lost(node) || self.0.peers.is_mute(node);
-            return match members.voter_ids().any(|node| node != self.node_id() && is_in_touch(node)) {
+            return match self.reaches_any_voter(seen, members, now) {
                 true => Remedy::Resign("no quorum answers its calls"),
                 false if self.0.replica.outages().is_out() && !planted::has(Mistake::TermOutlastsOutage) => {
                     Remedy::EndTerm
@@ -174,6 +178,7 @@ impl Group {
                 false => Remedy::None,
             };
         }
+        seen.overheard.0 = None;
         // Its entries would keep renewing the vote holds of followers that have given it up.
         if self.is_cut_off_from_callers(seen, members, now) && !planted::has(Mistake::UnreachableLeaderStays)
         {
@@ -205,6 +210,40 @@ impl Group {
             Remedy::Retry
         } else {
             Remedy::None
+        }
+    }
+
+    /// Whether the messages of this replica may arrive at another voter, and keep it from voting.
+    fn reaches_any_voter(&self, seen: &mut Seen, members: &Membership, now: Instant) -> bool {
+        let (peers, limit) = (&self.0.peers, self.0.options.stall_max());
+        let others = || members.voter_ids().filter(|node| *node != self.node_id());
+        // A node whose answers all come too late is lost, but heard. So is any node at the edges of a loss.
+        let is_heard = |node| self.0.transport.last_contact(node).is_some_and(|silence| silence < limit / 2);
+        let heard_for = seen.overheard.measure(others().any(is_heard).then_some(()), now);
+        others().any(|node| !peers.is_lost(node) || peers.is_mute(node))
+            || (heard_for > limit && !planted::has(Mistake::LateAnswersOverlooked))
+    }
+
+    /// An idle leader learns of a successor from the roll calls of its voters. While those of a majority are missing, it
+    /// asks the voters that cannot call it for their terms. Unlike a heartbeat, that wakes no follower and holds no vote back.
+    fn ask_for_successor(&self, seen: &mut Seen, members: &Membership, now: Instant) {
+        let (peers, term) = (&self.0.peers, seen.term);
+        let calls = |node| node == self.node_id() || !(peers.is_lost(node) || peers.finds_us_mute(node));
+        let is_uninformed = reached_by_quorum(members, |node| calls(node).then_some(())).is_none();
+        if seen.uninformed.measure(is_uninformed.then_some(()), now) <= self.0.options.stall_max()
+            || planted::has(Mistake::MissingRollCallsTrusted)
+        {
+            return;
+        }
+        seen.uninformed.0 = None;
+        for node in members.voter_ids().filter(|node| !calls(*node) && !peers.is_lost(*node)) {
+            let group = self.clone();
+            tokio::spawn(async move {
+                let vote = group.ask_for_vote(node, term).await.and_then(|reply| reply.vote);
+                if vote.is_some_and(|vote| vote.term > term) {
+                    group.remind(node);
+                }
+            });
         }
     }
 

@@ -17,13 +17,17 @@ use dtkv_node_base::tally::Tally;
 use dtkv_node_engine::{Engine, Mark, WriteOp};
 use dtkv_node_net::transport::{SnapshotSink, StreamSum, unpack_records};
 use futures::future::{BoxFuture, OptionFuture};
+use openraft::async_runtime::WatchReceiver;
 use std::io;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinHandle;
 
 /// When a leader should try again if the replica is busy with another snapshot.
 const BUSY_RETRY_AFTER_MS: u32 = 1_000;
+/// How often a receiver checks whether the sender has been replaced as the leader.
+const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stores the records of one snapshot under an epoch of their own and installs them at the end. If it is
 /// dropped before that, it deletes them.
@@ -207,6 +211,23 @@ impl SnapshotSink for SnapshotReceiver {
         let group = self.group.id();
         let install = tokio::spawn(self.check_and_install(end));
         Box::pin(async move { install.await.unwrap_or_else(|_| Err(Failure::stopping(group))) })
+    }
+
+    /// The next leader cannot send its own snapshot meanwhile, and the link to the previous one may be narrow or dead.
+    fn outdated(&self) -> BoxFuture<'static, pb::SnapshotReply> {
+        let (group, sender) = (self.group.clone(), self.header.vote.filter(|_| !self.header.is_copy));
+        Box::pin(async move {
+            loop {
+                let own = vote_to_pb(&group.0.raft.server_metrics().borrow_watched().vote);
+                if sender.is_some_and(|sender| sender.term < own.term)
+                    && !planted::has(Mistake::OutdatedSnapshotReceived)
+                {
+                    tracing::info!(group = %group.id(), "giving up the snapshot of a replaced leader");
+                    return pb::SnapshotReply { vote: Some(own) };
+                }
+                tokio::time::sleep(TERM_CHECK_INTERVAL).await;
+            }
+        })
     }
 }
 

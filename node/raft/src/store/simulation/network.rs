@@ -514,4 +514,8 @@ impl SnapshotSink for Sink {
         }
         .boxed()
     }
+
+    fn outdated(&self) -> BoxFuture<'static, pb::SnapshotReply> {
+        self.inner.as_ref().expect("the snapshot is not finished").outdated()
+    }
 }

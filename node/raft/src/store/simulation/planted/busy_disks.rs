@@ -3,6 +3,7 @@
 use super::{Play, finds, finds_with};
 use crate::store::simulation::cluster::Setup;
 use dtkv_checker::wait::eventually;
+use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_base::planted::Mistake;
@@ -102,4 +103,21 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
         }
         engine.hold_syncs(false);
     });
+}
+
+#[test]
+fn with_a_busy_disk_a_follower_names_its_leader_and_a_parked_leader_wakes() {
+    let setup = Setup { checks_ages: false, ..parking_soon() };
+    let violations = super::play(&setup, None, async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        let [leader, follower] = [1, 2].map(|id| cluster.group(id).expect("it runs"));
+        let busy = Failure::overloaded("the disk is busy", 1);
+        assert_eq!(follower.refuse_write(busy.clone()), Failure::not_leader(follower.id(), Some(NodeId(1))));
+        eventually("n1 is parked", || async { leader.is_parked() }).await;
+        let woken = cluster.woken();
+        assert_eq!(leader.refuse_write(busy.clone()), busy);
+        assert!(cluster.woken() > woken);
+    });
+    assert_eq!(violations, Vec::<String>::new());
 }

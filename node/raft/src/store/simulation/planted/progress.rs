@@ -104,6 +104,27 @@ fn an_idle_leader_that_misses_its_successor_is_found() {
     });
 }
 
+/// As before, but n1 reaches only n2, which cannot call it.
+#[test]
+fn an_idle_leader_that_waits_for_roll_calls_that_cannot_come_is_found() {
+    let setup = Setup { checks_ages: false, ..Setup::script() };
+    finds_with(&setup, Mistake::MissingRollCallsTrusted, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        let old = cluster.group(1).expect("it runs");
+        // Long enough for its last heartbeat.
+        sleep(Duration::from_secs(2)).await;
+        // n2 reaches nobody, so n1 sees no majority to which it could leave the group.
+        lose_if(cluster, |from, to, _| from == 2 || [from, to] == [1, 3] || [from, to] == [3, 1]);
+        cluster.put_among(&[3], "key", b"new").await;
+        if timeout(play.patience(), eventually("n1 steps down", || async { !old.is_leader() })).await.is_err()
+        {
+            play.violation("n1 still takes itself for the leader");
+        }
+    });
+}
+
 #[test]
 fn a_leader_that_cannot_dial_and_stays_is_found() {
     finds(Mistake::CallsTakenForAnswers, async |play: Play| {
@@ -115,6 +136,22 @@ fn a_leader_that_cannot_dial_and_stays_is_found() {
             eventually("n1 is not ready", || async { !store.is_ready() }).await;
             play.cluster.network.caught();
             play.cluster.wait_equal(&[1, 2, 3]).await;
+        }
+    });
+}
+
+/// Pings pass, and so do the messages of n1, but nothing else reaches it in time.
+#[test]
+fn a_leader_that_gets_all_answers_too_late_and_stays_is_found() {
+    finds(Mistake::LateAnswersOverlooked, async |play: Play| {
+        let (cluster, store) = (&play.cluster, play.cluster.store(1).expect("it runs"));
+        play.plant();
+        [2, 3].into_iter().for_each(|id| cluster.network.set(id, 1, Flow::Held));
+        // So that no successor ends its term.
+        lose_if(cluster, |from, to, _| from != 1 && to != 1);
+        let resigned = eventually("n1 resigns", || async { store.0.metrics.resignations.get() > 0 });
+        if timeout(play.patience(), resigned).await.is_err() {
+            play.violation("n1 stays, and keeps its followers from voting");
         }
     });
 }

@@ -238,3 +238,23 @@ fn a_leader_that_stays_for_a_snapshot_that_breaks_off_is_found() {
         cluster.wait_equal(&[1, 2, 3]).await;
     });
 }
+
+/// The sender is replaced while its snapshot stands still.
+#[test]
+fn a_snapshot_of_a_replaced_leader_that_holds_up_the_next_is_found() {
+    finds(Mistake::OutdatedSnapshotReceived, async |play: Play| {
+        let cluster = &play.cluster;
+        play.plant();
+        leave_behind(cluster).await;
+        receive_first_chunk(cluster).await;
+        let next = if cluster.leader().await == 1 { 2 } else { 1 };
+        cluster.lead(next).await;
+        let is_received =
+            eventually("the next one arrives", || async { cluster.epochs(3).last() > Some(&2) });
+        if timeout(play.patience(), is_received).await.is_err() {
+            play.violation("n3 still waits for the snapshot of the previous leader");
+        }
+        cluster.network.repair();
+        cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}

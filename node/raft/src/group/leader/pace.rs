@@ -1,0 +1,79 @@
+//! Measures progress from values that are read at regular checks.
+
+use std::time::{Duration, Instant};
+
+/// Measures how long a value has stood still although it should move.
+#[derive(Debug)]
+pub struct Standstill<T>(pub Option<(T, Instant)>);
+
+impl<T: PartialEq> Standstill<T> {
+    /// `value` is None while it need not move.
+    pub fn measure(&mut self, value: Option<T>, now: Instant) -> Duration {
+        if self.0.as_ref().map(|(known, _)| known) != value.as_ref() {
+            self.0 = value.map(|value| (value, now));
+        }
+        self.until(now)
+    }
+
+    /// How long it has stood still by then.
+    pub fn until(&self, now: Instant) -> Duration {
+        self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(*since))
+    }
+}
+
+/// Measures how long entries take from the log until they are applied, by following one at a time.
+#[derive(Debug, Default)]
+pub struct CommitTime {
+    /// The index of that entry, and when it was first seen.
+    followed: Option<(u64, Instant)>,
+    /// The times of the last two.
+    earlier: [Duration; 2],
+}
+
+impl CommitTime {
+    /// To be called at every check.
+    pub fn measure(&mut self, last_index: u64, applied: u64, now: Instant) {
+        if last_index <= applied {
+            *self = CommitTime::default();
+            return;
+        }
+        if let Some((_, since)) = self.followed.take_if(|(index, _)| *index <= applied) {
+            self.earlier = [self.earlier[1], now.saturating_duration_since(since)];
+        }
+        self.followed.get_or_insert((last_index, now));
+    }
+
+    /// The time that two entries in a row have taken. One alone may have met a stall that is over.
+    pub fn at(&self, now: Instant) -> Duration {
+        let waited = self.followed.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since));
+        self.earlier[1].min(waited.max(self.earlier[0]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The shortest and the longest commit time from the 20th second on, of a log that gets an entry each second.
+    fn commit_seconds(applied: impl Fn(u64) -> u64) -> [u64; 2] {
+        let (start, mut time) = (dtkv_node_base::clock::now(), CommitTime::default());
+        let measure = |second| {
+            let now = start + Duration::from_secs(second);
+            time.measure(second, applied(second), now);
+            time.at(now).as_secs()
+        };
+        let all: Vec<u64> = (1..60).map(measure).skip(20).collect();
+        [all.iter().min(), all.iter().max()].map(|seconds| *seconds.expect("there are some"))
+    }
+
+    #[test]
+    fn entries_that_are_all_slow_count_although_the_log_never_stands_still() {
+        assert_eq!(commit_seconds(|second| second.saturating_sub(7)), [7, 7]);
+    }
+
+    #[test]
+    fn a_single_stall_does_not_count() {
+        assert_eq!(commit_seconds(|second| if (30..40).contains(&second) { 29 } else { second - 1 }), [1, 1]);
+        assert_eq!(commit_seconds(|second| second), [0, 0]);
+    }
+}
