@@ -75,6 +75,8 @@ mistakes! {
     MissingRollCallsTrusted,
     /// The snapshot of a replaced leader goes on, and holds up that of its successor.
     OutdatedSnapshotReceived,
+    /// A follower stays ready while messages of its leader trickle in, although its roll calls get no answer.
+    UnansweredFollowerReady,
     /// A leader resigns although no other could commit either.
     ResignsInVain,
     /// A follower that gets no entries does not notice it.

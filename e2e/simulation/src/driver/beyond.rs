@@ -81,6 +81,7 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         LateAnswersOverlooked => "a leader that gets all answers seconds late, and one follower that lags",
         MissingRollCallsTrusted => "an idle leader cut off from one follower, while the other cannot dial",
         OutdatedSnapshotReceived => "a leader that is replaced during a snapshot on a narrow link",
+        UnansweredFollowerReady => "a follower with round trips of seconds, and one old connection to it",
         LearnerTrustsLoneLeader => "a leader and a learner that are cut off together for 10 s",
         IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",

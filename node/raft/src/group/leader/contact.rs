@@ -130,9 +130,12 @@ impl Contact {
         }
     }
 
-    /// Whether the replica has a leader and was in contact within the last `silence_max`.
+    /// Whether the replica has a leader and was in contact within the last `silence_max`. A follower also needs an answer
+    /// to a roll call, which alone tells it whether it misses entries.
     pub fn is_recent(&self, silence_max: Duration) -> bool {
-        self.leader().is_some() && self.silence().is_some_and(|silence| silence <= silence_max)
+        self.leader()
+            .is_some_and(|node| node == self.node_id || !self.peers.is_answer_overdue(node, silence_max))
+            && self.silence().is_some_and(|silence| silence <= silence_max)
     }
 
     /// Whether no leader was heard for `patience` although the nodes of a majority are reachable. Most likely

@@ -51,7 +51,9 @@ pub struct Peer {
     began: Instant,
     /// Milliseconds from `began` to the time when the node was last heard, plus one. 0: never.
     heard_ms: AtomicU64,
-    /// Likewise, its last call ...
+    /// Likewise, its last answer, ...
+    answered_ms: AtomicU64,
+    /// ... its last call ...
     called_ms: AtomicU64,
     /// ... and the first one since it last answered.
     unanswered_ms: AtomicU64,
@@ -71,6 +73,7 @@ impl Peer {
         Peer {
             began: clock::now(),
             heard_ms: AtomicU64::new(0),
+            answered_ms: AtomicU64::new(0),
             called_ms: AtomicU64::new(0),
             unanswered_ms: AtomicU64::new(0),
             late_answers: AtomicU64::new(0),
@@ -170,6 +173,7 @@ impl PeerLiveness {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         peer.unanswered_ms.store(0, Ordering::Relaxed);
         peer.is_mute.store(false, Ordering::Relaxed);
+        peer.answered_ms.store(peer.now_ms(), Ordering::Relaxed);
         self.hear(&peer, peer.now_ms())
     }
 
@@ -310,6 +314,13 @@ impl PeerLiveness {
     /// Time since the node was last heard; None if it never was.
     pub fn silence(&self, node: NodeId) -> Option<Duration> {
         self.all.read().get(&node)?.silence()
+    }
+
+    /// Whether the node has answered no roll call for that long, or since it is watched, if that is as long ago.
+    pub fn is_answer_overdue(&self, node: NodeId, limit: Duration) -> bool {
+        let waited = |peer: &Arc<Peer>| peer.since(&peer.answered_ms).unwrap_or_else(|| peer.began.elapsed());
+        self.all.read().get(&node).is_some_and(|peer| waited(peer) > limit)
+            && !planted::has(Mistake::UnansweredFollowerReady)
     }
 
     /// Whether the node is lost.

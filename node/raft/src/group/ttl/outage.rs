@@ -336,7 +336,7 @@ mod tests {
         replica.pass(5_000, WORKS);
         replica.pass(16_000, Quorum::Lost);
         replica.elect(0);
-        for (leaders_ms, expired_ms) in [(6_000, 5_000), (21_000, 5_000), (30_000, 14_000)] {
+        for (leaders_ms, expired_ms) in [(6_000, 4_000), (21_000, 5_000), (30_000, 14_000)] {
             let jump = Duration::from_millis(leaders_ms - replica.clock.at(replica.now));
             replica.outages.note_jump(jump);
             replica.clock.observe(1, leaders_ms, replica.now);

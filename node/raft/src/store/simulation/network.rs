@@ -72,6 +72,7 @@ pub enum Fate {
 type Filter = Box<dyn Fn(u64, u64, &pb::Message) -> Fate + Send + Sync>;
 
 /// A caught message.
+#[derive(Clone)]
 pub struct Caught {
     from: u64,
     to: u64,

@@ -303,11 +303,12 @@ fn a_learner_that_stays_ready_under_a_leader_without_a_quorum_is_found() {
         add_learner(cluster).await;
         let learner = cluster.group(4).expect("it runs");
         eventually("n4 is ready", || async { learner.is_ready() }).await;
-        lose_if(cluster, |from, to, _| [1, 4].contains(&from) != [1, 4].contains(&to));
-        cluster.put_among(&[2, 3], "key", b"new").await;
+        // For n1, this is like a cut behind which they elect another. If it heard their pings, it would resign.
+        cluster.crash(2).await;
+        cluster.crash(3).await;
         if timeout(play.patience(), eventually("n4 notices", || async { !learner.is_ready() })).await.is_err()
         {
-            play.violation("n4 follows a replaced leader, and is ready");
+            play.violation("n4 is ready, although its leader may have been replaced");
         }
     });
 }
@@ -471,6 +472,39 @@ fn a_follower_that_gets_no_entries_and_looks_healthy_is_found() {
         }
         cluster.network.caught();
         eventually("n3 is ready again", || async { store.is_ready() }).await;
+    });
+}
+
+/// Only one message of n1 arrives now and then, as on an old connection whose round trips take seconds.
+#[test]
+fn a_follower_that_is_ready_without_answers_of_its_leader_is_found() {
+    finds(Mistake::UnansweredFollowerReady, async |play: Play| {
+        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        play.plant();
+        let group = cluster.group(3).expect("it runs");
+        eventually("n3 is ready", || async { group.is_ready() }).await;
+        network.catch(|from, to, message| match (from, to, &message.body) {
+            (1, 3, Some(Body::Append(_))) => Fate::Keep,
+            (1, 3, _) | (3, 1, _) => Fate::Lose,
+            _ => Fate::Pass,
+        });
+        cluster.put_among(&[1, 2], "key", b"new").await;
+        eventually("n1 sends it to n3", || async { network.has_caught() }).await;
+        let message = network.caught().remove(0);
+        lose_if(cluster, |from, to, _| [from, to] == [1, 3] || [from, to] == [3, 1]);
+        cluster.put_among(&[1, 2], "key", b"unseen").await;
+        let says_so = eventually("n3 says that it is not ready", || async {
+            // Long enough for n3 to forget that n1 calls without answering.
+            sleep(Duration::from_millis(1_500)).await;
+            network.deliver(message.clone()).await;
+            sleep(Duration::from_millis(200)).await;
+            !group.is_ready()
+        });
+        if timeout(play.patience(), says_so).await.is_err() {
+            play.violation("n3 misses entries, and is ready");
+        }
+        network.caught();
+        eventually("n3 is ready again", || async { group.is_ready() }).await;
     });
 }
 

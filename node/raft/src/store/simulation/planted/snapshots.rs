@@ -3,7 +3,7 @@
 use super::{PATIENCE, Play, finds, finds_with, reached};
 use crate::group::storage::stored_state::Database;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
-use crate::store::simulation::network::Flow;
+use crate::store::simulation::network::{Fate, Flow};
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family};
@@ -247,13 +247,18 @@ fn a_snapshot_of_a_replaced_leader_that_holds_up_the_next_is_found() {
         play.plant();
         leave_behind(cluster).await;
         receive_first_chunk(cluster).await;
-        let next = if cluster.leader().await == 1 { 2 } else { 1 };
-        cluster.lead(next).await;
+        // It would give the snapshot up itself if it learned of its successor.
+        let old = cluster.leader().await;
+        cluster
+            .network
+            .catch(move |from, to, _| if from == old || to == old { Fate::Lose } else { Fate::Pass });
+        cluster.leader_among(&[if old == 1 { 2 } else { 1 }]).await;
         let is_received =
             eventually("the next one arrives", || async { cluster.epochs(3).last() > Some(&2) });
         if timeout(play.patience(), is_received).await.is_err() {
             play.violation("n3 still waits for the snapshot of the previous leader");
         }
+        cluster.network.caught();
         cluster.network.repair();
         cluster.wait_equal(&[1, 2, 3]).await;
     });
