@@ -99,7 +99,8 @@ impl ForwardLane {
         let is_excused = is_answered || !link.is_connected();
         let mut health = self.health.lock();
         health.jammed_at.take_if(|_| is_answered);
-        if health.large_probe == Some(LargeProbe::Due) && link.is_connected() {
+        // The answer to an earlier call would be taken for that to the probe.
+        if health.large_probe == Some(LargeProbe::Due) && link.is_connected() && !link.has_calls() {
             (health.large_probe, health.silent_pings) = (Some(LargeProbe::Sent), 1);
             drop(link.send(probe(LARGE_PROBE_BYTES)));
         } else if is_excused || health.silent_pings == 0 && !link.has_calls() {

@@ -105,7 +105,10 @@ async fn is_jammed_after_one_stall() -> bool {
     let peer = a.transport.0.watch(NodeId(2));
     let stall = async {
         received.recv().await.unwrap();
-        (0..4).for_each(|_| peer.forward.look(3));
+        // The transport looks as well, so the number of looks varies.
+        while a.transport.can_forward(NodeId(2)) {
+            peer.forward.look(3);
+        }
     };
     let (checked, ()) =
         tokio::join!(a.transport.check_lane(NodeId(2), 2_000, clock::now() + PATIENCE), stall);

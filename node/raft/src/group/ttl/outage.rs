@@ -53,8 +53,9 @@ struct Record {
     delays: Vec<(Duration, Instant)>,
     /// Likewise, the grace after the last outage that ended with a new term.
     grace: (Duration, Instant),
-    /// How much of that outage was taken back from the clock.
+    /// How much of that outage was taken back from the clock, and until when it delays expiries if it returns.
     taken_back: Duration,
+    returns_until: Instant,
 }
 
 impl Record {
@@ -68,6 +69,7 @@ impl Record {
             delays,
             grace,
             taken_back,
+            returns_until: now,
         }
     }
 
@@ -99,6 +101,9 @@ impl Record {
         let (began, outage) = (self.worked_at, now.saturating_duration_since(self.worked_at));
         self.delays.retain(|(_, until)| began < *until);
         self.delays.iter_mut().for_each(|(_, until)| *until += outage);
+        if began < self.returns_until {
+            self.returns_until += outage;
+        }
         outage
     }
 
@@ -161,6 +166,7 @@ impl Outages {
             // Only this replica knows its delays, but the clock reaches the next leader as well.
             let earlier: Duration = record.delays.iter().filter(|_| is_whole).map(|(by, _)| *by).sum();
             record.taken_back = clock.set_back(outage + earlier, floor_ms, now).min(outage);
+            record.returns_until = now + DELAYED_FOR;
             // A leader whose disks hung has put the outage into the clock of its entries.
             let left = outage - record.taken_back;
             if is_whole && left >= APART_MIN {
@@ -175,11 +181,13 @@ impl Outages {
     /// may have begun before the outage, and then the clock of its leader includes what this replica has taken back.
     pub fn note_jump(&self, by: Duration) {
         let mut record = self.0.lock();
-        let Some(record) = record.as_mut().filter(|record| record.worked_at < record.grace.1) else { return };
+        let Some(record) = record.as_mut().filter(|record| record.worked_at < record.returns_until) else {
+            return;
+        };
         let again = by.min(record.taken_back);
         if !again.is_zero() {
             record.taken_back -= again;
-            record.add_delay(again, record.grace.1);
+            record.add_delay(again, record.returns_until);
         }
     }
 
@@ -355,6 +363,20 @@ mod tests {
         replica.clock.observe(1, 65_000, replica.now);
         replica.elect(65_000);
         assert_eq!(replica.expired_ms(), 5_000);
+    }
+
+    #[test]
+    fn an_outage_that_returns_right_after_the_next_one_delays_expiries() {
+        let mut replica = Replica::new();
+        replica.pass(5_000, WORKS);
+        replica.pass(60_000, Quorum::Lost);
+        replica.elect(0);
+        replica.pass(11_000, Quorum::Lost);
+        replica.pass(1_000, WORKS);
+        let before = replica.expired_ms();
+        replica.outages.note_jump(Duration::from_secs(60));
+        replica.clock.observe(1, replica.clock.at(replica.now) + 60_000, replica.now);
+        assert_eq!(replica.expired_ms(), before);
     }
 
     #[test]

@@ -252,7 +252,6 @@ fn a_snapshot_of_a_replaced_leader_that_holds_up_the_next_is_found() {
         cluster
             .network
             .catch(move |from, to, _| if from == old || to == old { Fate::Lose } else { Fate::Pass });
-        cluster.leader_among(&[if old == 1 { 2 } else { 1 }]).await;
         let is_received =
             eventually("the next one arrives", || async { cluster.epochs(3).last() > Some(&2) });
         if timeout(play.patience(), is_received).await.is_err() {
