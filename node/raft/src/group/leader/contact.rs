@@ -131,7 +131,7 @@ impl Contact {
     }
 
     /// Whether the replica has a leader and was in contact within the last `silence_max`. A follower also needs an answer
-    /// to a roll call, which alone tells it whether it misses entries.
+    /// to a roll call, because only that shows whether it misses entries.
     pub fn is_recent(&self, silence_max: Duration) -> bool {
         self.leader()
             .is_some_and(|node| node == self.node_id || !self.peers.is_answer_overdue(node, silence_max))
