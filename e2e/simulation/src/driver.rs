@@ -7,7 +7,7 @@ mod shrink;
 mod sweep;
 mod worker;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use dtkv_node_base::planted::Mistake;
 use dtkv_simulation::plan::Load;
 use dtkv_simulation::time::show;
@@ -49,6 +49,9 @@ pub struct Args {
     /// Go on after a failure, and do not look for its fewest faults
     #[arg(long)]
     keep_going: bool,
+    /// Run the seeds with a faster program, which takes minutes to build
+    #[arg(long)]
+    tuned: bool,
     /// Run the seed in this process, and write the report to standard error
     #[arg(long, hide = true, requires = "seed")]
     worker: bool,
@@ -73,8 +76,15 @@ impl Args {
             dtkv_node_base::planted::ENABLED,
             "this build has no debug assertions; run e2e/simulate"
         );
-        let job =
-            Job { seed: self.seed.unwrap_or(0), load: self.load, faults: self.faults, mistakes: self.plant };
+        let tuned =
+            || std::env::var_os("DTKV_TUNED_SIMULATION").context("--tuned works only through e2e/simulate");
+        let job = Job {
+            seed: self.seed.unwrap_or(0),
+            load: self.load,
+            faults: self.faults,
+            mistakes: self.plant,
+            tuned_program: self.tuned.then(tuned).transpose()?,
+        };
         let detail = self.trace.unwrap_or_default();
         if self.worker {
             return worker::run(job, detail);

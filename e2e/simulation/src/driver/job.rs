@@ -7,6 +7,7 @@ use dtkv_simulation::plan::{Load, Plan};
 use dtkv_simulation::run::Report;
 use dtkv_simulation::trace::{Detail, Violation};
 use parking_lot::Mutex;
+use std::ffi::OsString;
 use std::num::NonZero;
 use std::process::{Command, Stdio};
 
@@ -18,6 +19,8 @@ pub struct Job {
     /// The numbers of the faults that are kept; None: all.
     pub faults: Option<Vec<usize>>,
     pub mistakes: Vec<Mistake>,
+    /// The program that `tune.sh` has built, if it runs the seed instead of this one.
+    pub tuned_program: Option<OsString>,
 }
 
 fn name_of(value: &impl ValueEnum) -> String {
@@ -46,7 +49,7 @@ impl Job {
 
     pub fn run(&self, detail: Detail) -> Result<Report> {
         // Not by its path, where a new build may be by now.
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = Command::new(self.tuned_program.as_deref().unwrap_or("/proc/self/exe".as_ref()));
         command.args(self.options().split_whitespace()).args(["--worker", "--trace", &name_of(&detail)]);
         let output = command.stdout(Stdio::inherit()).output().context("start a process for a seed")?;
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// One of so many seeds runs twice, and must have the same hash.
+/// One of so many seeds runs twice, and must have the same hash. The second run is never tuned.
 const REPEATED_ONE_IN: u64 = 32;
 /// This many seeds must take every rare path.
 const SEEDS_FOR_ALL_PATHS: u64 = 100;
@@ -60,7 +60,7 @@ fn run_checked(job: &Job) -> Result<Report> {
     let mut report = job.run(Detail::None)?;
     if report.violation.is_none()
         && job.seed.is_multiple_of(REPEATED_ONE_IN)
-        && job.run(Detail::None)?.hash != report.hash
+        && (Job { tuned_program: None, ..job.clone() }).run(Detail::None)?.hash != report.hash
     {
         let what = "two runs have different hashes; compare their traces".to_owned();
         report.violation = Some(Violation { rule: "a seed always does the same".to_owned(), at: 0, what });

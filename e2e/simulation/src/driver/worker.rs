@@ -2,6 +2,8 @@
 //!
 //! Dependencies read the clock and ask for random numbers too: hash maps, `select!`, HTTP/2, UUIDs. So this program replaces
 //! `clock_gettime` and `getrandom` of the C library, and the product needs no seam for either.
+//!
+//! The tuned program has no atomic instructions. So the thread that watches the seed may only read what that one writes.
 
 use super::job::Job;
 use anyhow::{Result, bail};

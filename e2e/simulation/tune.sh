@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Builds a faster program for the seeds of long runs, and prints its path. `e2e/simulate --tuned` calls this.
+# It is optimized across crates with a profile of some seeds, and has no atomic instructions, because a seed runs on one
+# thread. The profile is recorded once for each Cargo.lock and compiler; later changes of the code only make it less useful.
+. "$(dirname "$0")/../setup.sh"
+
+choose_target
+home=$CARGO_TARGET_DIR/tuned
+# With an explicit target, build scripts and macros do not get the flags.
+target=$(rustc --print host-tuple)
+program=$home/$target/release/dtkv-simulate
+profile=$home/$(rustc -vV | cat - Cargo.lock | cksum | cut -d' ' -f1).profdata
+
+build() {
+  CARGO_PROFILE_RELEASE_LTO=thin with_progress "building" cargo build --release --workspace --locked \
+    --config .cargo/simulation.toml --config "target.$target.rustflags = ['-Cpasses=lower-atomic', '$1']" \
+    --config profile.release.package.dtkv-simulation.incremental=false \
+    --target "$target" --target-dir "$home" --bin dtkv-simulate
+}
+
+record_profile() {
+  local tools llvm
+  tools=$(rustc --print sysroot)/lib/rustlib/$target
+  if [ ! -x "$tools/bin/llvm-profdata" ]; then
+    tools=$(tool_cache)/llvm-tools
+    llvm=$(rustc -vV | sed -n 's/^LLVM version: //p')
+    install_conda_packages "$tools" "llvm-tools=$llvm" ||
+      stop "--tuned needs llvm-profdata" "install it: rustup component add llvm-tools"
+  fi
+  say "recording a profile of the simulation"
+  rm -rf "$home/counts"
+  build "-Cprofile-generate=$home/counts"
+  { echo "0 --load busy" && seq -f "%g --load light" 1 8; } |
+    xargs -L 1 -P "$(nproc)" "$program" --worker --seed 2>"$home/reports" ||
+    stop "a seed did not come to an end" "see $home/reports, or run without --tuned"
+  "$tools/bin/llvm-profdata" merge --output "$profile.new" "$home/counts"
+  mv "$profile.new" "$profile"
+}
+
+[ -f "$profile" ] || record_profile >&2
+say "building the tuned simulation" >&2
+build "-Cprofile-use=$profile" >&2
+echo "$program"
