@@ -53,7 +53,7 @@ struct Record {
     delays: Vec<(Duration, Instant)>,
     /// Likewise, the grace after the last outage that ended with a new term.
     grace: (Duration, Instant),
-    /// How much of that outage was taken back from the clock, and until when it delays expiries if it returns.
+    /// How much of such outages was taken back from the clock, and until when it delays expiries if it returns.
     taken_back: Duration,
     returns_until: Instant,
 }
@@ -165,10 +165,11 @@ impl Outages {
             let outage = record.end_outage(now);
             // Only this replica knows its delays, but the clock reaches the next leader as well.
             let earlier: Duration = record.delays.iter().filter(|_| is_whole).map(|(by, _)| *by).sum();
-            record.taken_back = clock.set_back(outage + earlier, floor_ms, now).min(outage);
-            record.returns_until = now + DELAYED_FOR;
+            let taken_back = clock.set_back(outage + earlier, floor_ms, now).min(outage);
+            let may_return = if now < record.returns_until { record.taken_back } else { Duration::ZERO };
+            (record.taken_back, record.returns_until) = (may_return + taken_back, now + DELAYED_FOR);
             // A leader whose disks hung has put the outage into the clock of its entries.
-            let left = outage - record.taken_back;
+            let left = outage - taken_back;
             if is_whole && left >= APART_MIN {
                 record.add_delay(left, now + DELAYED_FOR);
             }
@@ -377,6 +378,19 @@ mod tests {
         replica.outages.note_jump(Duration::from_secs(60));
         replica.clock.observe(1, replica.clock.at(replica.now) + 60_000, replica.now);
         assert_eq!(replica.expired_ms(), before);
+    }
+
+    #[test]
+    fn two_outages_that_return_together_both_delay_expiries() {
+        let mut replica = Replica::new();
+        replica.pass(5_000, WORKS);
+        for outage_ms in [60_000, 11_000] {
+            replica.pass(outage_ms, Quorum::Lost);
+            replica.elect(0);
+        }
+        replica.outages.note_jump(Duration::from_secs(71));
+        replica.clock.observe(1, 76_000, replica.now);
+        assert_eq!(replica.expired_ms(), 5_000);
     }
 
     #[test]
