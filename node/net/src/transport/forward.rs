@@ -5,7 +5,7 @@
 //! wrong MTU drops only some packets. So the lane is probed while calls wait, and before a write if it has been idle: a
 //! write that was never sent can take another way.
 
-use super::call::unreachable;
+use super::call::{Pending, unreachable};
 use super::peer_stream::Link;
 use super::{Peer, ReplySender, Shared, Transport};
 use dtkv_node_base::clock;
@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
 
 /// How often a call checks whether a new peer has sent its hello.
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
@@ -67,8 +68,36 @@ struct LaneHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LargeProbe {
     Due,
-    Sent,
+    /// With this call id.
+    Sent(u64),
     Lost,
+}
+
+impl LargeProbe {
+    /// It is a call, so that no other answer can be taken for its own.
+    fn send(link: &Link) -> Option<LargeProbe> {
+        let (call, outbound) = link.attach(Pending::Call(oneshot::channel().0)).ok()?;
+        if outbound.push(pb::Message { call, ..probe(LARGE_PROBE_BYTES) }).is_err() {
+            link.detach(call);
+            return None;
+        }
+        Some(LargeProbe::Sent(call))
+    }
+}
+
+impl LaneHealth {
+    fn is_large_call_unanswered(&self) -> bool {
+        self.large_sent > self.large_passed
+    }
+
+    /// Whether the large probe is on its way, or a large call that was sent before it could be.
+    fn is_trying_large(&self) -> bool {
+        match self.large_probe {
+            Some(LargeProbe::Due) => self.is_large_call_unanswered(),
+            Some(LargeProbe::Sent(_)) => true,
+            Some(LargeProbe::Lost) | None => false,
+        }
+    }
 }
 
 impl ForwardLane {
@@ -99,18 +128,24 @@ impl ForwardLane {
         let is_excused = is_answered || !link.is_connected();
         let mut health = self.health.lock();
         health.jammed_at.take_if(|_| is_answered);
-        // The answer to an earlier call would be taken for that to the probe.
-        if health.large_probe == Some(LargeProbe::Due) && link.is_connected() && !link.has_calls() {
-            (health.large_probe, health.silent_pings) = (Some(LargeProbe::Sent), 1);
-            drop(link.send(probe(LARGE_PROBE_BYTES)));
+        health.large_probe.take_if(|probe| match probe {
+            LargeProbe::Sent(call) => !link.has_call(*call),
+            LargeProbe::Due | LargeProbe::Lost => !has_stalled,
+        });
+        // The probe may block the connection. So it waits for earlier calls, and later writes check the lane first.
+        if health.large_probe == Some(LargeProbe::Due)
+            && link.is_connected()
+            && !link.has_calls()
+            && let Some(sent) = LargeProbe::send(link)
+        {
+            (health.large_probe, health.silent_pings, health.passed) = (Some(sent), 1, None);
         } else if is_excused || health.silent_pings == 0 && !link.has_calls() {
             health.silent_pings = 0;
-            health.large_probe.take_if(|probe| *probe == LargeProbe::Sent);
         } else if health.silent_pings < silent_pings_max {
             health.silent_pings += 1;
             // The calls may be waiting for a commit or an event. A full queue does not matter here.
             drop(link.send(probe(0)));
-        } else if health.large_probe == Some(LargeProbe::Sent) {
+        } else if health.is_trying_large() {
             // Small calls must not wait behind it.
             (health.large_probe, health.silent_pings) = (Some(LargeProbe::Lost), 0);
             link.cut();
@@ -119,12 +154,16 @@ impl ForwardLane {
             health.jammed_at = Some(clock::now());
         } else if !planted::has(Mistake::StalledLaneKept) {
             tracing::warn!(peer = %link.peer, "the lane for forwarded calls has stalled; calls take other ways");
-            let is_large =
-                health.large_sent > health.large_passed && !planted::has(Mistake::StalledLaneNotTried);
+            let is_large = health.is_large_call_unanswered() && !planted::has(Mistake::StalledLaneNotTried);
             let large_probe = is_large.then_some(LargeProbe::Due);
             *health = LaneHealth { stalled_at: Some(clock::now()), large_probe, ..LaneHealth::default() };
             link.cut();
         }
+    }
+
+    #[cfg(test)]
+    pub fn age_stall(&self, by: Duration) {
+        self.health.lock().stalled_at.iter_mut().for_each(|at| *at -= by);
     }
 
     fn has_stalled(&self) -> bool {

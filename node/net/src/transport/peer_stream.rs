@@ -136,6 +136,11 @@ impl Link {
         !self.state.lock().pending.is_empty()
     }
 
+    /// Whether the call with this id waits for its answer.
+    pub fn has_call(&self, id: u64) -> bool {
+        self.state.lock().pending.contains_key(&id)
+    }
+
     /// Whether anything has arrived since the last time that this was asked.
     pub fn take_answered(&self) -> bool {
         std::mem::take(&mut self.state.lock().is_answered)

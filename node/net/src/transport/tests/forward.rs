@@ -4,8 +4,10 @@ use super::*;
 use dtkv_node_base::planted::Mistake;
 use prost::Message;
 
+type Received = mpsc::UnboundedReceiver<(pb::Message, ReplySender)>;
+
 /// Two nodes, and the calls that the second one has received.
-async fn forwarding() -> (Node, Node, mpsc::UnboundedReceiver<(pb::Message, ReplySender)>) {
+async fn forwarding() -> (Node, Node, Received) {
     let options = |_: &mut Identity, options: &mut TransportOptions| {
         (options.queue_bytes_max, options.silent_pings_max, options.connect_timeout) =
             (64 << 10, 10_000, PATIENCE);
@@ -66,7 +68,7 @@ async fn notices_black_hole() -> bool {
     let (a, b, mut received) = forwarding().await;
     let peer = a.transport.0.watch(NodeId(2));
     let answer = async {
-        while let Some((call, reply)) = received.recv().await.filter(|(call, _)| call.encoded_len() < 1_400) {
+        while let Some((call, reply)) = received.recv().await.filter(|(call, _)| !is_large(call)) {
             reply.send(pb::Message { body: None, ..call });
         }
         // Far more intervals than the lane may be silent for.
@@ -99,8 +101,8 @@ async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
     }
 }
 
-/// One large call stalls the lane, and no other one follows. Returns whether the lane then counts as jammed.
-async fn is_jammed_after_one_stall() -> bool {
+/// Like [`forwarding`], right after a large call has stalled the lane. It has no new connection yet.
+async fn stalled() -> (Node, Node, Received) {
     let (a, b, mut received) = forwarding().await;
     let peer = a.transport.0.watch(NodeId(2));
     let stall = async {
@@ -113,6 +115,80 @@ async fn is_jammed_after_one_stall() -> bool {
     let (checked, ()) =
         tokio::join!(a.transport.check_lane(NodeId(2), 2_000, clock::now() + PATIENCE), stall);
     assert!(checked.is_err() && !a.transport.is_forwarding_jammed(NodeId(2)));
+    (a, b, received)
+}
+
+/// Skips the small probes, which have no call id.
+async fn next_call(received: &mut Received) -> (pb::Message, ReplySender) {
+    loop {
+        let next = tokio::time::timeout(PATIENCE, received.recv()).await.unwrap().unwrap();
+        if next.0.call != 0 || is_large(&next.0) {
+            return next;
+        }
+    }
+}
+
+fn is_large(message: &pb::Message) -> bool {
+    message.encoded_len() >= 1_400
+}
+
+/// Looks at the lane once. Returns whether that has sent the large probe.
+async fn sends_large_probe(from: &Node, received: &mut Received) -> bool {
+    let peer = from.transport.0.watch(NodeId(2));
+    peer.forward.look(10_000);
+    let marker = pb::Message { call: u64::MAX, ..pb::Message::default() };
+    from.transport.0.forward_link(&peer).unwrap().send(marker).unwrap();
+    is_large(&next_call(received).await.0)
+}
+
+#[tokio::test]
+async fn the_large_probe_waits_for_calls_but_not_beyond_the_stall() {
+    for (seconds, is_sent) in [(0, true), (31, false)] {
+        let (a, _b, mut received) = stalled().await;
+        let answer_late = async {
+            let (call, reply) = next_call(&mut received).await;
+            assert!(!sends_large_probe(&a, &mut received).await);
+            a.transport.0.watch(NodeId(2)).forward.age_stall(Duration::from_secs(seconds));
+            reply.send(call);
+        };
+        tokio::join!(forward(&a), answer_late).0.unwrap();
+        assert_eq!(sends_large_probe(&a, &mut received).await, is_sent);
+    }
+}
+
+#[tokio::test]
+async fn a_large_call_ahead_of_the_probe_does_not_keep_the_lane_blocked() {
+    let (a, _b, mut received) = stalled().await;
+    let large = pb::Message { body: Some(Body::Refused("x".repeat(2_000))), ..pb::Message::default() };
+    let stay_silent = async {
+        next_call(&mut received).await;
+        (0..4).for_each(|_| a.transport.0.watch(NodeId(2)).forward.look(3));
+        assert!(a.transport.is_forwarding_jammed(NodeId(2)));
+    };
+    let (answer, ()) =
+        tokio::join!(a.transport.forward(NodeId(2), large, clock::now() + PATIENCE), stay_silent);
+    assert_eq!(answer.unwrap_err().reason, Reason::GroupNotReady);
+}
+
+#[tokio::test]
+async fn only_its_own_answer_shows_that_the_large_probe_has_passed() {
+    for is_own in [true, false] {
+        let (a, _b, mut received) = stalled().await;
+        let peer = a.transport.0.watch(NodeId(2));
+        let link = a.transport.0.forward_link(&peer).unwrap();
+        let ((probe, reply), arrived) = (next_call(&mut received).await, clock::now());
+        reply
+            .send(pb::Message { call: if is_own { probe.call } else { u64::MAX }, ..pb::Message::default() });
+        eventually("the answer arrives", || ready(arrived.elapsed() > link.silence())).await;
+        (0..5).for_each(|_| peer.forward.look(3));
+        assert_eq!(a.transport.is_forwarding_jammed(NodeId(2)), !is_own);
+    }
+}
+
+/// One large call stalls the lane, and no other one follows. Returns whether the lane then counts as jammed.
+async fn is_jammed_after_one_stall() -> bool {
+    let (a, b, _received) = stalled().await;
+    let peer = a.transport.0.watch(NodeId(2));
     let link = a.transport.0.forward_link(&peer).unwrap();
     eventually("a new connection", || ready(link.is_connected())).await;
     (0..4).for_each(|_| peer.forward.look(3));
