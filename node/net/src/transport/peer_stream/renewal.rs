@@ -72,7 +72,7 @@ impl Link {
         });
     }
 
-    /// Receives the answers to earlier calls. Each call has a timeout, so this ends.
+    /// Receives the answers to earlier calls. This ends by their timeouts, or by the keep-alive of a silent connection.
     async fn drain(&self, old: &mut Opened, first_new: u64) {
         loop {
             match timeout(DRAIN_INTERVAL, old.answers.message()).await {
