@@ -91,6 +91,9 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
             "a leader that is slow to apply its first entry, and a TTL that outlasts its term"
         }
         LateTtlTrusted => "a node that is paused from before a TTL until after an outage, and then leads",
+        SecondSnapshotDeleted => "a second snapshot that arrives during the installation of the first",
+        HangingDisksCounted => "hanging disks on a majority, and then a successor that no entry has warned",
+        ClockSetBackInTerm => "an outage within a term, and a successor whose clock is still ahead",
         SessionNotPinned => "a first attempt that its retry and the eviction of its client overtake",
         _ => return None,
     })
