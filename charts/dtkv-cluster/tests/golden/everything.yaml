@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.19.0
+    helm.sh/chart: dtkv-cluster-0.20.0
 spec:
   podSelector:
     matchLabels:
@@ -70,7 +70,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.19.0
+    helm.sh/chart: dtkv-cluster-0.20.0
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -92,7 +92,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.19.0
+    helm.sh/chart: dtkv-cluster-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: orders-dtkv-secrets}
 subjects:
   - kind: ServiceAccount
@@ -110,7 +110,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.19.0
+    helm.sh/chart: dtkv-cluster-0.20.0
   annotations:
     note: orders of the shop
 spec:

@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   podSelector:
     matchLabels:
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -57,9 +57,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 automountServiceAccountToken: false
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -71,9 +71,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters]
@@ -120,9 +120,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -146,9 +146,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -166,9 +166,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -192,9 +192,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -208,9 +208,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -225,9 +225,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -247,9 +247,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -264,9 +264,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   replicas: 2
   selector:
@@ -280,9 +280,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.19.0"
+        app.kubernetes.io/version: "0.20.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.19.0
+        helm.sh/chart: dtkv-operator-0.20.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -300,7 +300,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/dtkv/operator:0.19.0"
+          image: "localhost/dtkv/operator:0.20.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/dtkv-operator]
           args:
@@ -362,9 +362,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   selector:
     matchLabels:
@@ -385,9 +385,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   namespaceSelector:
     any: true

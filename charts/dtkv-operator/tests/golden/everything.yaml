@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   podSelector:
     matchLabels:
@@ -38,9 +38,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -61,9 +61,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
   annotations:
     note: hello
 automountServiceAccountToken: false
@@ -78,9 +78,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     grafana_dashboard: "1"
   annotations:
     folder: Stores
@@ -1016,9 +1016,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -1042,9 +1042,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -1062,9 +1062,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -1088,9 +1088,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1105,9 +1105,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters]
@@ -1164,9 +1164,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters]
@@ -1223,9 +1223,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -1245,9 +1245,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1262,9 +1262,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1279,9 +1279,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1296,9 +1296,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   replicas: 3
   selector:
@@ -1313,9 +1313,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.19.0"
+        app.kubernetes.io/version: "0.20.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.19.0
+        helm.sh/chart: dtkv-operator-0.20.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
         note: hello
@@ -1411,9 +1411,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     release: prometheus
 spec:
   selector:
@@ -1435,9 +1435,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -1464,9 +1464,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
     release: prometheus
 spec:
   groups:

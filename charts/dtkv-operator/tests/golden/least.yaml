@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 automountServiceAccountToken: false
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -24,9 +24,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters]
@@ -74,9 +74,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -96,9 +96,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -113,9 +113,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -130,9 +130,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.19.0"
+    app.kubernetes.io/version: "0.20.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.19.0
+    helm.sh/chart: dtkv-operator-0.20.0
 spec:
   replicas: 1
   selector:
@@ -146,9 +146,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.19.0"
+        app.kubernetes.io/version: "0.20.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.19.0
+        helm.sh/chart: dtkv-operator-0.20.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -166,7 +166,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/dtkv/operator:0.19.0"
+          image: "localhost/dtkv/operator:0.20.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/dtkv-operator]
           args:
