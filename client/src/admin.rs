@@ -9,13 +9,17 @@
 //! [`ErrorKind::OutcomeUnknown`](crate::ErrorKind::OutcomeUnknown). [`Error::reason`] returns the cause. Each call
 //! lists its own reasons.
 
+mod backup;
+mod grow;
 pub mod health;
 mod init;
 mod node;
+pub mod revival;
 mod round;
 mod survey;
 mod view;
 
+pub use backup::{BackupStream, BackupsView, backup_history};
 pub use init::{ClusterInit, InitProgress, InitReport};
 pub use node::{NodeAdmin, Target};
 pub use survey::{GroupInfo, GroupsReport, NodeInfo};

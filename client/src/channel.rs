@@ -97,7 +97,7 @@ impl Channels {
         Err(Error::did_not_happen(Reason::Unauthenticated, message))
     }
 
-    pub fn cluster_id(&self) -> Option<&http::HeaderValue> {
+    pub fn cluster_id(&self) -> Option<http::HeaderValue> {
         self.cluster.get()
     }
 

@@ -1,40 +1,51 @@
 //! Connections that are limited to one cluster, because a node of another cluster can take over an address at any time.
 
-use crate::cluster_id::{METADATA, mismatch};
+use crate::cluster_id::{METADATA, RESTORED_FROM, mismatch};
 use crate::credentials::Keyring;
 use crate::v1::Failure;
 use dtkv_contract::metadata::{ERRORS, ERRORS_STATUS, FORWARD, FORWARD_OFF};
-use futures::future::{BoxFuture, Either};
+use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
+use parking_lot::RwLock;
 use prost::Message;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{Channel, Error};
 use tower::Service;
 
 /// The cluster of all connections of a client: the one that the user has set, or that of the first response.
 #[derive(Clone, Default)]
-pub(crate) struct ClusterId(Arc<OnceLock<HeaderValue>>);
+pub(crate) struct ClusterId(Arc<RwLock<Option<HeaderValue>>>);
 
 impl From<HeaderValue> for ClusterId {
     fn from(id: HeaderValue) -> ClusterId {
-        ClusterId(Arc::new(id.into()))
+        ClusterId(Arc::new(Some(id).into()))
     }
 }
 
 impl ClusterId {
-    pub fn get(&self) -> Option<&HeaderValue> {
-        self.0.get()
+    pub fn get(&self) -> Option<HeaderValue> {
+        self.0.read().clone()
+    }
+
+    /// Moves on to a cluster that was restored from ours. Nodes of the old one refuse the client from then on.
+    fn follow(&self, response: &Response<Body>) {
+        let headers = response.headers();
+        if let (Some(old), Some(new)) = (headers.get(RESTORED_FROM), headers.get(METADATA))
+            && let Some(ours) = self.0.write().as_mut().filter(|ours| **ours == *old)
+        {
+            tracing::warn!(?old, ?new, "the cluster was restored from a backup; later writes are lost");
+            ours.clone_from(new);
+        }
     }
 
     /// Checks the response to a request that was sent before the cluster was known.
     fn learn(&self, response: Response<Body>) -> Response<Body> {
         let Some(theirs) = response.headers().get(METADATA) else { return response };
-        let ours = self.0.get_or_init(|| theirs.clone());
+        let ours = &self.0.write().get_or_insert_with(|| theirs.clone()).clone();
         if theirs == ours { response } else { refusal(theirs, ours).into_http() }
     }
 }
@@ -64,7 +75,7 @@ pub(crate) struct Connection {
 impl Service<Request<Body>> for Connection {
     type Response = Response<Body>;
     type Error = Error;
-    type Future = Either<ResponseFuture, BoxFuture<'static, Result<Response<Body>, Error>>>;
+    type Future = BoxFuture<'static, Result<Response<Body>, Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
         self.channel.poll_ready(context)
@@ -77,11 +88,12 @@ impl Service<Request<Body>> for Connection {
         if let Some(token) = self.keyring.current().authorization() {
             request.headers_mut().insert(http::header::AUTHORIZATION, token.clone());
         }
-        if let Some(id) = self.cluster.0.get() {
-            request.headers_mut().insert(METADATA, id.clone());
-            return Either::Left(self.channel.call(request));
-        }
+        let is_named = self.cluster.get().map(|id| request.headers_mut().insert(METADATA, id)).is_some();
         let (response, cluster) = (self.channel.call(request), self.cluster.clone());
-        Either::Right(Box::pin(async move { Ok(cluster.learn(response.await?)) }))
+        Box::pin(async move {
+            let response = response.await?;
+            cluster.follow(&response);
+            Ok(if is_named { response } else { cluster.learn(response) })
+        })
     }
 }

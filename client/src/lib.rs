@@ -64,7 +64,7 @@
 //! number. [`ClientBuilder::exactly_once`] disables this.
 //!
 //! A client stays with the cluster that it reached first. If all its known addresses lead to another cluster, calls and
-//! watches fail with the reason `ClusterMismatch`.
+//! watches fail with the reason `ClusterMismatch`. It follows only to a cluster that was restored from a backup of its own.
 //!
 //! # Compare-and-set
 //! A condition on the update index also detects that the same value was written again:

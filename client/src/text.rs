@@ -126,6 +126,17 @@ pub fn integrity(integrity: Integrity) -> &'static str {
     }
 }
 
+/// The age of the newest backup, and whether one was ever restored.
+pub fn backups(history: &crate::v1::BackupHistory, now_ms: u64) -> String {
+    let ago = |ms| age(now_ms.saturating_sub(ms));
+    match (history.newest_at_ms, history.restored_at_ms) {
+        (0, 0) => "no backup".to_owned(),
+        (0, restored) => format!("no backup since the restore {} ago", ago(restored)),
+        (newest, 0) => format!("newest backup {} ago, never restored", ago(newest)),
+        (newest, restored) => format!("newest backup {} ago, restored {} ago", ago(newest), ago(restored)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -337,6 +337,8 @@ fn service_options(config: &Config, watch_metrics: WatchMetrics) -> ServiceOptio
     let (limits, watch) = (&config.limits, &config.watch);
     ServiceOptions {
         request_bytes_max: limits.request_bytes_max.0,
+        backups_max: limits.backups_max as usize,
+        awaits_restore: config.node.awaits_restore,
         inflight_bytes_max: limits.inflight_bytes_max.0,
         queue_bytes_max: config.engine.queue_bytes_max.0,
         frames_per_stream_max: limits.frames_per_stream_max,

@@ -8,6 +8,9 @@ use http::HeaderValue;
 /// Metadata key, in requests and responses.
 pub const METADATA: &str = "dtkv-cluster-id";
 
+/// Metadata key in the responses of a restored cluster: the id of the cluster that it has replaced.
+pub const RESTORED_FROM: &str = "dtkv-restored-from";
+
 /// Longer ids are not sent.
 const BYTES_MAX: usize = 256;
 

@@ -13,6 +13,8 @@ pub mod metadata;
 pub mod operation;
 pub mod packed;
 #[doc(hidden)]
+pub mod records;
+#[doc(hidden)]
 pub mod sharing;
 
 /// gRPC messages and stubs, generated from package `dtkv.v1`.

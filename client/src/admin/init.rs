@@ -134,7 +134,15 @@ impl Admin {
             progress(InitProgress::Joined { node_id: member.node_id });
         }
         let at = members.iter().map(|member| (member.node_id, member.asked.clone())).collect();
-        let created = self.bootstrap_groups(&cluster_id, &layout, &at, &mut progress).await?;
+        let mut missing = layout.clone();
+        if members.iter().any(|member| member.identity.groups > 0) {
+            // A group that was restored or revived since has another layout, and must not get an empty twin.
+            let replicas = self.groups().await?.groups.into_iter().flat_map(|group| group.replicas);
+            let restored: BTreeSet<u32> =
+                replicas.filter(|it| it.origin.is_some()).map(|it| it.group_id).collect();
+            missing.groups.retain(|group| !restored.contains(&group.group_id));
+        }
+        let created = self.bootstrap_groups(&cluster_id, &missing, &at, &mut progress).await?;
         let shared = self.shared();
         shared.router.discover(&shared.channels, &[]).await;
         let ready = |ready, total| progress(InitProgress::Ready { ready, total });

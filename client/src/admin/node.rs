@@ -44,7 +44,7 @@ impl From<String> for Target {
 /// The client sends each request once, without retries. All requests are safe to repeat.
 #[derive(Clone)]
 pub struct NodeAdmin {
-    admin: Admin,
+    pub(super) admin: Admin,
     target: Target,
 }
 
@@ -361,7 +361,7 @@ impl NodeAdmin {
         self.call(request, call, self.admin.timeout).await.map_err(Error::of_read)
     }
 
-    async fn change<Q, T, C>(&self, request: Q, call: C) -> Result<T, Error>
+    pub(super) async fn change<Q, T, C>(&self, request: Q, call: C) -> Result<T, Error>
     where
         C: AsyncFn(AdminClient<Connection>, Request<Q>) -> Result<Response<T>, Status>,
     {
@@ -377,7 +377,7 @@ impl NodeAdmin {
         self.admin.call_once(&address, request, deadline, &call).await
     }
 
-    async fn address(&self, deadline: Instant) -> Result<Address, Error> {
+    pub(super) async fn address(&self, deadline: Instant) -> Result<Address, Error> {
         let id = match &self.target {
             Target::Address(address) => return parse_address(address),
             Target::Id(id) => *id,

@@ -75,7 +75,7 @@ impl HttpLink {
             channels.check_private(&self.address)?;
         }
         if let Some(id) = channels.cluster_id() {
-            headers.insert(crate::cluster_id::METADATA, id.clone());
+            headers.insert(crate::cluster_id::METADATA, id);
         }
         self.channel.clone().oneshot(request).await.map_err(|error| {
             let error = call_error(&self.address, &tonic::Status::from_error(error.into()));

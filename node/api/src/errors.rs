@@ -100,6 +100,15 @@ pub fn to_status(mut failure: v1::Failure, format: DetailsFormat) -> Status {
     }
 }
 
+/// How a call has ended, for the audit.
+pub(crate) fn outcome<A>(result: &Result<A, Failure>) -> &'static str {
+    match result {
+        Ok(_) => "ok",
+        Err(failure) if failure.outcome_unknown => "unknown",
+        Err(failure) => label(failure.reason),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

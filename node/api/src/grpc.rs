@@ -1,6 +1,7 @@
 //! The gRPC services. They only decode, delegate and convert.
 
 pub mod admin;
+mod backup;
 pub mod health;
 pub mod kv;
 pub(crate) mod message;

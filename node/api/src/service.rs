@@ -22,6 +22,7 @@ use dtkv_node_net::transport::Transport;
 use dtkv_node_raft::store::Store;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
@@ -32,6 +33,10 @@ pub struct ServiceOptions {
     pub request_bytes_max: usize,
     /// Maximum bytes of requests and responses in flight on the whole node.
     pub inflight_bytes_max: usize,
+    /// Maximum groups that are streamed to backups at the same time.
+    pub backups_max: usize,
+    /// Whether clients of other clusters are asked to retry until a backup has been restored.
+    pub awaits_restore: bool,
     /// Maximum bytes of writes that wait for the disk.
     pub queue_bytes_max: usize,
     /// Maximum frames in flight on one stream.
@@ -66,6 +71,7 @@ pub(crate) struct Inner {
     pub budget: Arc<Budget>,
     pub arrivals: Arc<Arrivals>,
     pub unsent: Arc<Unsent>,
+    pub backups: Semaphore,
     pub metrics: ServiceMetrics,
     pub memory: MemoryShare,
     /// Cancelled when the node begins to stop. It still answers requests.
@@ -106,6 +112,7 @@ impl Service {
             directory,
             history: load::LoadHistory::default(),
             overview: overview::Cache::default(),
+            backups: Semaphore::new(options.backups_max),
             options,
             budget,
             arrivals,

@@ -104,6 +104,9 @@ settings! {
         /// node transfers its leaderships and reports not ready; the process keeps running. 0: never.
         /// Leaders of groups that are in use resign earlier; see raft.election_timeout_max_ms.
         disk_stall_ms: u64 = 10_000,
+        /// The cluster is about to be restored from a backup. Until then, clients of other clusters are asked to retry
+        /// instead of being refused, so that those of the lost cluster keep their watches.
+        awaits_restore: bool = false,
         /// How long a stopping node may take to hand over its leaderships, in ms.
         handover_timeout_ms: u64 = 5_000,
         /// Where leaders belong, from 0 to 100: each group is led by a voter with the highest priority among those
@@ -196,7 +199,7 @@ settings! {
         /// How often (ms) the replicas of a group compare their states, if it was written to since the last time. They
         /// always do after a snapshot and after an upgrade. 0: only then.
         compare_interval_ms: u64 = 300_000,
-        /// Maximum rate at which this node sends snapshots, for all followers together.
+        /// Maximum rate at which this node sends snapshots and backups, for all receivers together.
         snapshot_bytes_per_second: ByteSize = ByteSize::mib(100),
         /// Maximum log that a group keeps for a slow follower. A follower that is further behind gets a
         /// snapshot.
@@ -247,6 +250,8 @@ settings! {
     limits: LimitsConfig {
         /// Maximum size of a request.
         request_bytes_max: ByteSize = ByteSize::of(dtkv_contract::limits::REQUEST_BYTES_MAX),
+        /// Maximum number of groups that this node streams to backups at the same time.
+        backups_max: u32 = 2,
         /// Maximum bytes of requests and responses in flight on this node. Beyond that, requests are refused
         /// as OVERLOADED, with a time to wait before a retry.
         inflight_bytes_max: ByteSize = ByteSize::mib(256),

@@ -297,6 +297,18 @@ mistakes! {
     ReplacedLeaderSleeps,
     /// A watch goes on although the rules no longer allow it.
     WatchNotJudgedAgain,
+    /// A backup takes the last checkpoint, however old it is.
+    BackupOfOldCheckpoint,
+    /// The descriptor of a restored group is written before its records are durable.
+    SeedNotSettled,
+    /// A restored group continues at the index of its backup.
+    IndexesUsedAgain,
+    /// A revived group keeps its generation.
+    GenerationKept,
+    /// A revival leaves out the entries that its replica has not applied.
+    RevivalSkipsLog,
+    /// A group is revived from the survivor with the shorter log.
+    ShorterLogRevived,
 }
 
 /// A place where a thread may lose the processor for long.

@@ -22,12 +22,13 @@ mod tests;
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
 pub use disks::{Disks, begin_run};
+pub use dtkv_contract::records::unpack as unpack_records;
 pub use forward::{ForwardHandler, PROBE};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;
 pub use server::{PeerServer, PeerService, ReplySender};
-pub use snapshot_stream::{Records, StreamSum, unpack_records};
+pub use snapshot_stream::{Chunk, Chunks, Records, StreamSum};
 
 use crate::accept::Port;
 use crate::tls::PortKind;
@@ -96,6 +97,7 @@ pub(crate) struct Shared {
     identity: RwLock<Identity>,
     /// The data format that this node writes.
     own_format: AtomicU32,
+    is_removed: AtomicBool,
     options: TransportOptions,
     book: AddressBook,
     disks: Arc<Disks>,
@@ -153,6 +155,7 @@ impl Transport {
         let shared = Arc::new(Shared {
             identity: RwLock::new(identity),
             own_format: AtomicU32::new(0),
+            is_removed: AtomicBool::new(false),
             snapshot_rate: RateLimit::new(options.snapshot_bytes_per_second),
             snapshots_incoming: Semaphore::new(options.snapshots_incoming_max),
             snapshots_outgoing: Mutex::default(),
@@ -169,6 +172,11 @@ impl Transport {
         });
         shared.spawn(liveness::run(shared.clone()));
         Transport(shared)
+    }
+
+    /// Whether a peer has refused this node because it has a tombstone.
+    pub fn is_removed(&self) -> bool {
+        self.0.is_removed.load(Ordering::Relaxed)
     }
 
     /// Sets the receiver of what peers send. Until then, peers get the answer that the node is starting.

@@ -54,6 +54,7 @@ use dtkv_node_machine::watch::WatchOptions;
 use dtkv_node_net::transport::Transport;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -131,6 +132,9 @@ struct Inner {
     id: GroupId,
     node_id: NodeId,
     generation: u64,
+    origin: Option<Box<v1::GroupOrigin>>,
+    /// Whether the replica was stopped to be revived.
+    is_reviving: AtomicBool,
     options: GroupOptions,
     raft: Arc<RaftHandle<StateMachine>>,
     replica: Arc<Replica>,

@@ -1,6 +1,7 @@
 //! All replicas of this node, on one engine and one transport.
 
 pub mod admin;
+mod backup;
 mod balance;
 mod disks;
 mod external;
@@ -9,9 +10,13 @@ pub mod identity;
 pub mod inbound;
 mod integrity;
 mod memory;
+mod origin;
 mod progress;
 pub mod records;
+mod restore;
+mod revive;
 pub mod roll_call;
+mod seed;
 mod sweep;
 pub mod ticker;
 
@@ -32,7 +37,7 @@ use dtkv_node_net::transport::Transport;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -103,6 +108,8 @@ struct Inner {
     /// Held by bootstraps, destructions and other changes of the replicas on this node, so that they run one
     /// at a time.
     changing: tokio::sync::Mutex<()>,
+    /// The groups whose records are arriving from a backup, which takes too long to hold `changing`.
+    restoring: Mutex<FxHashSet<GroupId>>,
     evicting_until: Mutex<Option<Instant>>,
     is_stopping: AtomicBool,
     external: external::ExternalAddresses,
@@ -146,6 +153,7 @@ impl Store {
             groups: RwLock::default(),
             failed: RwLock::default(),
             changing: tokio::sync::Mutex::new(()),
+            restoring: Mutex::default(),
             evicting_until: Mutex::new(None),
             is_stopping: AtomicBool::new(false),
             external: external::ExternalAddresses::default(),
@@ -175,6 +183,7 @@ impl Store {
         let limit = Some(self.memory().state().limit_bytes).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
         descriptors.for_each_concurrent((limit / START_BYTES).clamp(1, STARTS_AT_ONCE) as usize, start).await;
         greeting.await.map_err(io::Error::other)?;
+        self.stop_if_removed().await;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();
         // Until now this node has refused heartbeats, so its replicas ask for their leaders again.
@@ -247,6 +256,7 @@ impl Store {
             disk_low: disk.is_low,
             memory_limit_bytes: memory.limit_bytes,
             memory_low: memory.is_low || groups.values().any(|group| group.unloaded_bytes().is_some()),
+            backups: Some(backup::history(&identity.backups)),
             states_set_aside: self.0.set_aside.count(),
             // The service adds the remaining fields, which describe the process.
             ..v1::IdentityResponse::default()
@@ -343,10 +353,12 @@ impl Store {
 
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
         let id = GroupId(descriptor.group_id);
+        self.plant_seed(descriptor).await?;
         let group = Group::start(GroupParts {
             id,
             node_id: self.node_id(),
             generation: descriptor.generation,
+            origin: origin::of(&descriptor.layout_hash),
             first_epoch: descriptor.first_epoch,
             options: self.0.options.group.clone(),
             engine: self.0.engine.clone(),
@@ -358,6 +370,17 @@ impl Store {
         .await?;
         self.0.groups.write().insert(id, group.clone());
         Ok(group)
+    }
+
+    /// Starts a replica in place of one that has stopped, which refers clients to other nodes until then.
+    async fn replace_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
+        let started = self.start_group(descriptor).await;
+        if let Err(error) = &started {
+            self.0.failed.write().insert(GroupId(descriptor.group_id), error.to_string());
+            self.0.groups.write().remove(&GroupId(descriptor.group_id));
+        }
+        self.0.peers.note_role();
+        started
     }
 
     /// Hands over leadership, answers requests in flight and stops every replica.

@@ -54,7 +54,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
     match fault.kind {
         NoQuorum => error(
             format!("{groups} cannot serve, because too few replicas are running"),
-            "bring back the nodes that are away. A group serves again as soon as a majority of its replicas runs",
+            "bring back the nodes that are away. A group serves again as soon as a majority of its replicas runs. If \
+             their disks are gone for good, see `dtkv group revive --help`, or DtKvUnsafeRecovery on Kubernetes",
         )
         .group(format!("no quorum: {detail} voters answer")),
         QuorumWentBack => error(

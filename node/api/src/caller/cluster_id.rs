@@ -5,14 +5,17 @@ use crate::caller::Caller;
 use crate::errors;
 use crate::service::Service;
 use axum::http::Response;
-use dtkv_contract::cluster_id::{METADATA, mismatch, to_metadata};
+use dtkv_contract::cluster_id::{METADATA, RESTORED_FROM, mismatch, to_metadata};
+use dtkv_contract::v1;
+use dtkv_node_base::failure::Failure;
 use tonic::body::Body;
 use tonic::{Request, Status};
 
-/// Whether a node of cluster `own` serves a client of cluster `wanted`. Only this function decides it. So a
-/// cluster that was restored from a backup can also serve the clients of the original one, because an
-/// accepted client does not compare the ids itself.
-pub(crate) fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
+/// When a client should ask again whether the cluster has been restored.
+const RESTORE_RETRY_AFTER_MS: u32 = 1_000;
+
+/// Whether a node of cluster `own` serves a client of cluster `wanted`.
+fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
     // Clients of earlier releases name no cluster.
     let is_unchecked = wanted.is_empty();
     // A node without a cluster has no keys yet, and waits for an administrator to add it to one.
@@ -23,18 +26,37 @@ pub(crate) fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
 impl Service {
     /// Refuses the calls of clients that use another cluster.
     pub(crate) fn check_cluster(&self, request: Request<()>, is_admin: bool) -> Result<Request<()>, Status> {
-        let own = self.0.store.cluster_id();
         let wanted = request.metadata().get(METADATA).and_then(|id| id.to_str().ok()).unwrap_or_default();
-        if is_accepted(&own, wanted, is_admin) {
-            return Ok(request);
+        match self.cluster_refusal(wanted, is_admin) {
+            None => Ok(request),
+            Some(failure) => Err(errors::to_status(failure, Caller::of(&request).details)),
         }
-        Err(errors::to_status(mismatch(&own, wanted), Caller::of(&request).details))
+    }
+
+    /// Why a client of the cluster `wanted` is not served. Only this function decides it, and an accepted client does not
+    /// compare the ids itself. So a restored cluster can serve the clients of the original one.
+    pub(crate) fn cluster_refusal(&self, wanted: &str, is_admin: bool) -> Option<v1::Failure> {
+        let own = self.0.store.cluster_id();
+        if is_accepted(&own, wanted, is_admin) {
+            return None;
+        }
+        let backups = self.0.store.backups();
+        if self.0.options.awaits_restore && backups.restored_from.is_empty() && backups.restored_at_ms == 0 {
+            // For most other reasons, clients would conclude that their groups do not exist.
+            let waiting =
+                Failure::overloaded("this cluster is being restored from a backup", RESTORE_RETRY_AFTER_MS);
+            return Some(self.failure(waiting));
+        }
+        (backups.restored_from != wanted).then(|| mismatch(&own, wanted))
     }
 
     /// Adds this node's cluster to a response, so that clients stay with it.
     pub(crate) fn name_cluster(&self, mut response: Response<Body>) -> Response<Body> {
         if let Some(id) = to_metadata(&self.0.store.cluster_id()) {
             response.headers_mut().insert(METADATA, id);
+        }
+        if let Some(id) = to_metadata(&self.0.store.restored_from()) {
+            response.headers_mut().insert(RESTORED_FROM, id);
         }
         response
     }

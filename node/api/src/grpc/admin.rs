@@ -1,6 +1,6 @@
 //! The Admin service. The store does the work.
 
-use super::CallResult;
+use super::{CallResult, unbuffered};
 use crate::access::{Need, Pass};
 use crate::caller::Caller;
 use crate::calls::rights::Row;
@@ -15,12 +15,13 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_net::audit::{Line, shortened};
 use dtkv_node_raft::store::Store;
+use futures::stream::BoxStream;
 use futures::{FutureExt, TryFutureExt};
 use std::fmt::Debug;
 use std::future::Future;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status, Streaming};
 
 #[tonic::async_trait]
 impl Admin for Service {
@@ -263,6 +264,75 @@ impl Admin for Service {
         })
         .await
     }
+
+    async fn backup_group(
+        &self,
+        request: Request<v1::BackupGroupRequest>,
+    ) -> CallResult<BoxStream<'static, Result<v1::BackupChunk, Status>>> {
+        Ok(unbuffered::respond(self.stream_backup(request)))
+    }
+
+    async fn restore_group(
+        &self,
+        request: Request<Streaming<v1::RestoreGroupRequest>>,
+    ) -> CallResult<v1::RestoreGroupResponse> {
+        let caller = Caller::of(&request);
+        let (metadata, extensions, messages) = request.into_parts();
+        let (header, records) =
+            self.receive_restore(messages).await.map_err(|failure| self.status(caller, failure))?;
+        let request = Request::from_parts(metadata, extensions, header);
+        self.ask_store("RestoreGroup", request, |store, header| async move {
+            store.restore_group(header, records).await
+        })
+        .await
+    }
+
+    async fn revive_group(
+        &self,
+        request: Request<v1::ReviveGroupRequest>,
+    ) -> CallResult<v1::ReviveGroupResponse> {
+        self.ask_store(
+            "ReviveGroup",
+            request,
+            |store, request| async move { store.revive_group(request).await },
+        )
+        .await
+    }
+
+    async fn destroy_generation(
+        &self,
+        request: Request<v1::DestroyGenerationRequest>,
+    ) -> CallResult<v1::DestroyGroupResponse> {
+        self.ask_store("DestroyGeneration", request, |store, request| async move {
+            store.destroy_generation(request).await
+        })
+        .await
+    }
+
+    async fn record_backup(
+        &self,
+        request: Request<v1::RecordBackupRequest>,
+    ) -> CallResult<v1::BackupHistory> {
+        let (pass, groups) = (Pass::of(&request), self.0.store.groups());
+        // No group has the id 0, so a node without replicas asks for a rule that covers all groups.
+        let mut ids = groups.iter().map(|group| group.id().0).chain(groups.is_empty().then_some(0));
+        let allowed = ids.try_for_each(|id| pass.require(id, Need::Read(b"")));
+        self.ask_store("RecordBackup", request, |store, request| async move {
+            allowed?;
+            store.record_backup(request).await
+        })
+        .await
+    }
+
+    async fn record_restore(
+        &self,
+        request: Request<v1::RecordRestoreRequest>,
+    ) -> CallResult<v1::BackupHistory> {
+        self.ask_store("RecordRestore", request, |store, request| async move {
+            store.record_restore(request).await
+        })
+        .await
+    }
 }
 
 impl Service {
@@ -287,7 +357,7 @@ impl Service {
         let step = work(self.0.store.clone(), request.into_inner()).inspect(move |result| {
             change
                 .into_iter()
-                .for_each(|line| entrance.audit.write(Line { outcome: outcome(result), ..line }));
+                .for_each(|line| entrance.audit.write(Line { outcome: errors::outcome(result), ..line }));
         });
         let result = tokio::spawn(step).await;
         let result = result.unwrap_or_else(|error| Err(Failure::internal(error.to_string()).unknown()));
@@ -342,12 +412,4 @@ fn pin_of(metadata: &MetadataMap) -> Result<Duration, Failure> {
             "a pin ({PIN_METADATA}) must be a number of ms from 0 to {most}, which is 365 days"
         ))
     })
-}
-
-fn outcome<A>(result: &Result<A, Failure>) -> &'static str {
-    match result {
-        Ok(_) => "ok",
-        Err(failure) if failure.outcome_unknown => "unknown",
-        Err(failure) => errors::label(failure.reason),
-    }
 }

@@ -8,7 +8,6 @@ use super::routes::Route;
 use crate::access::{Need, Pass};
 use crate::admission::Hold;
 use crate::caller::Caller;
-use crate::caller::cluster_id::is_accepted;
 use crate::calls::Call;
 use crate::errors;
 use crate::service::Service;
@@ -122,10 +121,9 @@ fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Pr
         }
         _ => failure.into(),
     })?;
-    let own = service.0.store.cluster_id();
     let wanted = head.headers.get(cluster_id::METADATA).and_then(|id| id.to_str().ok()).unwrap_or_default();
-    if !is_accepted(&own, wanted, false) {
-        return Err(errors::from_v1(cluster_id::mismatch(&own, wanted)).into());
+    if let Some(failure) = service.cluster_refusal(wanted, false) {
+        return Err(errors::from_v1(failure).into());
     }
     Ok(pass)
 }

@@ -7,6 +7,7 @@ mod tests;
 use crate::monitoring::statuses;
 use crate::service::Service;
 use bytes::Bytes;
+use dtkv_client::admin::BackupsView;
 use dtkv_client::admin::health::{self, FindingKind, NodeReport, Reports};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -57,6 +58,18 @@ pub struct Status {
     problems: Vec<Finding>,
     nodes: Vec<NodeStatus>,
     groups: Vec<GroupStatus>,
+    backups: Backups,
+}
+
+/// Times are in ms since the Unix epoch; 0 means never.
+#[derive(Serialize, JsonSchema)]
+struct Backups {
+    /// When the newest backup of all groups began.
+    newest_at_ms: u64,
+    /// When a backup was last restored.
+    restored_at_ms: u64,
+    /// Both, for people.
+    text: String,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -176,7 +189,10 @@ impl Service {
         let reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
         let health = health::assess(&reports);
         let node = |(address, report)| NodeStatus::new(self.as_reached(address), report);
+        let BackupsView { newest_at_ms, restored_at_ms, text, .. } =
+            BackupsView::new(reports.nodes.values().filter_map(NodeReport::identity), time_ms);
         Status {
+            backups: Backups { newest_at_ms, restored_at_ms, text },
             cluster_id: self.0.store.cluster_id().to_string(),
             node_id: self.0.store.node_id().0,
             time_ms,

@@ -23,6 +23,9 @@ impl Service {
         if let Some(file) = self.awaited_file() {
             return Some(format!("waiting for {file}"));
         }
+        if self.0.transport.is_removed() {
+            return Some("it was permanently removed from the cluster".to_owned());
+        }
         if store.is_disk_stalled() {
             return Some("the disk is stalled".to_owned());
         }

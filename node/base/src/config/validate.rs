@@ -221,6 +221,7 @@ impl Config {
             let problem = format!("must be at least limits.request_bytes_max ({})", limits.request_bytes_max);
             problems.push(("limits.inflight_bytes_max", problem));
         }
+        within(problems, "limits.backups_max", limits.backups_max, 1, 64);
         within(problems, "limits.frames_per_stream_max", limits.frames_per_stream_max, 1, 1_000_000);
         within(
             problems,

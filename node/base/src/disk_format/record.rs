@@ -97,6 +97,7 @@ mod tests {
                 layout_hash: "ab".into(),
                 generation: 5,
                 first_epoch: 6,
+                seed: None,
             },
             "01080912030102031a02616220052806",
         );

@@ -78,9 +78,7 @@ pub(super) fn judge(
     meant_for_us(identity, hello)?;
     let from = NodeId(hello.node_id);
     if book.is_tombstone(from) {
-        let text =
-            format!("{from} was permanently removed from the cluster; let the node join under a new id");
-        return Err(Refusal::new("tombstone", text));
+        return Err(Refusal::new("tombstone", removal(from)));
     }
     let entry = NodeAddress {
         node: from,
@@ -90,6 +88,11 @@ pub(super) fn judge(
         tombstone: false,
     };
     book.put(entry).map_err(|failure| Refusal::new("incarnation", failure.message))
+}
+
+/// The refusal of a node with a tombstone. That node recognizes it, so the text never changes.
+pub(super) fn removal(node: NodeId) -> String {
+    format!("{node} was permanently removed from the cluster; let the node join under a new id")
 }
 
 /// Checks that the peer can apply the log of a node that writes this data format.

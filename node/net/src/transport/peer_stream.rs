@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::sync::watch;
@@ -271,6 +272,9 @@ impl Link {
         match tokio::time::timeout(patience, self.open(shared, &basis.identity, address, outbound)).await {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(Obstacle { text, is_refused })) => {
+                shared
+                    .is_removed
+                    .fetch_or(text == super::hello::removal(basis.identity.node), Ordering::Relaxed);
                 if is_refused {
                     shared.lose(self.peer);
                 }

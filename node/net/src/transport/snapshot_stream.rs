@@ -3,9 +3,10 @@
 use super::call::unreachable;
 use super::dial::{describe, dial};
 use super::hello::hello;
-use super::{Shared, SnapshotSink};
+use super::{Shared, SnapshotSink, Transport};
 use crate::accept::Origin;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use dtkv_contract::records;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
@@ -30,32 +31,10 @@ pub type Records = Box<dyn Iterator<Item = io::Result<(Box<[u8]>, Box<[u8]>)>> +
 const CHUNK_BYTES: usize = 256 << 10;
 /// Number of chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 4;
-/// Two lengths before each record.
-const RECORD_HEAD: usize = 8;
 /// How often a peer that has refused snapshots is offered one of them.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// After a snapshot that has taken longer, the next one waits for that interval, so that other senders get their share.
 const QUICK_MAX: Duration = Duration::from_secs(2);
-
-/// Splits a chunk into records: (u32 key length, u32 value length, key, value)*, little endian. Keys and
-/// values are slices of the chunk.
-///
-/// # Errors
-/// When the chunk is malformed.
-pub fn unpack_records(mut chunk: Bytes) -> io::Result<Vec<(Bytes, Bytes)>> {
-    let mut records = Vec::new();
-    while chunk.has_remaining() {
-        if chunk.len() < RECORD_HEAD {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "snapshot record: no lengths"));
-        }
-        let (key, value) = (chunk.get_u32_le() as usize, chunk.get_u32_le() as usize);
-        if chunk.len() < key.saturating_add(value) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "snapshot record: cut off"));
-        }
-        records.push((chunk.split_to(key), chunk.split_to(value)));
-    }
-    Ok(records)
-}
 
 /// The count and CRC of records, as they appear in the end message of a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,10 +43,9 @@ pub struct StreamSum(pub pb::SnapshotEnd);
 impl StreamSum {
     /// Adds the next record.
     pub fn add(&mut self, key: &[u8], record: &[u8]) {
-        let lengths = [key, record].map(|bytes| (bytes.len() as u32).to_le_bytes());
         self.0.records += 1;
         self.0.crc32c =
-            [lengths.as_flattened(), key, record].into_iter().fold(self.0.crc32c, crc32c::crc32c_append);
+            [&records::head(key, record), key, record].into_iter().fold(self.0.crc32c, crc32c::crc32c_append);
     }
 }
 
@@ -160,7 +138,7 @@ fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
             Ok(record) => record,
             Err(error) => return drop(send(Err(error))),
         };
-        let size = RECORD_HEAD + key.len() + value.len();
+        let size = records::HEAD_BYTES + key.len() + value.len();
         if count > 0 && chunk.len() + size > CHUNK_BYTES {
             let full = std::mem::replace(&mut chunk, BytesMut::with_capacity(CHUNK_BYTES));
             if send(Ok(Chunk { bytes: full.freeze(), records: count })).is_err() {
@@ -169,8 +147,7 @@ fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
             count = 0;
         }
         chunk.reserve(size);
-        chunk.put_u32_le(key.len() as u32);
-        chunk.put_u32_le(value.len() as u32);
+        chunk.put_slice(&records::head(&key, &value));
         chunk.put_slice(&key);
         chunk.put_slice(&value);
         count += 1;
@@ -181,9 +158,42 @@ fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
     }
 }
 
-struct Chunk {
-    bytes: Bytes,
-    records: u64,
+/// Packed records; see [`records`].
+pub struct Chunk {
+    /// The records.
+    pub bytes: Bytes,
+    /// Their number.
+    pub records: u64,
+}
+
+/// The records of a state, at the rate that snapshots and backups share.
+pub struct Chunks {
+    shared: Arc<Shared>,
+    packed: mpsc::Receiver<io::Result<Chunk>>,
+}
+
+impl Chunks {
+    fn new(shared: Arc<Shared>, records: Records) -> Chunks {
+        let (sender, packed) = mpsc::channel(CHUNKS_AHEAD);
+        dtkv_host::thread::spawn_blocking(move || pack(records, &sender));
+        Chunks { shared, packed }
+    }
+
+    /// The next chunk, once it may be sent.
+    pub async fn next(&mut self) -> Option<io::Result<Chunk>> {
+        let chunk = self.packed.recv().await?;
+        if let Ok(chunk) = &chunk {
+            self.shared.snapshot_rate.take(chunk.bytes.len()).await;
+        }
+        Some(chunk)
+    }
+}
+
+impl Transport {
+    /// Begins to pack these records.
+    pub fn chunks(&self, records: Records) -> Chunks {
+        Chunks::new(self.0.clone(), records)
+    }
 }
 
 /// Shared by the sending stream and the task that watches its progress.
@@ -202,7 +212,7 @@ struct Outgoing {
     shared: Arc<Shared>,
     progress: Arc<Progress>,
     header: Option<pb::SnapshotHeader>,
-    chunks: mpsc::Receiver<io::Result<Chunk>>,
+    chunks: Chunks,
     end: Option<pb::SnapshotEnd>,
 }
 
@@ -221,12 +231,11 @@ impl Outgoing {
         if let Some(header) = self.header.take() {
             return Some(Part::Header(header));
         }
-        let Some(chunk) = self.chunks.recv().await else {
+        let Some(chunk) = self.chunks.next().await else {
             return self.end.take().map(Part::End);
         };
         match chunk {
             Ok(Chunk { bytes, records }) => {
-                self.shared.snapshot_rate.take(bytes.len()).await;
                 self.shared.metrics.snapshot_sent_bytes.inc_by(bytes.len() as u64);
                 if let Some(end) = &mut self.end {
                     end.records += records;
@@ -287,8 +296,7 @@ pub(super) async fn send(
         .await
         .map_err(|why| unreachable(to, why.text))?;
     let _marked = Marked::new(&shared, (to, group));
-    let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
-    dtkv_host::thread::spawn_blocking(move || pack(records, &sender));
+    let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
     let (stop, peer, began) = (shared.stop.clone(), shared.watch(to), clock::now());
@@ -460,7 +468,7 @@ mod tests {
         assert_eq!(counts, [2, 1, 1, 1]);
         for chunk in chunks {
             assert_eq!(count_records(&chunk.bytes), Some(chunk.records));
-            let records = unpack_records(chunk.bytes).unwrap();
+            let records = records::unpack(chunk.bytes).unwrap();
             assert!(
                 records
                     .iter()
@@ -474,7 +482,7 @@ mod tests {
         let chunk = packed(vec![(10, 20)]).remove(0).bytes;
         for end in 1..chunk.len() {
             assert_eq!(count_records(&chunk[..end]), None, "{end}");
-            assert!(unpack_records(chunk.slice(..end)).is_err(), "{end}");
+            assert!(records::unpack(chunk.slice(..end)).is_err(), "{end}");
         }
     }
 

@@ -61,6 +61,8 @@ pub struct GroupParts {
     pub node_id: NodeId,
     /// Distinguishes this group from earlier groups with the same id.
     pub generation: u64,
+    /// None if the group began empty.
+    pub origin: Option<dtkv_contract::v1::GroupOrigin>,
     /// Earlier epochs belong to earlier replicas of this group on this node.
     pub first_epoch: u64,
     /// The same for every replica of a node.
@@ -162,6 +164,8 @@ impl Group {
             id,
             node_id: parts.node_id,
             generation: parts.generation,
+            origin: parts.origin.map(Box::new),
+            is_reviving: false.into(),
             proposals: Arc::new(Proposals::new(id, raft.clone(), replica.clone(), parts.metrics.clone())),
             reads: Arc::new(reads),
             inbound,

@@ -9,6 +9,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Timeout for the confirmation by a quorum.
@@ -48,11 +49,15 @@ impl Group {
         let ids = |set: Option<&std::collections::BTreeSet<NodeId>>| {
             set.map(|set| set.iter().map(|node| node.0).collect()).unwrap_or_default()
         };
-        let size =
-            self.0.replica.state().map(|state| (state.machine.bytes(), state.machine.tree.node_count()));
-        let (tree_bytes, tree_nodes) = size.unwrap_or_default();
+        let size = self.0.replica.state().map(|state| {
+            let tree = &state.machine.tree;
+            (state.machine.bytes(), tree.node_count(), tree.nearest(b"").meta().update_time_ms)
+        });
+        let (tree_bytes, tree_nodes, changed_at_ms) = size.unwrap_or_default();
         let last_log = self.0.raft.data_metrics().borrow_watched().last_log;
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
+        // Otherwise a second proposal would choose another survivor meanwhile.
+        let stopped = stopped.filter(|_| !self.0.is_reviving.load(Ordering::SeqCst));
         let broken = self.fatal_error().map(|fatal_error| fatal_error.cause.clone());
         let contradiction = self.is_contradicted().then(|| self.contradiction());
         let (state, leader) = match self.0.contact.has_resigned() {
@@ -83,6 +88,9 @@ impl Group {
             log_bytes: self.0.log.log_bytes(),
             tree_bytes,
             tree_nodes,
+            changed_at_ms,
+            generation: self.generation(),
+            origin: self.0.origin.as_deref().cloned(),
             history_bytes: self.0.replica.hub().history_bytes(),
             peers: leader.map(|_| self.peers(&metrics)).unwrap_or_default(),
             commit_wait_ms: millis(self.commit_wait().max(too_slow.unwrap_or_default())),

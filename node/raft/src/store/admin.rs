@@ -46,7 +46,7 @@ impl Store {
 
     /// Makes one change at a time; a change counts once it is durable. So nothing happens under an epoch that
     /// a crash would undo, and an older identity never overwrites a newer one on disk.
-    async fn update_identity(
+    pub(super) async fn update_identity(
         &self,
         change: impl FnOnce(&mut identity::NodeIdentity) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
@@ -211,6 +211,21 @@ impl Store {
         }
     }
 
+    /// Whether this node takes a replica of the group now.
+    pub(super) fn check_new_replica(&self, id: GroupId) -> Result<(), Failure> {
+        let me = self.node_id();
+        if self.0.identity.read().draining {
+            return Err(Failure::precondition(format!("{me} is draining and accepts no new replicas")));
+        }
+        if self.0.restoring.lock().contains(&id) {
+            return Err(Failure::new(
+                Reason::GroupNotReady,
+                format!("{me} is restoring {id}; wait until that has ended"),
+            ));
+        }
+        self.check_space()
+    }
+
     /// Writes the descriptor and starts an empty replica. If it replaces one that the disk may have lost, it counts
     /// in no quorum until it has caught up.
     pub(super) async fn create(
@@ -221,13 +236,7 @@ impl Store {
         may_be_lost: bool,
     ) -> Result<Group, Failure> {
         let id = GroupId(descriptor.group_id);
-        if self.0.identity.read().draining {
-            return Err(Failure::precondition(format!(
-                "{} is draining and accepts no new replicas",
-                self.node_id()
-            )));
-        }
-        self.check_space()?;
+        self.check_new_replica(id)?;
         let mut descriptor = descriptor.clone();
         if let Some(tombstone) = records::replica_tombstone(&self.0.engine, id).map_err(io_failure)? {
             check_tombstone(&tombstone, &descriptor, config_index)?;
@@ -274,6 +283,10 @@ impl Store {
             })
             .collect();
         self.learn_nodes(&nodes).await?;
+        if !create.restored_from.is_empty() && self.restored_from().is_empty() {
+            self.record_restore(v1::RecordRestoreRequest { at_ms: 0, restored_from: create.restored_from })
+                .await?;
+        }
         match records::descriptor(&self.0.engine, id).map_err(io_failure)? {
             Some(existing) if existing.generation == generation => Ok(()),
             Some(_) => Err(Failure::precondition(format!(
@@ -344,6 +357,7 @@ impl Store {
             committed: Some(committed),
             nodes: nodes.collect(),
             layout_hash: descriptor.layout_hash,
+            restored_from: self.restored_from(),
         };
         let message = peer::Message {
             group_id: group.id().0,
@@ -570,7 +584,7 @@ impl Store {
 
     /// Stops a replica and deletes everything that it stored, including its descriptor, in one write with the
     /// tombstone. So a crash leaves either the whole replica or none of it.
-    async fn destroy(
+    pub(super) async fn destroy(
         &self,
         descriptor: &pb::Descriptor,
         removed_at: u64,
@@ -583,9 +597,7 @@ impl Store {
         if let Some(group) = group {
             group.shutdown().await;
         }
-        let mut tombstone =
-            records::replica_tombstone(&self.0.engine, id).map_err(io_failure)?.unwrap_or_default();
-        tombstone.group_id = id.0;
+        let mut tombstone = self.tombstone_of(id)?;
         if is_gone {
             tombstone.destroyed_generations.push(descriptor.generation);
         } else {
@@ -599,6 +611,12 @@ impl Store {
         self.0.engine.write_state(vec![lifecycle::delete_state_op(id)]).await.map_err(io_failure)?;
         self.0.engine.reclaim(id);
         Ok(())
+    }
+
+    /// The replica tombstone of a group, or an empty one.
+    pub(super) fn tombstone_of(&self, id: GroupId) -> Result<pb::ReplicaTombstone, Failure> {
+        let known = records::replica_tombstone(&self.0.engine, id).map_err(io_failure)?;
+        Ok(pb::ReplicaTombstone { group_id: id.0, ..known.unwrap_or_default() })
     }
 
     /// Permanently removes a node from the cluster.
@@ -680,7 +698,7 @@ fn check_tombstone(
 
 /// The first epoch of a replica is its number of writes followed by this many zero bits, so no replica uses an epoch of
 /// the one before.
-const EPOCH_BITS: u32 = 16;
+pub(super) const EPOCH_BITS: u32 = 16;
 
 /// The same request leads to the same generation on every member.
 fn descriptor_of(request: &v1::BootstrapRequest, members: &BTreeSet<NodeId>) -> pb::Descriptor {
@@ -691,6 +709,6 @@ fn descriptor_of(request: &v1::BootstrapRequest, members: &BTreeSet<NodeId>) -> 
         generation: xxhash_rust::xxh3::xxh3_64(text.as_bytes()),
         layout_hash: request.layout_hash.clone(),
         members,
-        first_epoch: 0,
+        ..Default::default()
     }
 }

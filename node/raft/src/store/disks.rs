@@ -36,6 +36,7 @@ pub(super) async fn run(store: Weak<Inner>) {
     loop {
         let is_new_era = tokio::time::timeout(interval, disks.new_era()).await.is_ok();
         let Some(store) = store.upgrade().map(Store) else { return };
+        store.stop_if_removed().await;
         if is_new_era {
             if !planted::has(Mistake::GoingBackForgotten) {
                 store.save_unacknowledged(disks.history().as_ref().map(records::disk_history_op));

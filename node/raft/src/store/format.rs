@@ -56,7 +56,7 @@ impl Store {
         upgraded.map_err(|error| Failure::internal(format!("cannot change to data format {format}: {error}")))
     }
 
-    async fn format_known_to_all(&self) -> u32 {
+    pub(super) async fn format_known_to_all(&self) -> u32 {
         // A node that is joining has its cluster id before it knows the other nodes.
         let _changing = self.0.changing.lock().await;
         let others = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);

@@ -19,6 +19,8 @@ pub struct NodeIdentity {
     pub operator_epoch: u64,
     /// Whether the node accepts no new replicas.
     pub draining: bool,
+    /// What the node knows about backups.
+    pub backups: pb::Backups,
 }
 
 /// Reads the identity, or creates one if the disk is empty. It is durable on return.
@@ -40,6 +42,7 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
             incarnation: record.incarnation,
             operator_epoch: record.operator_epoch,
             draining: record.draining,
+            backups: record.backups.unwrap_or_default(),
         });
     }
     let identity = NodeIdentity {
@@ -48,6 +51,7 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
         incarnation: uuid::Uuid::new_v4().to_string(),
         operator_epoch: 0,
         draining: false,
+        backups: pb::Backups::default(),
     };
     save(engine, &identity).await?;
     Ok(identity)
@@ -64,6 +68,7 @@ pub async fn save(engine: &Engine, identity: &NodeIdentity) -> std::io::Result<(
         incarnation: identity.incarnation.clone(),
         operator_epoch: identity.operator_epoch,
         draining: identity.draining,
+        backups: Some(identity.backups.clone()).filter(|known| *known != pb::Backups::default()),
     };
     engine.write(vec![records::identity_op(&record)]).await
 }

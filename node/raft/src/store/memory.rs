@@ -141,14 +141,7 @@ impl Store {
             return Ok(());
         }
         tracing::info!(group = %id, "loading the replica, which now fits into memory");
-        // The stopped replica refers clients to other nodes until the new one replaces it.
-        if let Err(error) = self.start_group(&descriptor).await {
-            self.0.failed.write().insert(id, error.to_string());
-            self.0.groups.write().remove(&id);
-            return Err(error);
-        }
-        self.0.peers.note_role();
-        Ok(())
+        self.replace_group(&descriptor).await.map(drop)
     }
 }
 

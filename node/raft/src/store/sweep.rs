@@ -1,5 +1,5 @@
 //! Deletes the state of replicas that were destroyed shortly before a crash. Their tombstones are durable at once, but
-//! the deletion of their state is not.
+//! the deletion of their state is not. An interrupted restore leaves the same behind.
 
 use crate::group::lifecycle::delete_state_op;
 use crate::store::{Inner, Store, records};
@@ -20,7 +20,11 @@ impl Store {
     async fn sweep(&self) -> io::Result<()> {
         for group in records::replica_tombstones(&self.0.engine)? {
             let _changing = self.0.changing.lock().await;
-            if records::descriptor(&self.0.engine, group)?.is_none() && self.has_state(group)? {
+            let is_restoring = self.0.restoring.lock().contains(&group);
+            if !is_restoring
+                && records::descriptor(&self.0.engine, group)?.is_none()
+                && self.has_state(group)?
+            {
                 self.0.engine.write_state(vec![delete_state_op(group)]).await?;
                 self.0.engine.reclaim(group);
             }

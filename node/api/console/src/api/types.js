@@ -28,6 +28,7 @@
 /**
  * @typedef {object} Status
  * @property {string} [cluster_id]
+ * @property {{ text: string }} [backups]
  * @property {number} node_id
  * @property {number} time_ms
  * @property {Problem[]} problems

@@ -26,10 +26,11 @@ export function health({ problems }) {
 }
 
 /** @param {Status} status */
-export function totals({ nodes, groups }) {
+export function totals({ nodes, groups, backups }) {
   const keys = sum(groups, (group) => group.keys);
   const data = keys > 0 ? [plural(keys, "key"), size(sum(groups, (group) => group.bytes))] : [];
-  return muted([plural(nodes.length, "node"), plural(groups.length, "group"), ...data].join(" · "));
+  const parts = [plural(nodes.length, "node"), plural(groups.length, "group"), ...data];
+  return muted([...parts, ...(backups ? [backups.text] : [])].join(" · "));
 }
 
 /** @param {ClusterNode["state"] | Group["state"]} state */

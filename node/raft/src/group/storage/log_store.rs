@@ -248,9 +248,14 @@ impl LogStore {
         self.0.log.read().vote.is_some()
     }
 
+    /// Id of the last entry.
+    pub fn last_id(&self) -> Option<LogId> {
+        self.0.log.read().window.last()
+    }
+
     /// Index of the last entry; 0 when there is none.
     pub fn last_index(&self) -> u64 {
-        self.0.log.read().window.last().map_or(0, |id| id.index())
+        self.last_id().map_or(0, |id| id.index())
     }
 }
 

@@ -122,6 +122,24 @@ impl Replica {
         }
     }
 
+    /// Takes the machine of a replica that has stopped, and applies the rest of its log, committed or not. Blocks the thread.
+    ///
+    /// # Errors
+    /// When the replica is damaged, the engine fails, or the result does not fit into memory.
+    pub fn final_machine(&self, log: &LogStore) -> io::Result<Machine> {
+        let at = self.state().map_err(io::Error::other)?.applied_index();
+        let mut state = self.state.write();
+        (state.is_dropped, state.frozen) = (true, None);
+        let mut machine = std::mem::take(&mut state.machine);
+        drop(state);
+        let to = if planted::has(Mistake::RevivalSkipsLog) { at } else { log.last_index() };
+        let fits = self.replay(&mut machine, log, at, to);
+        self.account.set(0);
+        fits?
+            .then_some(machine)
+            .ok_or_else(|| io::Error::other("the rest of its log does not fit into memory"))
+    }
+
     /// The indexes of states that can replace a damaged one: the log is there from the stored state on, and openraft
     /// applies no entry twice.
     pub fn repairable_indexes(&self) -> std::ops::RangeInclusive<u64> {

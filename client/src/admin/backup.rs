@@ -1,0 +1,134 @@
+//! The requests to one node that backups and restores are made of. The crate `dtkv-backup` has the whole procedures.
+
+use super::NodeAdmin;
+use crate::channel::{Address, call_error};
+use crate::error::Error;
+use crate::v1;
+use crate::v1::backup_chunk::Part;
+use crate::v1::failure::Reason;
+use bytes::Bytes;
+use futures::{Stream, StreamExt, stream};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use tonic::{Status, Streaming};
+
+/// How long a node may send nothing. It first waits for an index and writes a checkpoint.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// What these nodes know about backups together. A node that was down or has joined later knows less.
+pub fn backup_history<'a>(nodes: impl IntoIterator<Item = &'a v1::IdentityResponse>) -> v1::BackupHistory {
+    let known = nodes.into_iter().filter_map(|node| node.backups.clone());
+    known.fold(v1::BackupHistory::default(), |a, b| {
+        let (newest_at_ms, newest_id) = (a.newest_at_ms, a.newest_id).max((b.newest_at_ms, b.newest_id));
+        let (restored_at_ms, restored_from) =
+            (a.restored_at_ms.max(b.restored_at_ms), a.restored_from.max(b.restored_from));
+        v1::BackupHistory { newest_id, newest_at_ms, restored_at_ms, restored_from }
+    })
+}
+
+/// The backups of a cluster, as a status shows them. Times are in ms since the Unix epoch; 0 means never.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+#[non_exhaustive]
+pub struct BackupsView {
+    /// When the newest backup of all groups began.
+    pub newest_at_ms: u64,
+    /// When a backup was last restored.
+    pub restored_at_ms: u64,
+    /// Both, for people.
+    pub text: String,
+}
+
+impl BackupsView {
+    /// What these nodes know at this time.
+    pub fn new<'a>(nodes: impl IntoIterator<Item = &'a v1::IdentityResponse>, now_ms: u64) -> BackupsView {
+        let history = backup_history(nodes);
+        let text = crate::text::backups(&history, now_ms);
+        BackupsView { newest_at_ms: history.newest_at_ms, restored_at_ms: history.restored_at_ms, text }
+    }
+}
+
+/// The state of a group on its way from a node. Created by [`NodeAdmin::backup_group`].
+pub struct BackupStream {
+    address: Address,
+    chunks: Streaming<v1::BackupChunk>,
+}
+
+impl BackupStream {
+    /// Returns the header, then the records, and then the end.
+    ///
+    /// # Errors
+    /// `DidNotHappen` if the node fails or is silent for a minute, and after the end.
+    pub async fn next(&mut self) -> Result<Part, Error> {
+        let chunk = answer_of(&self.address, self.chunks.message()).await?;
+        chunk.and_then(|chunk| chunk.part).ok_or_else(|| {
+            Error::did_not_happen(Reason::Stopping, format!("{} ended the stream early", self.address))
+        })
+    }
+}
+
+async fn answer_of<T>(address: &Address, call: impl Future<Output = Result<T, Status>>) -> Result<T, Error> {
+    let silent =
+        |_| Error::did_not_happen(Reason::Timeout, format!("{address} sent nothing for {SILENCE_MAX:?}"));
+    timeout(SILENCE_MAX, call).await.map_err(silent)?.map_err(|status| call_error(address, &status).of_read())
+}
+
+impl NodeAdmin {
+    /// Streams the state of the node's replica, at `min_index` of this generation or later.
+    ///
+    /// # Errors
+    /// `GroupNotFound`, `GroupNotReady` if the replica lags or is in doubt, `Overloaded` if the node streams too many.
+    pub async fn backup_group(
+        &self,
+        group_id: u32,
+        generation: u64,
+        min_index: u64,
+    ) -> Result<BackupStream, Error> {
+        let address = self.address(Instant::now() + self.admin.timeout).await?;
+        let mut admin = self.admin.shared().channels.admin(&address)?;
+        let call = admin.backup_group(v1::BackupGroupRequest { group_id, min_index, generation });
+        Ok(BackupStream { chunks: answer_of(&address, call).await?.into_inner(), address })
+    }
+
+    /// Creates a group from the records of a backup, with this node as its only voter. Returns the index at which the
+    /// group continues. It has no deadline, because it takes as long as the group is large.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for missing or damaged records, `Precondition` if the node has the group, `Overloaded` if it
+    /// does not fit.
+    pub async fn restore_group(
+        &self,
+        header: v1::RestoreHeader,
+        records: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<u64, Error> {
+        let address = self.address(Instant::now() + self.admin.timeout).await?;
+        let first = v1::RestoreGroupRequest { header: Some(header), records: Bytes::new() };
+        let rest = records.map(|records| v1::RestoreGroupRequest { header: None, records });
+        let mut admin = self.admin.shared().channels.admin(&address)?;
+        let answer = admin.restore_group(stream::iter([first]).chain(rest)).await;
+        Ok(answer.map_err(|status| call_error(&address, &status))?.into_inner().index)
+    }
+
+    /// Records a complete backup of all groups that began at this time, in ms since the Unix epoch.
+    ///
+    /// # Errors
+    /// See [`admin`](crate::admin#errors).
+    pub async fn record_backup(&self, id: &str, at_ms: u64) -> Result<v1::BackupHistory, Error> {
+        let request = v1::RecordBackupRequest { id: id.to_owned(), at_ms };
+        self.change(request, async |mut admin, request| admin.record_backup(request).await).await
+    }
+
+    /// Records that a backup was restored at this time. From then on, the node also serves the clients of the cluster
+    /// `restored_from`.
+    ///
+    /// # Errors
+    /// See [`admin`](crate::admin#errors).
+    pub async fn record_restore(
+        &self,
+        at_ms: u64,
+        restored_from: Option<&str>,
+    ) -> Result<v1::BackupHistory, Error> {
+        let request =
+            v1::RecordRestoreRequest { at_ms, restored_from: restored_from.unwrap_or_default().to_owned() };
+        self.change(request, async |mut admin, request| admin.record_restore(request).await).await
+    }
+}

@@ -1,0 +1,293 @@
+//! The way back for groups that have lost their quorum for good. It can lose acknowledged writes, so a person approves a
+//! [`Proposal`] by its hash first.
+//!
+//! 1. [`propose`] chooses a survivor for each such group.
+//! 2. [`NodeAdmin::revive_group`] makes that replica the only voter of a new generation.
+//! 3. [`NodeAdmin::destroy_generation`] removes the other old replicas.
+//! 4. The group gets its other voters as usual.
+
+use super::{Admin, NodeAdmin};
+use crate::error::Error;
+use crate::v1::failure::Reason;
+use crate::v1::{self, GroupStatus, Integrity};
+use crate::{placement, text};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What is to be done after some nodes were lost. Groups with a quorum are not part of it, nor those without any replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Proposal {
+    /// Id of the cluster.
+    pub cluster_id: String,
+    /// The lost nodes, sorted.
+    pub lost_nodes: Vec<u64>,
+    /// The groups to revive, by id.
+    pub revivals: Vec<Revival>,
+    /// Groups without a quorum that have no usable replica.
+    pub unusable: Vec<u32>,
+    /// Replicas of generations that have been replaced already. Destroying them needs no further approval.
+    pub replaced: Vec<Survivor>,
+}
+
+/// How one group continues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Revival {
+    /// The usable replica with the newest log.
+    pub source: Survivor,
+    /// The other replicas, which are destroyed.
+    pub others: Vec<Survivor>,
+}
+
+/// A replica on a node that is not lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Survivor {
+    /// Its group.
+    pub group_id: u32,
+    /// The generation of its group.
+    pub generation: u64,
+    /// Its node.
+    pub node_id: u64,
+    /// The term of its last entry.
+    pub last_term: u64,
+    /// The index of its last entry.
+    pub last_index: u64,
+    /// Number of entries at the end that it does not know to be committed.
+    pub uncommitted: u64,
+    /// When its keys last changed, in ms since the Unix epoch; 0 if that is unknown.
+    pub changed_at_ms: u64,
+    /// False if it is empty or damaged, has failed, or does not fit into memory.
+    pub is_usable: bool,
+}
+
+impl From<&GroupStatus> for Survivor {
+    fn from(status: &GroupStatus) -> Survivor {
+        let (last_term, last_index) = log_end(status);
+        Survivor {
+            group_id: status.group_id,
+            generation: status.generation,
+            node_id: status.node_id,
+            last_term,
+            last_index,
+            uncommitted: last_index.saturating_sub(status.commit_index.max(status.applied_index)),
+            changed_at_ms: status.changed_at_ms,
+            is_usable: !status.voters.is_empty()
+                && status.failure.is_empty()
+                && status.integrity() != Integrity::Damaged,
+        }
+    }
+}
+
+impl Revival {
+    /// Says what is given up. `time` formats ms since the Unix epoch.
+    pub fn describe(&self, time: impl Fn(u64) -> String) -> String {
+        let position = |replica: &Survivor| {
+            let changed = match replica.changed_at_ms {
+                0 => String::new(),
+                ms => format!(", last changed at {}", time(ms)),
+            };
+            format!("n{} at index {}{changed}", replica.node_id, replica.last_index)
+        };
+        let mut said = format!(
+            "g{} continues from {}. Any acknowledged writes after that index are lost.",
+            self.source.group_id,
+            position(&self.source)
+        );
+        if self.source.uncommitted > 0 {
+            let entries = text::count_of(self.source.uncommitted, "log entry", "log entries");
+            said += &format!(
+                " The last {entries} may have writes that were never acknowledged, in place of others."
+            );
+        }
+        for other in &self.others {
+            let kind = if other.is_usable { "replica" } else { "unusable replica" };
+            said += &format!(" Destroyed: the {kind} on {}.", position(other));
+        }
+        said
+    }
+}
+
+impl Proposal {
+    /// Changes whenever something else would be given up, and so also once one of the groups has been revived.
+    pub fn hash(&self) -> String {
+        let sources = self.revivals.iter().map(|Revival { source: s, .. }| {
+            format!("/{}:{}:{}:{}:{}", s.group_id, s.generation, s.node_id, s.last_term, s.last_index)
+        });
+        let text = format!("{}/{:?}{}", self.cluster_id, self.lost_nodes, sources.collect::<String>());
+        // The second round spreads a change of the last digit over all digits.
+        placement::digest(placement::digest(text.as_bytes()).as_bytes())[..16].to_owned()
+    }
+
+    /// The request that carries out one of the revivals.
+    pub fn request(&self, revival: &Revival) -> v1::ReviveGroupRequest {
+        let Survivor { group_id, generation, last_term, last_index, .. } = revival.source;
+        let (cluster_id, lost_nodes, proposal) =
+            (self.cluster_id.clone(), self.lost_nodes.clone(), self.hash());
+        v1::ReviveGroupRequest {
+            epoch: 0,
+            group_id,
+            cluster_id,
+            lost_nodes,
+            generation,
+            last_term,
+            last_index,
+            proposal,
+        }
+    }
+}
+
+/// Makes a proposal. `replicas` must be the answers of *all* nodes that are not lost.
+pub fn propose<'a>(
+    cluster_id: &str,
+    lost_nodes: &[u64],
+    replicas: impl IntoIterator<Item = &'a GroupStatus>,
+) -> Proposal {
+    let lost: BTreeSet<u64> = lost_nodes.iter().copied().collect();
+    let mut groups: BTreeMap<u32, Vec<&GroupStatus>> = BTreeMap::new();
+    for status in replicas.into_iter().filter(|status| !lost.contains(&status.node_id)) {
+        groups.entry(status.group_id).or_default().push(status);
+    }
+    let mut proposal = Proposal {
+        cluster_id: cluster_id.to_owned(),
+        lost_nodes: lost.iter().copied().collect(),
+        ..Proposal::default()
+    };
+    for (id, mut replicas) in groups {
+        let origins = replicas.iter().filter_map(|status| status.origin.as_ref());
+        let replaced: Vec<u64> =
+            origins.map(|origin| origin.replaced_generation).filter(|old| *old != 0).collect();
+        let old = replicas.extract_if(.., |status| replaced.contains(&status.generation));
+        proposal.replaced.extend(old.map(Survivor::from));
+        if replicas.iter().any(|candidate| can_be_elected(candidate, &replicas)) {
+            continue;
+        }
+        replicas.sort_by_key(|status| (Reverse(log_end(status)), status.node_id));
+        let mut voters =
+            replicas.iter().flat_map(|status| status.voters.iter().chain(&status.outgoing_voters));
+        let has_lost_voters = voters.any(|voter| lost.contains(voter));
+        let mut others: Vec<Survivor> = replicas.into_iter().map(Survivor::from).collect();
+        match others.iter().position(|replica| replica.is_usable) {
+            Some(at) if has_lost_voters => {
+                proposal.revivals.push(Revival { source: others.remove(at), others })
+            }
+            Some(_) => {}
+            None => proposal.unusable.push(id),
+        }
+    }
+    proposal
+}
+
+fn log_end(status: &GroupStatus) -> (u64, u64) {
+    (status.last_term, status.last_index)
+}
+
+/// Replicas may disagree on the voters, so each candidate counts by its own configuration, as Raft does.
+fn can_be_elected(candidate: &GroupStatus, replicas: &[&GroupStatus]) -> bool {
+    let votes = |node: &&u64| {
+        replicas.iter().any(|voter| voter.node_id == **node && log_end(voter) <= log_end(candidate))
+    };
+    let is_won = |voters: &[u64]| voters.iter().filter(votes).count() > voters.len() / 2;
+    is_won(&candidate.voters) && (candidate.outgoing_voters.is_empty() || is_won(&candidate.outgoing_voters))
+}
+
+impl NodeAdmin {
+    /// Revives a group from the replica on this node; see [`Proposal::request`]. Returns false if that has happened before.
+    ///
+    /// # Errors
+    /// `Precondition` if a lost node responds, the group works, or the replica has changed since the proposal.
+    pub async fn revive_group(&self, request: v1::ReviveGroupRequest) -> Result<bool, Error> {
+        let request = v1::ReviveGroupRequest { epoch: self.admin.epoch, ..request };
+        Ok(self.change(request, async |mut admin, request| admin.revive_group(request).await).await?.revived)
+    }
+
+    /// Destroys the node's replica of a generation that has been replaced. Returns whether there was one.
+    ///
+    /// # Errors
+    /// `Precondition` if the node belongs to another cluster.
+    pub async fn destroy_generation(
+        &self,
+        cluster_id: &str,
+        group_id: u32,
+        generation: u64,
+    ) -> Result<bool, Error> {
+        let (epoch, cluster_id) = (self.admin.epoch, cluster_id.to_owned());
+        let request = v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation };
+        Ok(self
+            .change(request, async |mut admin, request| admin.destroy_generation(request).await)
+            .await?
+            .destroyed)
+    }
+}
+
+impl Admin {
+    /// Asks all nodes, and makes a proposal for these groups; for all if none is named.
+    ///
+    /// # Errors
+    /// `Precondition` if a lost node answers, or another one does not.
+    pub async fn propose_revival(&self, lost_nodes: &[u64], groups: &[u32]) -> Result<Proposal, Error> {
+        let refuse = |message: String| Err(Error::did_not_happen(Reason::Precondition, message));
+        let nodes = self.nodes().await?;
+        if let Some(id) = lost_nodes.iter().find(|id| !nodes.iter().any(|node| node.address.node_id == **id))
+        {
+            return refuse(format!("n{id} is not a node of this cluster"));
+        }
+        let (mut cluster_id, mut replicas) = (String::new(), Vec::new());
+        for node in nodes.into_iter().filter(|node| !node.tombstone) {
+            let id = node.address.node_id;
+            match (node.identity, lost_nodes.contains(&id)) {
+                // It has a new disk, or is waiting to be added.
+                (Ok(identity), _) if identity.cluster_id.is_empty() => {}
+                (Ok(_), true) => return refuse(format!("n{id} answers, so it is not lost")),
+                (Err(_), true) => {}
+                (Err(error), false) => {
+                    return refuse(format!(
+                        "n{id} does not answer, and may have newer data: {}; bring it back, or name it as lost",
+                        error.message()
+                    ));
+                }
+                (Ok(identity), false) if identity.backups.is_none() => {
+                    return refuse(format!(
+                        "n{id} runs {}; upgrade it to 0.20.0 or later first",
+                        identity.version
+                    ));
+                }
+                (Ok(identity), false) => {
+                    cluster_id = identity.cluster_id;
+                    replicas.extend(self.node(id).list_groups().await?.groups);
+                }
+            }
+        }
+        replicas.retain(|status| groups.is_empty() || groups.contains(&status.group_id));
+        let mut proposal = propose(&cluster_id, lost_nodes, &replicas);
+        proposal
+            .unusable
+            .extend(groups.iter().filter(|id| !replicas.iter().any(|status| status.group_id == **id)));
+        Ok(proposal)
+    }
+
+    /// Carries out a proposal. Each revived group then has one voter; see [`Admin::add_voters`].
+    ///
+    /// # Errors
+    /// As [`NodeAdmin::revive_group`]. Some groups may have been revived; a new proposal has the rest.
+    pub async fn revive(&self, proposal: &Proposal) -> Result<(), Error> {
+        let destroy = async |replicas: &[Survivor]| {
+            for old in replicas {
+                self.node(old.node_id)
+                    .destroy_generation(&proposal.cluster_id, old.group_id, old.generation)
+                    .await?;
+            }
+            Ok::<(), Error>(())
+        };
+        destroy(&proposal.replaced).await?;
+        for revival in &proposal.revivals {
+            self.node(revival.source.node_id).revive_group(proposal.request(revival)).await?;
+            destroy(&revival.others).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

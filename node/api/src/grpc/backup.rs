@@ -1,0 +1,123 @@
+//! The streams of backups and restores.
+
+use crate::access::{Need, Pass};
+use crate::caller::Caller;
+use crate::errors;
+use crate::service::Service;
+use bytes::Bytes;
+use dtkv_contract::records::Hasher;
+use dtkv_contract::v1;
+use dtkv_contract::v1::backup_chunk::Part;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::audit::Line;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Status, Streaming};
+
+/// RocksDB keeps all that a scan sees, so a backup of a group must end.
+const SCAN_TIME_MAX: Duration = Duration::from_secs(3_600);
+/// How long the other end may take or send nothing. It may be waiting for an object store.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
+const BUSY_RETRY_AFTER_MS: u32 = 200;
+
+fn silent() -> Failure {
+    Failure::new(Reason::Timeout, format!("the stream made no progress for {SILENCE_MAX:?}"))
+}
+
+impl Service {
+    /// The work is a task of its own, so that its limits hold even if the caller stops reading.
+    pub(super) fn stream_backup(
+        &self,
+        request: Request<v1::BackupGroupRequest>,
+    ) -> impl Stream<Item = Result<v1::BackupChunk, Status>> + use<> {
+        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
+        let (request, (sender, parts)) = (request.into_inner(), mpsc::channel(2));
+        let end = tokio::spawn(async move {
+            let mut call = service.0.metrics.call("BackupGroup");
+            let result = service.audited_backup(pass, request, sender).await;
+            call.ended(&result);
+            result.map(Part::End).map_err(|failure| service.status(caller, failure))
+        });
+        let end =
+            stream::once(end).map(|end| end.unwrap_or_else(|error| Err(Status::internal(error.to_string()))));
+        ReceiverStream::new(parts).map(Ok).chain(end).map(|part| Ok(v1::BackupChunk { part: Some(part?) }))
+    }
+
+    async fn audited_backup(
+        &self,
+        pass: Pass,
+        request: v1::BackupGroupRequest,
+        parts: mpsc::Sender<Part>,
+    ) -> Result<v1::RecordsSum, Failure> {
+        pass.require(request.group_id, Need::Read(b""))?;
+        let _turn = self.0.backups.try_acquire().map_err(|_| {
+            let limit = self.0.options.backups_max;
+            let message =
+                format!("this node is streaming {limit} groups, which is its limit (limits.backups_max)");
+            Failure::overloaded(message, BUSY_RETRY_AFTER_MS)
+        })?;
+        let line = Line { group: Some(request.group_id), ..pass.line("backup") };
+        let too_slow = || {
+            let advice = "raise its rate, or raft.snapshot_bytes_per_second";
+            Failure::precondition(format!("the backup of a group may take at most an hour; {advice}"))
+        };
+        let result = tokio::select! {
+            sent = timeout(SCAN_TIME_MAX, self.send_backup(pass, request, parts)) => sent.unwrap_or_else(|_| Err(too_slow())),
+            () = self.0.stopping.cancelled() => Err(Failure::stopping("this node")),
+        };
+        self.0.access.entrance.audit.write(Line { outcome: errors::outcome(&result), ..line });
+        result
+    }
+
+    async fn send_backup(
+        &self,
+        mut pass: Pass,
+        request: v1::BackupGroupRequest,
+        parts: mpsc::Sender<Part>,
+    ) -> Result<v1::RecordsSum, Failure> {
+        let (header, mut chunks) = self.0.store.backup_group(request).await?;
+        parts.send_timeout(Part::Header(header), SILENCE_MAX).await.map_err(|_| silent())?;
+        let mut hasher = Hasher::default();
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk
+                .map_err(|error| Failure::internal(format!("cannot read g{}: {error}", request.group_id)))?;
+            if pass.renew()? {
+                pass.require(request.group_id, Need::Read(b""))?;
+            }
+            hasher.add_chunk(&chunk.bytes, chunk.records);
+            parts.send_timeout(Part::Records(chunk.bytes), SILENCE_MAX).await.map_err(|_| silent())?;
+        }
+        Ok(hasher.sum())
+    }
+
+    /// Reads the header of a restore, and returns it with the records that follow.
+    pub(super) async fn receive_restore(
+        &self,
+        mut messages: Streaming<v1::RestoreGroupRequest>,
+    ) -> Result<(v1::RestoreHeader, BoxStream<'static, Result<Bytes, Failure>>), Failure> {
+        let header = self.next_message(&mut messages).await?.and_then(|first| first.header);
+        let header =
+            header.ok_or_else(|| Failure::invalid("the first message of a restore must have the header"))?;
+        let records = stream::try_unfold((self.clone(), messages), async |(service, mut messages)| {
+            let next = service.next_message(&mut messages).await?;
+            Ok(next.map(|message| (message.records, (service, messages))))
+        });
+        Ok((header, records.boxed()))
+    }
+
+    async fn next_message(
+        &self,
+        messages: &mut Streaming<v1::RestoreGroupRequest>,
+    ) -> Result<Option<v1::RestoreGroupRequest>, Failure> {
+        let next = self.0.stopping.run_until_cancelled(timeout(SILENCE_MAX, messages.message())).await;
+        let next = next.ok_or_else(|| Failure::stopping("this node"))?.map_err(|_| silent())?;
+        next.map_err(|status| {
+            Failure::new(Reason::GroupNotReady, format!("the records did not arrive: {}", status.message()))
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! Takes the state out of a replica: for a backup, or to revive its group.
+
+use crate::group::Group;
+use crate::group::consensus::types::log_id_to_pb;
+use crate::group::storage::snapshot::{Records, SnapshotHandle};
+use crate::group::storage::stored_state::{self, Database};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1::LogId;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::Tally;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How long a backup waits for a replica that lags. Another one is probably quicker then.
+const LAG_MAX: Duration = Duration::from_secs(5);
+const LAG_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Group {
+    /// The records of a checkpoint at `min_index` or later, and its last entry. They end with an error unless they are
+    /// those that were written.
+    ///
+    /// # Errors
+    /// GROUP_NOT_READY when the replica lags or its state is in doubt.
+    pub async fn records_from(&self, min_index: u64) -> Result<(LogId, Records), Failure> {
+        let (replica, _use, began) = (&self.0.replica, self.keep_awake(), clock::now());
+        let not_ready = |why: &str| {
+            let message = format!("the replica of {} on {} {why}", self.id(), self.node_id());
+            Failure::new(Reason::GroupNotReady, message)
+        };
+        while replica.applied_index() < min_index && began.elapsed() < LAG_MAX {
+            tokio::time::sleep(LAG_CHECK_INTERVAL).await;
+        }
+        let is_skipped = planted::has(Mistake::BackupOfOldCheckpoint);
+        if !is_skipped {
+            replica.checkpoint_now().await.map_err(internal)?;
+        }
+        let snapshot = replica.current_snapshot().await.map_err(internal)?;
+        replica.check_sound()?;
+        if replica.is_disputed() || self.has_gone_back() || self.is_contradicted() {
+            return Err(not_ready("may differ from the others; see dtkv status"));
+        }
+        match snapshot.map(|(meta, handle)| (meta.last_log_id, handle)) {
+            Some((Some(last), SnapshotHandle::Outgoing(records)))
+                if last.index() >= min_index || is_skipped =>
+            {
+                Ok((log_id_to_pb(&last), records))
+            }
+            _ => Err(not_ready(&format!("has not reached index {min_index}"))),
+        }
+    }
+
+    /// Checks that the log ends with this entry.
+    ///
+    /// # Errors
+    /// PRECONDITION.
+    pub fn check_log_end(&self, expected: LogId) -> Result<(), Failure> {
+        if self.0.log.last_id().as_ref().map(log_id_to_pb) == Some(expected) {
+            return Ok(());
+        }
+        Err(Failure::precondition(format!(
+            "the log of {} on {} does not end at index {} of term {}; make a new proposal",
+            self.id(),
+            self.node_id(),
+            expected.index,
+            expected.term
+        )))
+    }
+
+    /// Stops the replica, and writes the state at the end of its log under an epoch of its own. What the replica has
+    /// stored stays as it is, so it can be started again.
+    ///
+    /// # Errors
+    /// When the log ends elsewhere, the replica is damaged, or memory or the engine fails.
+    pub async fn store_final_state(&self, end: LogId, epoch: u64) -> Result<Tally, Failure> {
+        self.0.is_reviving.store(true, Ordering::SeqCst);
+        self.shutdown().await;
+        let (replica, log) = (self.0.replica.clone(), self.0.log.clone());
+        // A start takes what it finds for durable.
+        replica.settle().await.and(log.settle().await).map_err(internal)?;
+        self.check_log_end(end)?;
+        let stored = dtkv_host::thread::spawn_blocking(move || {
+            let machine = replica.final_machine(&log)?;
+            stored_state::store(
+                log.engine(),
+                (replica.id(), Database::State, epoch),
+                machine.records().map(Ok),
+            )
+        });
+        stored.await.map_err(io::Error::other).flatten().map_err(internal)
+    }
+}
+
+fn internal(error: io::Error) -> Failure {
+    Failure::internal(format!("cannot read the state of the replica: {error}"))
+}

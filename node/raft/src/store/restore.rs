@@ -1,0 +1,144 @@
+//! Creates a group from the records of a backup.
+
+use crate::group::storage::stored_state::Database;
+use crate::store::admin::io_failure;
+use crate::store::{Store, records};
+use bytes::Bytes;
+use dtkv_contract::records::{Hasher, unpack};
+use dtkv_contract::v1;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, FORMAT_VERSION, Family};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::tally::Tally;
+use dtkv_node_engine::WriteOp;
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+
+/// Longest name of a backup.
+const NAME_BYTES_MAX: usize = 1_024;
+/// JSON numbers are exact up to here.
+const INDEX_MAX: u64 = 1 << 53;
+
+type Arriving = BoxStream<'static, Result<Bytes, Failure>>;
+
+/// Keeps other replicas of the group from being created.
+struct Reserved<'a>(&'a Store, GroupId);
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.0.0.restoring.lock().remove(&self.1);
+    }
+}
+
+impl Store {
+    /// Creates a group whose only voter is this node. It must run to its end.
+    ///
+    /// # Errors
+    /// INVALID_ARGUMENT for damaged records, PRECONDITION when the group exists or the records are too new, OVERLOADED
+    /// when they do not fit.
+    pub async fn restore_group(
+        &self,
+        header: v1::RestoreHeader,
+        chunks: Arriving,
+    ) -> Result<v1::RestoreGroupResponse, Failure> {
+        self.check_cluster(&header.cluster_id)?;
+        let v1::RestoreHeader {
+            group_id: id @ 1..,
+            origin: Some(origin),
+            state: Some(state),
+            sum: Some(sum),
+            ..
+        } = header
+        else {
+            return Err(Failure::invalid("the header needs a group id above 0, origin, state and sum"));
+        };
+        if origin.backup.len() > NAME_BYTES_MAX || state.index > INDEX_MAX {
+            let message =
+                format!("the name of a backup has at most {NAME_BYTES_MAX} bytes, and its index 53 bits");
+            return Err(Failure::invalid(message));
+        }
+        let id = GroupId(id);
+        self.reach_format_of(&state).await?;
+        let changing = self.0.changing.lock().await;
+        let _reserved = self.reserve(id, state.memory_bytes, sum.bytes)?;
+        let epoch = self.begin_seed(id).await?;
+        drop(changing);
+        let seed = async {
+            let tally = self.receive_records((id, epoch), chunks, &sum).await?;
+            self.check_seed((id, epoch), tally, state.index).await
+        };
+        let seed = seed.await;
+        if seed.is_err() {
+            self.abandon_seed(id, epoch).await;
+        }
+        let seed = seed?;
+        let _changing = self.0.changing.lock().await;
+        let origin = v1::GroupOrigin { backup: origin.backup, voters: origin.voters, ..Default::default() };
+        self.commit_seed(seed, &origin).await?;
+        tracing::info!(group = %id, backup = origin.backup, index = seed.index, "restored the group");
+        Ok(v1::RestoreGroupResponse { index: seed.index })
+    }
+
+    /// The records will reach other nodes, so all of them must know their format.
+    async fn reach_format_of(&self, state: &v1::BackupHeader) -> Result<(), Failure> {
+        let needed = state.data_format.max(FORMAT_STATE_DATABASE);
+        if needed > FORMAT_VERSION {
+            return Err(Failure::precondition(format!(
+                "the backup has data format {needed}, but {} knows only those up to {FORMAT_VERSION}; upgrade the nodes",
+                self.node_id()
+            )));
+        }
+        if needed > self.0.engine.format() && needed > self.format_known_to_all().await {
+            let message =
+                format!("not every node has confirmed data format {needed}; start and upgrade all nodes");
+            return Err(Failure::new(Reason::GroupNotReady, message));
+        }
+        self.reach_format(needed)
+    }
+
+    fn reserve(&self, id: GroupId, memory_bytes: u64, disk_bytes: u64) -> Result<Reserved<'_>, Failure> {
+        let me = self.node_id();
+        if records::descriptor(&self.0.engine, id).map_err(io_failure)?.is_some() {
+            return Err(Failure::precondition(format!(
+                "{me} has {id} already; destroy it, or use another id"
+            )));
+        }
+        self.check_new_replica(id)?;
+        if memory_bytes > self.memory().room_to_load() {
+            return Err(self.lacks_memory(id, memory_bytes));
+        }
+        self.check_disk_for(id, disk_bytes)?;
+        self.0.restoring.lock().insert(id);
+        Ok(Reserved(self, id))
+    }
+
+    async fn receive_records(
+        &self,
+        (id, epoch): (GroupId, u64),
+        mut chunks: Arriving,
+        expected: &v1::RecordsSum,
+    ) -> Result<Tally, Failure> {
+        let (mut hasher, mut tally, mut bytes) = (Hasher::default(), Tally::default(), 0);
+        let mut ops = vec![Database::State.delete_op(id, epoch)];
+        while bytes <= expected.bytes
+            && let Some(chunk) = chunks.try_next().await?
+        {
+            self.check_disk_space()?;
+            let records = unpack(chunk.clone()).map_err(|error| Failure::invalid(error.to_string()))?;
+            hasher.add_chunk(&chunk, records.len() as u64);
+            bytes += chunk.len() as u64;
+            for (key, record) in records {
+                tally.add(&key, &record);
+                ops.push(WriteOp::put(Family::State, disk_format::state_key(id, epoch, &key), record));
+            }
+            self.0.engine.write_state(std::mem::take(&mut ops)).await.map_err(io_failure)?;
+        }
+        match hasher.sum() {
+            found if found == *expected => Ok(tally),
+            found => Err(Failure::invalid(format!(
+                "expected {expected}, but received {found}; {id} was not restored"
+            ))),
+        }
+    }
+}

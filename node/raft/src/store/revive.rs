@@ -1,0 +1,121 @@
+//! Revives a group that has lost its quorum, and ends what is left of its old generation.
+
+use crate::group::Group;
+use crate::store::admin::io_failure;
+use crate::store::{Store, records};
+use dtkv_contract::v1;
+use dtkv_node_base::disk_format::FORMAT_STATE_DATABASE;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::LogId;
+
+const PROPOSAL_BYTES_MAX: usize = 64;
+
+impl Store {
+    /// Replaces a replica by a new generation that has everything in its log. It must run to its end.
+    ///
+    /// # Errors
+    /// PRECONDITION when the group may still have a quorum, or the replica is not as the request describes it.
+    pub async fn revive_group(
+        &self,
+        request: v1::ReviveGroupRequest,
+    ) -> Result<v1::ReviveGroupResponse, Failure> {
+        self.check_epoch(request.epoch).await?;
+        self.check_cluster(&request.cluster_id)?;
+        let hash = request.proposal.as_bytes();
+        if !(1..=PROPOSAL_BYTES_MAX).contains(&hash.len()) || !hash.iter().all(u8::is_ascii_alphanumeric) {
+            return Err(Failure::invalid(format!(
+                "a proposal is named by 1 to {PROPOSAL_BYTES_MAX} letters and digits"
+            )));
+        }
+        let _changing = self.0.changing.lock().await;
+        let (id, end) =
+            (GroupId(request.group_id), LogId { term: request.last_term, index: request.last_index });
+        let group = self.group(id)?;
+        let status = group.status_now();
+        let replaced = status.origin.as_ref().map(|origin| origin.replaced_generation);
+        if request.generation != 0 && replaced == Some(request.generation) {
+            return Ok(v1::ReviveGroupResponse { revived: false });
+        }
+        self.check_revival(&request, &status)?;
+        group.check_log_end(end)?;
+        self.check_disk_for(id, status.tree_bytes)?;
+        self.reach_format(FORMAT_STATE_DATABASE)?;
+        let old = records::descriptor(&self.0.engine, id).map_err(io_failure)?;
+        let old = old.ok_or_else(|| Failure::group_not_found(id))?;
+        let epoch = self.begin_seed(id).await?;
+        let seed = async {
+            self.check_seed((id, epoch), group.store_final_state(end, epoch).await?, end.index).await
+        };
+        let seed = seed.await;
+        if seed.is_err() {
+            self.abandon_seed(id, epoch).await;
+            self.replace_group(&old).await.map_err(io_failure)?;
+        }
+        let origin = v1::GroupOrigin {
+            backup: String::new(),
+            replaced_generation: request.generation,
+            proposal: request.proposal,
+            voters: status.voters.len() as u32,
+        };
+        self.commit_seed(seed?, &origin).await?;
+        tracing::warn!(group = %id, last_index = end.index, "revived the group; any writes after that index are lost");
+        Ok(v1::ReviveGroupResponse { revived: true })
+    }
+
+    fn check_revival(
+        &self,
+        request: &v1::ReviveGroupRequest,
+        status: &v1::GroupStatus,
+    ) -> Result<(), Failure> {
+        let mut lost = request.lost_nodes.iter().map(|id| NodeId(*id));
+        let why = match lost.find(|node| *node == self.node_id() || self.0.transport.is_connected(*node)) {
+            Some(node) => &format!("{node} responds, so it is not lost"),
+            None if request.lost_nodes.is_empty() => "no node is named as lost",
+            None if status.generation != request.generation => {
+                "it is of another generation; make a new proposal"
+            }
+            None if status.ready => "it still seems to work; if its nodes have just been lost, wait 10 s",
+            None if status.integrity() == v1::Integrity::Damaged => "its replica here is damaged",
+            None if !status.failure.is_empty() => &status.failure,
+            None => return Ok(()),
+        };
+        Err(Failure::precondition(format!("{} does not revive g{}: {why}", self.node_id(), status.group_id)))
+    }
+
+    /// Destroys a replica of this generation, and never one of another.
+    ///
+    /// # Errors
+    /// PRECONDITION for another cluster.
+    pub async fn destroy_generation(
+        &self,
+        request: v1::DestroyGenerationRequest,
+    ) -> Result<v1::DestroyGroupResponse, Failure> {
+        self.check_epoch(request.epoch).await?;
+        self.check_cluster(&request.cluster_id)?;
+        let (_changing, id) = (self.0.changing.lock().await, GroupId(request.group_id));
+        let descriptor = records::descriptor(&self.0.engine, id).map_err(io_failure)?;
+        let Some(descriptor) = descriptor.filter(|found| found.generation == request.generation) else {
+            return Ok(v1::DestroyGroupResponse { destroyed: false });
+        };
+        if let Ok(group) = self.group(id) {
+            group.set_aside_if_doubted().await?;
+        }
+        self.destroy(&descriptor, 0, true).await?;
+        Ok(v1::DestroyGroupResponse { destroyed: true })
+    }
+
+    /// Stops all replicas of a node that has a tombstone, and leaves their data alone. Otherwise, lost nodes that come back
+    /// together would serve the old generation of a revived group.
+    pub(super) async fn stop_if_removed(&self) {
+        if !self.0.transport.is_removed() || self.0.groups.read().is_empty() {
+            return;
+        }
+        tracing::error!("this node was permanently removed from the cluster, and stops its replicas");
+        let _changing = self.0.changing.lock().await;
+        let groups = self.groups();
+        self.0.groups.write().clear();
+        self.0.peers.note_role();
+        futures::future::join_all(groups.iter().map(Group::shutdown)).await;
+    }
+}
