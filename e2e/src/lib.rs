@@ -8,6 +8,7 @@ pub mod languages;
 pub mod programs;
 pub mod relay;
 pub mod released;
+pub mod s3;
 pub mod sample;
 pub mod workload;
 

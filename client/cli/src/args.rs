@@ -1,6 +1,7 @@
 //! The grammar of the command line. The help texts are the manual, so every command has examples.
 
 mod admin;
+mod backup;
 mod bench;
 mod credentials;
 mod integrity;
@@ -11,6 +12,7 @@ mod values;
 mod variables;
 
 pub use admin::{ClusterCommand, GroupCommand, NodeCommand};
+pub use backup::{BackupArgs, BackupCommand, CreateArgs, KeepArgs, PutBackArgs, RestoreArgs, ReviveArgs};
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};
 pub use integrity::{RepairArgs, SetAsideCommand};
@@ -314,6 +316,8 @@ Examples:
     /// Create a cluster from running nodes, and add nodes to it
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Take, check and restore backups
+    Backup(Box<BackupArgs>),
     /// Show the state of the cluster, with warnings
     #[command(after_help = "\
 The exit code is 1 if there is any warning, for use in health checks. Groups with the same state are

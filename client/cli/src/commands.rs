@@ -1,6 +1,7 @@
 //! What each command does. `args` has their grammar, and `run` selects one.
 
 pub mod admin;
+pub mod backup;
 pub mod batch;
 pub mod bench;
 pub mod console;

@@ -2,7 +2,9 @@
 
 use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::commands::credentials::{cert, token, whoami};
-use crate::commands::{admin, batch, bench, console, keys, lock, overview, owners, shell, txn, watch};
+use crate::commands::{
+    admin, backup, batch, bench, console, keys, lock, overview, owners, shell, txn, watch,
+};
 use crate::context::Context;
 use crate::settings::{File, Settings, home};
 use crate::{args, output};
@@ -40,6 +42,7 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         Command::Cert(command) => cert::run(command, settings.layout),
         Command::Token(args) => token::run(args, settings.layout),
         Command::Console(args) => runtime.block_on(console::run(&settings, &args)),
+        Command::Backup(args) => runtime.block_on(backup::run(&settings, *args)),
         // It starts the nodes that it needs.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
@@ -107,7 +110,7 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Node(command) => Box::pin(admin::node(context, command)),
         Command::Cluster(command) => Box::pin(admin::cluster(context, command)),
         Command::Bench(args) => Box::pin(bench::run(context, args)),
-        Command::Shell | Command::Completions { .. } => {
+        Command::Shell | Command::Backup(_) | Command::Completions { .. } => {
             Box::pin(async { Err(CommandError::usage("this command does not work in a shell")) })
         }
     }

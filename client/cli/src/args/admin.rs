@@ -1,7 +1,7 @@
 //! Arguments of the commands for groups, nodes and the cluster.
 
 use super::values::parse_external;
-use super::{RepairArgs, parse_duration};
+use super::{RepairArgs, ReviveArgs, parse_duration};
 use clap::Subcommand;
 use std::time::Duration;
 
@@ -95,6 +95,8 @@ Examples:
     },
     /// Choose the replica whose state is right, and copy it to the others
     Repair(RepairArgs),
+    /// Continue groups that have lost a majority of their replicas for good
+    Revive(ReviveArgs),
     /// Destroy a group with all its data, on every node
     #[command(after_help = "\
 This cannot be undone. Confirm it with the id of the cluster, which dtkv status shows.

@@ -3,6 +3,7 @@
 use super::Cli;
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue};
+use clap::parser::ValueSource;
 use clap::{Arg, Command, CommandFactory, Error, FromArgMatches};
 use std::ffi::OsString;
 
@@ -14,7 +15,13 @@ pub fn parse() -> Cli {
 
 fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
     let matches = grammar().try_get_matches_from(words).map_err(|error| name_variable(error, words))?;
-    Cli::from_arg_matches(&matches)
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    if let (super::Command::Backup(args), Some(ValueSource::CommandLine)) =
+        (&mut cli.command, matches.value_source("group"))
+    {
+        args.select(cli.global.group);
+    }
+    Ok(cli)
 }
 
 /// Treats empty variables as unset, because compose files and CI systems set such.

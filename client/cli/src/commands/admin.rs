@@ -7,6 +7,7 @@ mod external;
 mod loss;
 mod repair;
 mod report;
+mod revive;
 mod set_aside;
 
 pub use cluster::cluster;
@@ -38,7 +39,7 @@ const CLEAN_UP_ATTEMPTS: u32 = 10;
 const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
 /// An admin client with a longer timeout, for changes. Queries keep the user's timeout.
-fn patient(context: &Context) -> Admin {
+pub fn patient(context: &Context) -> Admin {
     context.admin().with_change_timeout(step_timeout(context))
 }
 
@@ -58,6 +59,7 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Com
         }
         GroupCommand::Transfer { id, to, pin } => transfer(context, id, to, pin).await,
         GroupCommand::Repair(args) => repair::repair(context, args).await,
+        GroupCommand::Revive(args) => revive::revive(context, args).await,
         GroupCommand::Destroy { id, confirm } => destroy(context, id, &confirm).await,
     }
 }

@@ -8,7 +8,7 @@ use crate::context::Context;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::admin::health::{self, Finding, Reports};
-use dtkv_client::admin::{GroupInfo, GroupView, GroupsReport, NodeInfo};
+use dtkv_client::admin::{BackupsView, GroupInfo, GroupView, GroupsReport, NodeInfo};
 pub use members::MembersTable;
 use node::NodeDetails;
 use report::{GroupsTable, NodesPage, StatusPage};
@@ -24,11 +24,14 @@ pub struct Overview {
     pub findings: Vec<Finding>,
     /// The same in short: one for each node and group that a cause affects.
     pub warnings: Vec<String>,
+    pub backups: BackupsView,
 }
 
 impl Overview {
     fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Overview {
         let health = health::assess(&Reports::new(&nodes, &report).at(SystemTime::now()));
+        let now_ms = jiff::Timestamp::now().as_millisecond().cast_unsigned();
+        let backups = BackupsView::new(nodes.iter().flat_map(|node| &node.identity), now_ms);
         let nodes: Vec<_> = nodes.into_iter().map(|node| NodeDetails::new(node, &health)).collect();
         let groups: Vec<_> = report.groups.into_iter().map(|group| GroupView::new(group, &health)).collect();
         let cluster_id = nodes.iter().map(|node| &node.cluster_id).find(|id| !id.is_empty()).cloned();
@@ -47,6 +50,7 @@ impl Overview {
             groups,
             findings: health.findings,
             warnings,
+            backups,
         }
     }
 }

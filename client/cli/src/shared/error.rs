@@ -57,6 +57,17 @@ impl From<Error> for CommandError {
     }
 }
 
+impl From<dtkv_backup::Error> for CommandError {
+    fn from(error: dtkv_backup::Error) -> CommandError {
+        match error {
+            dtkv_backup::Error::Invalid(message) => CommandError::usage(message),
+            dtkv_backup::Error::Refused(message) => CommandError::refused(message),
+            dtkv_backup::Error::Failed(message) => CommandError::failed(message),
+            dtkv_backup::Error::Cluster(error) => error.into(),
+        }
+    }
+}
+
 impl From<dtkv_credentials::Problem> for CommandError {
     fn from(problem: dtkv_credentials::Problem) -> CommandError {
         CommandError::usage(problem.0)

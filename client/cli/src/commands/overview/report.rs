@@ -126,7 +126,8 @@ impl Report for StatusPage<'_> {
         let keys: u64 = overview.groups.iter().map(|group| group.keys).sum();
         let mut text = format!("cluster {id}: {up} of {} up, ", count(total, "node"));
         text +=
-            &format!("{leaders} of {} with a leader, {keys} keys\n\n", count(overview.groups.len(), "group"));
+            &format!("{leaders} of {} with a leader, {keys} keys\n", count(overview.groups.len(), "group"));
+        text += &format!("{}\n\n", overview.backups.text);
         text += &nodes_table(&overview.nodes);
         if !overview.groups.is_empty() {
             text += "\n";

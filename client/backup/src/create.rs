@@ -1,0 +1,314 @@
+//! Takes a backup.
+
+use crate::catalog::{self, Catalog};
+use crate::manifest::{self, COMPLETE_FILE, FORMAT, Group, Manifest, Part};
+use crate::{
+    Backup, Error, GROUPS_AT_ONCE, Key, Location, PARTS_AT_ONCE, Progress, Result, blocking, part, sha256,
+};
+use bytes::Bytes;
+use dtkv_client::admin::{Admin, BackupStream, backup_history};
+use dtkv_client::v1::backup_chunk::Part as Sent;
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{GroupStatus, IdentityResponse, PeerProgress, RecordsSum};
+use dtkv_contract::records::Hasher;
+use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+
+pub use dtkv_node_base::config::ByteSize;
+
+/// At a lower rate, nodes would take the backup for dead.
+pub const RATE_MIN: u64 = 64 << 10;
+
+/// How often a group begins before the whole backup fails, and the pause in between.
+const ATTEMPTS: usize = 5;
+const PAUSE: Duration = Duration::from_millis(500);
+/// How long to wait for nodes that are streaming other groups, each of which may take as long.
+const BUSY_MAX: Duration = Duration::from_secs(3_600);
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+/// A follower that lacks more entries, or has been silent for longer, is asked after the leader.
+const LAG_MAX: u64 = 1_000;
+const SILENCE_MS_MAX: u64 = 2_000;
+/// The rate makes up for this much time in which nothing arrived.
+const CREDIT_MAX: Duration = Duration::from_millis(100);
+
+/// What to back up, and how.
+#[derive(Clone, Default)]
+pub struct Options {
+    /// Empty: all.
+    pub groups: BTreeSet<u32>,
+    /// The groups from 1 to this one must exist.
+    pub expected_groups: u32,
+    /// Bytes of records in a second; 0: as many as the nodes send.
+    pub rate: u64,
+    /// The key to encrypt with.
+    pub key: Option<Key>,
+}
+
+struct Run<'a> {
+    admin: &'a Admin,
+    cluster_id: &'a str,
+    folder: Location,
+    options: &'a Options,
+    progress: &'a Progress,
+    /// When all records so far are due at the rate.
+    due: Mutex<Instant>,
+}
+
+/// Takes a backup that contains every write that was acknowledged before this call.
+///
+/// # Errors
+/// When a group or the storage fails. No part of a backup is ever marked complete.
+pub async fn create(
+    admin: &Admin,
+    root: &Location,
+    options: &Options,
+    progress: &Progress,
+) -> Result<Backup> {
+    let began_at = Timestamp::now();
+    let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
+    let nodes: Vec<IdentityResponse> = nodes.filter_map(|node| node.identity.ok()).collect();
+    if nodes.iter().all(|node| node.backups.is_none()) {
+        return Err(Error::Refused("backups need nodes of release 0.20.0 or later; upgrade them".into()));
+    }
+    let cluster_id = nodes.iter().map(|node| node.cluster_id.as_str()).max().unwrap_or_default();
+    let folder = catalog::new_folder(root, cluster_id, began_at);
+    let run =
+        Run { admin, cluster_id, folder: folder.clone(), options, progress, due: Mutex::new(Instant::now()) };
+    let groups = run.copy_all().await;
+    if groups.is_err() {
+        // If this fails too, pruning removes it.
+        let _ = folder.delete_folder().await;
+    }
+    let manifest = Manifest {
+        format: FORMAT,
+        id: folder.name().to_owned(),
+        cluster_id: cluster_id.to_owned(),
+        restored_from: Some(backup_history(&nodes).restored_from).filter(|id| !id.is_empty()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        began_at,
+        ended_at: Timestamp::now(),
+        key_id: options.key.as_ref().map(Key::id),
+        whole: options.groups.is_empty(),
+        groups: groups?,
+    };
+    let backup = complete(&folder, &manifest, options.key.as_ref()).await?;
+    if manifest.whole {
+        let (id, at_ms) = (folder.name(), began_at.as_millisecond() as u64);
+        // The status asks all nodes, so one of them is enough, and the backup is good without any.
+        join_all(
+            nodes.iter().map(|node| async move { admin.node(node.node_id).record_backup(id, at_ms).await }),
+        )
+        .await;
+    }
+    Ok(backup)
+}
+
+/// Checks that the storage has all parts, and marks the backup complete.
+pub(crate) async fn complete(folder: &Location, manifest: &Manifest, key: Option<&Key>) -> Result<Backup> {
+    let sizes: BTreeMap<String, u64> =
+        folder.files().await?.iter().map(|(file, meta)| (file.to_string(), meta.size)).collect();
+    for group in &manifest.groups {
+        for part in &group.parts {
+            let file = folder.of_group(group.id).join(&part.name).to_string();
+            if sizes.get(&file) != Some(&part.bytes) {
+                return Err(Error::Failed(format!("the storage has lost {file}; try again")));
+            }
+        }
+    }
+    let json = serde_json::to_vec_pretty(manifest).expect("a manifest is plain data");
+    if json.len() > manifest::BYTES_MAX {
+        return Err(Error::Refused(
+            "the manifest is larger than 64 MiB; back up fewer groups at a time".into(),
+        ));
+    }
+    let seal = manifest::seal(&json, key);
+    folder.join(manifest::FILE).write(json).await?;
+    folder.join(COMPLETE_FILE).write(seal.into()).await?;
+    Backup::open(folder, key).await
+}
+
+pub(crate) async fn write_part(file: Location, chunks: Vec<Bytes>, key: Option<Key>) -> Result<Part> {
+    let encode = move || {
+        let content = part::encode(chunks, key.as_ref()).map_err(|error| Error::Failed(error.to_string()))?;
+        Ok((sha256(&content), content))
+    };
+    let (sha256, content) = blocking(encode).await?;
+    let part = Part { name: file.name().to_owned(), bytes: content.len() as u64, sha256 };
+    file.write(content).await.map(|()| part)
+}
+
+impl Run<'_> {
+    async fn copy_all(&self) -> Result<Vec<Group>> {
+        self.folder.make_private().await?;
+        let ids = if self.options.groups.is_empty() {
+            self.all_groups().await?
+        } else {
+            self.options.groups.clone()
+        };
+        self.progress.begin("copying", ids.len());
+        let copies = stream::iter(ids).map(|id| self.copy_with_retries(id)).buffer_unordered(GROUPS_AT_ONCE);
+        let mut groups: Vec<Group> = copies.try_collect().await?;
+        groups.sort_by_key(|group| group.id);
+        Ok(groups)
+    }
+
+    /// Only the nodes of a group know that it exists, so silent nodes can hide one.
+    async fn all_groups(&self) -> Result<BTreeSet<u32>> {
+        let report = self.admin.groups().await?;
+        let ids: BTreeSet<u32> = report.groups.iter().map(|group| group.group_id).collect();
+        if let Some((_, silence)) = report.unreachable.first() {
+            let catalog = Catalog::read(&self.folder.parent()).await?;
+            let previous = catalog.backups.iter().rfind(|backup| backup.manifest.whole);
+            if report.is_partial
+                || previous.is_some_and(|backup| backup.groups.iter().any(|id| !ids.contains(id)))
+            {
+                return Err(Error::Failed(format!(
+                    "groups may be missing, because nodes do not answer: {}; bring them back, or name the groups",
+                    silence.message()
+                )));
+            }
+        }
+        match (1..=self.options.expected_groups).find(|id| !ids.contains(id)) {
+            Some(id) => Err(Error::Failed(format!("g{id} is expected, but no node has it; see dtkv status"))),
+            None if ids.is_empty() => Err(Error::Refused("the cluster has no groups".into())),
+            None => Ok(ids),
+        }
+    }
+
+    async fn copy_with_retries(&self, id: u32) -> Result<Group> {
+        let (mut attempt, began) = (0, Instant::now());
+        loop {
+            let error = match self.copy(id, attempt).await {
+                Err(Error::Cluster(error)) => error,
+                ended => return ended.inspect(|_| self.progress.add_group()),
+            };
+            let is_busy = error.reason() == Reason::Overloaded && began.elapsed() < BUSY_MAX;
+            attempt += usize::from(!is_busy);
+            if attempt == ATTEMPTS || matches!(error.reason(), Reason::Forbidden | Reason::Precondition) {
+                return Err(error.context(format!("g{id}")).into());
+            }
+            tokio::time::sleep(if is_busy { BUSY_PAUSE } else { PAUSE }).await;
+        }
+    }
+
+    async fn copy(&self, id: u32, attempt: usize) -> Result<Group> {
+        let leader = self.admin.group_status(id, true).await?;
+        let (header, stream) = self.open(&leader, attempt).await?;
+        // A late write of an earlier attempt must not replace a part.
+        let (folder, run) = (self.folder.of_group(id), rand::random::<u32>());
+        let write = |(number, chunks): (usize, Vec<Bytes>)| {
+            write_part(folder.join(&format!("{run:08x}-{number:06}")), chunks, self.options.key.clone())
+        };
+        let (sender, received) = mpsc::channel(1);
+        let parts =
+            ReceiverStream::new(received).enumerate().map(write).buffered(PARTS_AT_ONCE).try_collect();
+        let (RecordsSum { records, bytes, digest }, parts) =
+            futures::try_join!(self.receive(stream, sender), parts)?;
+        Ok(Group {
+            id,
+            generation: format!("{:016x}", header.generation),
+            term: header.term,
+            index: header.index,
+            voters: leader.voters.len() as u32,
+            data_format: header.data_format,
+            memory_bytes: header.memory_bytes,
+            records,
+            bytes,
+            digest,
+            parts,
+        })
+    }
+
+    /// Begins the stream of the first replica that can deliver all that the leader has committed.
+    async fn open(
+        &self,
+        leader: &GroupStatus,
+        attempt: usize,
+    ) -> Result<(dtkv_client::v1::BackupHeader, BackupStream)> {
+        let mut error = broken("the leader has not been confirmed by a quorum");
+        let min_index = leader.commit_index.max(leader.applied_index);
+        for node in if leader.confirmed { sources(leader, attempt) } else { Vec::new() } {
+            let opened = async {
+                let mut stream =
+                    self.admin.node(node).backup_group(leader.group_id, leader.generation, min_index).await?;
+                match stream.next().await? {
+                    Sent::Header(header) if header.cluster_id == self.cluster_id => Ok((header, stream)),
+                    _ => Err(broken("the stream has no header of this cluster")),
+                }
+            };
+            match opened.await {
+                Ok(opened) => return Ok(opened),
+                // A busy node is worth waiting for.
+                Err(_) if error.reason() == Reason::Overloaded => {}
+                Err(failure) => error = failure,
+            }
+        }
+        Err(error.into())
+    }
+
+    /// Collects records into parts.
+    async fn receive(&self, mut stream: BackupStream, parts: mpsc::Sender<Vec<Bytes>>) -> Result<RecordsSum> {
+        let (mut hasher, mut end) = (Hasher::default(), None);
+        while end.is_none()
+            && let Ok(room) = parts.reserve().await
+        {
+            let (mut chunks, mut bytes) = (Vec::new(), 0);
+            while end.is_none() && bytes < part::RECORDS_BYTES {
+                match stream.next().await? {
+                    Sent::Records(chunk) => {
+                        hasher.add_chunk(&chunk, 0);
+                        bytes += chunk.len();
+                        self.pace(chunk.len()).await;
+                        chunks.push(chunk);
+                    }
+                    Sent::End(sum) => end = Some(sum),
+                    Sent::Header(_) => return Err(broken("the stream has a second header").into()),
+                }
+            }
+            room.send(chunks);
+        }
+        Ok(end
+            .filter(|sum| sum.digest == hasher.sum().digest)
+            .ok_or_else(|| broken("the records were damaged in transit"))?)
+    }
+
+    async fn pace(&self, bytes: usize) {
+        self.progress.add_bytes(bytes);
+        if self.options.rate > 0 {
+            let due = {
+                let mut due = self.due.lock();
+                let lost = due.elapsed().saturating_sub(CREDIT_MAX);
+                *due += lost + Duration::from_secs_f64(bytes as f64 / self.options.rate as f64);
+                *due
+            };
+            tokio::time::sleep_until(due).await;
+        }
+    }
+}
+
+/// The replicas to ask: followers that are up to date, then the leader, then the rest. Each attempt begins with another.
+pub(crate) fn sources(leader: &GroupStatus, attempt: usize) -> Vec<u64> {
+    let is_current = |peer: &&PeerProgress| {
+        leader.commit_index.saturating_sub(peer.match_index) < LAG_MAX
+            && peer.last_contact_ms < SILENCE_MS_MAX
+    };
+    let (current, lagging): (Vec<&PeerProgress>, Vec<_>) = leader.peers.iter().partition(is_current);
+    let mut nodes: Vec<u64> = current.iter().map(|peer| peer.node_id).collect();
+    nodes.rotate_left(leader.group_id as usize % current.len().max(1));
+    nodes.push(leader.node_id);
+    nodes.rotate_left(attempt % (current.len() + 1));
+    nodes
+        .extend(lagging.iter().filter(|peer| peer.last_contact_ms < SILENCE_MS_MAX).map(|peer| peer.node_id));
+    nodes
+}
+
+fn broken(what: &str) -> dtkv_client::Error {
+    dtkv_client::Error::did_not_happen(Reason::Internal, what)
+}

@@ -1,0 +1,200 @@
+//! A file or folder in a directory or an object store.
+
+mod cloud;
+
+pub use cloud::Access;
+
+use crate::error::damaged;
+use crate::{Error, Result, blocking};
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use std::fmt;
+use std::path::{Component, PathBuf};
+use std::sync::Arc;
+
+/// Object stores may answer with whole pages.
+const CAUSE_CHARS_MAX: usize = 700;
+
+/// A file or folder in a directory or an object store.
+#[derive(Clone)]
+pub struct Location {
+    store: Arc<dyn ObjectStore>,
+    /// Like `s3://bucket`; empty for the file system.
+    bucket: String,
+    path: Path,
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.bucket, self.path)
+    }
+}
+
+impl Location {
+    /// Parses a path, or a URL with `s3://`, `gs://`, `az://` or `file://`. Sends no request.
+    ///
+    /// # Errors
+    /// When it is not valid, or there are no credentials for it.
+    pub fn open(url: &str, access: &Access) -> Result<Location> {
+        let (scheme, rest) = url.split_once("://").unwrap_or(("file", url));
+        let scheme = scheme.to_ascii_lowercase();
+        let invalid =
+            |error: &dyn fmt::Display| Error::Invalid(format!("cannot use {url:?} for backups: {error}"));
+        if scheme == "file" {
+            let path = absolute(rest).map_err(|error| invalid(&error))?;
+            let path = Path::from_absolute_path(path).map_err(|error| invalid(&error))?;
+            return Ok(Location {
+                store: Arc::new(LocalFileSystem::new().with_fsync(true)),
+                bucket: String::new(),
+                path,
+            });
+        }
+        cloud::check_no_secret(rest)?;
+        let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() || !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+            return Err(invalid(&"the name of a bucket must follow ://; name a server with --endpoint"));
+        }
+        let path = Path::parse(path).map_err(|error| invalid(&error))?;
+        Ok(Location {
+            store: cloud::open(&scheme, bucket, access)?,
+            bucket: format!("{scheme}://{bucket}"),
+            path,
+        })
+    }
+
+    /// An empty store in memory, for simulations.
+    pub fn in_memory() -> Location {
+        Location {
+            store: Arc::new(object_store::memory::InMemory::new()),
+            bucket: "memory:/".into(),
+            path: Path::default(),
+        }
+    }
+
+    /// The file or folder of this name in it. No name leads out of it.
+    #[must_use]
+    pub fn join(&self, name: &str) -> Location {
+        self.at(self.path.parts().chain([name.into()]).collect())
+    }
+
+    /// The folder that contains it.
+    #[must_use]
+    pub fn parent(&self) -> Location {
+        self.at(self.path.parts().take(self.path.parts().count().saturating_sub(1)).collect())
+    }
+
+    /// The last part of its path.
+    pub fn name(&self) -> &str {
+        self.path.filename().unwrap_or_default()
+    }
+
+    pub(crate) fn of_group(&self, id: u32) -> Location {
+        self.join(&format!("g{id}"))
+    }
+
+    fn at(&self, path: Path) -> Location {
+        Location { path, ..self.clone() }
+    }
+
+    fn directory(&self) -> Option<PathBuf> {
+        self.bucket.is_empty().then(|| self.to_string().into())
+    }
+
+    /// Keeps other users of the machine out of this folder, because it will have all values.
+    pub(crate) async fn make_private(&self) -> Result<()> {
+        #[cfg(unix)]
+        if let Some(directory) = self.directory() {
+            // The store makes the directories that it creates durable.
+            self.join(crate::manifest::FILE).write(Vec::new()).await?;
+            // Some file systems have no permissions.
+            let _ = std::fs::set_permissions(directory, std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        }
+        Ok(())
+    }
+
+    /// Writes the whole file or nothing. It is durable on return.
+    pub(crate) async fn write(&self, content: Vec<u8>) -> Result<()> {
+        self.store
+            .put(&self.path, content.into())
+            .await
+            .map(drop)
+            .map_err(|error| self.failed("write", error))
+    }
+
+    /// None if there is no such file.
+    pub(crate) async fn read(&self, bytes_max: usize) -> Result<Option<Vec<u8>>> {
+        let file = match self.store.get(&self.path).await {
+            Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            file => file.map_err(|error| self.failed("read", error))?,
+        };
+        if file.meta.size > bytes_max as u64 {
+            return Err(damaged(
+                self,
+                format!("it has {} bytes, but the limit is {bytes_max}", file.meta.size),
+            ));
+        }
+        Ok(Some(file.bytes().await.map_err(|error| self.failed("read", error))?.into()))
+    }
+
+    pub(crate) async fn folders(&self) -> Result<Vec<Location>> {
+        if self.directory().is_some_and(|directory| !directory.is_dir()) {
+            return Err(Error::Refused(format!("there is no directory {self}")));
+        }
+        let listed = self
+            .store
+            .list_with_delimiter(Some(&self.path))
+            .await
+            .map_err(|error| self.failed("list", error))?;
+        Ok(listed.common_prefixes.into_iter().map(|path| self.at(path)).collect())
+    }
+
+    /// All files below it.
+    pub(crate) async fn files(&self) -> Result<Vec<(Location, ObjectMeta)>> {
+        let files = self.store.list(Some(&self.path)).map_ok(|file| (self.at(file.location.clone()), file));
+        files.try_collect().await.map_err(|error| self.failed("list", error))
+    }
+
+    pub(crate) async fn delete_file(&self) -> Result<()> {
+        match self.store.delete(&self.path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.failed("delete", error)),
+        }
+    }
+
+    pub(crate) async fn delete_folder(&self) -> Result<()> {
+        // The store sees neither empty directories nor the files of interrupted writes.
+        if let (Some(directory), this) = (self.directory(), self.clone()) {
+            return blocking(move || {
+                std::fs::remove_dir_all(directory).map_err(|error| this.failed("delete", error))
+            })
+            .await;
+        }
+        let paths: Vec<_> = self.files().await?.into_iter().map(|(file, _)| Ok(file.path)).collect();
+        let deleted = self.store.delete_stream(stream::iter(paths).boxed());
+        deleted.map_ok(drop).try_collect().await.map_err(|error| self.failed("delete", error))
+    }
+
+    fn failed(&self, verb: &str, error: impl std::error::Error) -> Error {
+        let mut cause = error.to_string();
+        let root =
+            std::iter::successors(error.source(), |error| error.source()).last().map(ToString::to_string);
+        cause.extend(root.filter(|root| !cause.contains(root)).map(|root| format!(": {root}")));
+        let cause: String = cloud::without_secrets(&cause).chars().take(CAUSE_CHARS_MAX).collect();
+        let suspects = if self.bucket.is_empty() {
+            "free space and permissions"
+        } else {
+            "bucket, endpoint and credentials"
+        };
+        Error::Failed(format!("cannot {verb} {self}: {cause}; check {suspects}"))
+    }
+}
+
+/// The path need not exist, but the store accepts no `..`.
+fn absolute(path: &str) -> std::io::Result<PathBuf> {
+    std::path::absolute(path)?.components().try_fold(PathBuf::new(), |path, part| match part {
+        Component::ParentDir => path.join(part).canonicalize(),
+        part => Ok(path.join(part)),
+    })
+}

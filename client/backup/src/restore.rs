@@ -1,0 +1,286 @@
+//! Restores groups from a backup. Nothing changes before the nodes and every byte of the backup have been checked, and a
+//! run that was interrupted later can be repeated.
+
+use crate::catalog::Catalog;
+use crate::manifest::{Group, Manifest};
+use crate::{Backup, Error, GROUPS_AT_ONCE, Location, Progress, Result};
+use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, backup_history};
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{self, IdentityResponse};
+use dtkv_client::{Client, text};
+use dtkv_node_base::disk_format::FORMAT_VERSION;
+use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+/// A node may be finding its peers, or cleaning up after an interrupted run.
+const ATTEMPTS: u32 = 20;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// What to restore, and where.
+#[derive(Clone, Default)]
+pub struct Options {
+    /// Groups of the backup, each with the id that it gets. Empty: the whole cluster.
+    pub groups: BTreeMap<u32, u32>,
+    /// The nodes that get replicas. Empty: all that are not draining.
+    pub nodes: BTreeSet<u64>,
+    /// Voters of each group. None: as many as it had, if there are enough nodes.
+    pub replicas: Option<usize>,
+    /// Whether the original cluster goes on, and keeps its clients.
+    pub is_copy: bool,
+}
+
+/// What becomes of one group.
+struct Task<'a> {
+    source: &'a Group,
+    id: u32,
+    /// The nodes that lack a vote, beginning with the one that gets the records.
+    nodes: Vec<&'a IdentityResponse>,
+    /// Whether an earlier run has created the group.
+    exists: bool,
+}
+
+fn origin(manifest: &Manifest, group: u32) -> String {
+    format!("{}/{}/g{group}", manifest.cluster_id, manifest.id)
+}
+
+fn has_origin(group: &GroupInfo, origin: &str) -> bool {
+    let first = group.replicas.first().map(|replica| replica.generation);
+    group.replicas.iter().all(|replica| Some(replica.generation) == first)
+        && group.replicas.iter().filter_map(|replica| replica.origin.as_ref()).any(|its| its.backup == origin)
+}
+
+/// The backup that a restore of this cluster has begun with, even if there is a newer one by now.
+///
+/// # Errors
+/// When no node answers.
+pub async fn begun_from(admin: &Admin, catalog: &Catalog) -> Result<Option<Location>> {
+    let (nodes, report) = (admin.nodes().await?, admin.groups().await?);
+    let is_new = backup_history(nodes.iter().flat_map(|node| &node.identity)).newest_at_ms == 0;
+    let Some(group) = report.groups.first().filter(|_| is_new) else { return Ok(None) };
+    let found =
+        catalog.backups.iter().find(|backup| has_origin(group, &origin(&backup.manifest, group.group_id)));
+    Ok(found.map(|backup| backup.location.clone()))
+}
+
+/// Restores groups, and waits until they have their voters. Nodes without a cluster first form a new one. Returns the
+/// groups that an earlier run had restored from this backup, whose data stays as it is.
+///
+/// # Errors
+/// When a group exists or does not fit, the backup is damaged, or a node or the storage fails.
+pub async fn restore(
+    client: &Client,
+    admin: &Admin,
+    backup: &Backup,
+    options: &Options,
+    progress: &Progress,
+) -> Result<Vec<u32>> {
+    let (nodes, existing) = survey(admin).await?;
+    let planned = plan(backup, options, &nodes, &existing)?;
+    let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
+    backup.verify(&sources, progress).await?;
+    if nodes.iter().any(|node| node.cluster_id.is_empty()) {
+        admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
+    }
+    // The check may have taken long.
+    let (nodes, existing) = survey(admin).await?;
+    let tasks = plan(backup, options, &nodes, &existing)?;
+
+    progress.begin("restoring", tasks.len());
+    let seeds: Vec<_> = tasks.iter().map(|task| seed(client, admin, backup, task, progress)).collect();
+    stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
+    // Refuses if another run has created one of the groups on another node meanwhile.
+    plan(backup, options, &nodes, &survey(admin).await?.1)?;
+
+    progress.begin("adding voters", tasks.len());
+    let growths: Vec<_> = tasks.iter().map(|task| grow(admin, task, progress)).collect();
+    stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
+
+    let (is_whole, old) = (options.groups.is_empty() && backup.manifest.whole, &backup.manifest.cluster_id);
+    for node in nodes.iter().filter(|node| is_whole || node.cluster_id == *old) {
+        let replaces = (node.cluster_id != *old && !options.is_copy).then_some(old.as_str());
+        admin.node(node.node_id).record_restore(Timestamp::now().as_millisecond() as u64, replaces).await?;
+    }
+    Ok(tasks.iter().filter(|task| task.exists).map(|task| task.id).collect())
+}
+
+/// Every node must answer, because it may have one of the groups.
+async fn survey(admin: &Admin) -> Result<(Vec<IdentityResponse>, Vec<GroupInfo>)> {
+    let silent = |error: &dtkv_client::Error| {
+        let advice = "start it, or leave it out of the endpoints and remove it with dtkv node tombstone";
+        Error::Failed(format!("every node must answer, but: {}; {advice}", error.message()))
+    };
+    let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
+    let nodes: Vec<_> =
+        nodes.map(|node| node.identity.map_err(|error| silent(&error))).collect::<Result<_>>()?;
+    if let Some(old) = nodes.iter().find(|node| node.backups.is_none()) {
+        return Err(Error::Refused(format!(
+            "n{} runs {}; upgrade it to 0.20.0 or later",
+            old.node_id, old.version
+        )));
+    }
+    let report = admin.groups().await?;
+    match report.unreachable.first() {
+        Some((_, error)) => Err(silent(error)),
+        None => Ok((nodes, report.groups)),
+    }
+}
+
+fn plan<'a>(
+    backup: &'a Backup,
+    options: &Options,
+    nodes: &'a [IdentityResponse],
+    existing: &[GroupInfo],
+) -> Result<Vec<Task<'a>>> {
+    let is_wanted =
+        |node: &&IdentityResponse| options.nodes.is_empty() || options.nodes.contains(&node.node_id);
+    let takers: Vec<_> = nodes.iter().filter(|node| !node.draining).filter(is_wanted).collect();
+    let needed = options.nodes.len().max(options.replicas.unwrap_or(1));
+    if takers.len() < needed {
+        let found = text::nodes(&takers.iter().map(|node| node.node_id).collect::<Vec<_>>());
+        return Err(Error::Refused(format!(
+            "the restore needs {needed} nodes, but only these take replicas: {found}"
+        )));
+    }
+    let all = || backup.manifest.groups.iter().map(|group| (group.id, group.id)).collect();
+    let mut tasks = Vec::new();
+    for (from, id) in if options.groups.is_empty() { all() } else { options.groups.clone() } {
+        let (source, found) = (backup.group(from)?, existing.iter().find(|group| group.group_id == id));
+        check_format(source, &backup.manifest)?;
+        if found.is_some_and(|group| !has_origin(group, &origin(&backup.manifest, from))) {
+            return Err(Error::Refused(format!(
+                "the cluster has another g{id}; restore it under a new id (--groups {from} --as ID), use put-back, or \
+                 destroy it first"
+            )));
+        }
+        let voters = found.map_or(&[][..], |group| &group.voters);
+        let lacking = options.replicas.unwrap_or(source.voters as usize).max(1).saturating_sub(voters.len());
+        // By the id alone, so that a second run meets the first one at the same node.
+        let in_turn = takers
+            .iter()
+            .copied()
+            .cycle()
+            .skip(id.saturating_sub(1) as usize % takers.len())
+            .take(takers.len());
+        let nodes = in_turn.filter(|node| !voters.contains(&node.node_id)).take(lacking).collect();
+        tasks.push(Task { source, id, nodes, exists: found.is_some() });
+    }
+    takers.iter().try_for_each(|node| check_room(node, &tasks))?;
+    Ok(tasks)
+}
+
+pub(crate) fn check_format(group: &Group, manifest: &Manifest) -> Result<()> {
+    if group.data_format <= FORMAT_VERSION {
+        return Ok(());
+    }
+    Err(Error::Refused(format!(
+        "g{} in {} has data format {}, but this release knows only those up to {FORMAT_VERSION}; use a later one",
+        group.id, manifest.id, group.data_format
+    )))
+}
+
+/// A node checks each group again, but not all of them together.
+fn check_room(node: &IdentityResponse, tasks: &[Task<'_>]) -> Result<()> {
+    let own =
+        || tasks.iter().filter(|task| !task.exists && task.nodes.iter().any(|it| it.node_id == node.node_id));
+    let needs: [(&str, u64, u64, u64); 2] = [
+        (
+            "memory",
+            own().map(|task| task.source.memory_bytes).sum(),
+            node.memory_limit_bytes,
+            node.memory_bytes,
+        ),
+        (
+            "disk space",
+            own().map(|task| task.source.bytes).sum(),
+            node.disk_free_bytes,
+            node.disk_reserve_bytes,
+        ),
+    ];
+    match needs
+        .into_iter()
+        .find(|(_, needed, limit, taken)| *limit > 0 && *needed > limit.saturating_sub(*taken))
+    {
+        None => Ok(()),
+        Some((what, needed, limit, taken)) => Err(Error::Refused(format!(
+            "n{} needs {} of {what} for its replicas, but has {}; use larger nodes, or more",
+            node.node_id,
+            text::size(needed),
+            text::size(limit.saturating_sub(taken))
+        ))),
+    }
+}
+
+/// Creates a group on its first node, and checks that it answers.
+async fn seed(
+    client: &Client,
+    admin: &Admin,
+    backup: &Backup,
+    task: &Task<'_>,
+    progress: &Progress,
+) -> Result<()> {
+    for attempt in (1..=ATTEMPTS).filter(|_| !task.exists) {
+        match send(admin, backup, task, progress).await {
+            Ok(()) => break,
+            Err(Error::Cluster(error)) if error.reason() == Reason::GroupNotReady && attempt < ATTEMPTS => {}
+            Err(error) => return Err(error),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    admin.group_status(task.id, true).await?;
+    match client.group(task.id).get("restored").await {
+        // The right to operate is enough for a restore.
+        Err(error) if error.reason() != Reason::Forbidden && error.code().is_none() => {
+            return Err(error.into());
+        }
+        _ => progress.add_group(),
+    }
+    Ok(())
+}
+
+async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progress) -> Result<()> {
+    let (Group { id, index, data_format, memory_bytes, voters, .. }, node) = (task.source, task.nodes[0]);
+    let header = v1::RestoreHeader {
+        cluster_id: node.cluster_id.clone(),
+        group_id: task.id,
+        origin: Some(v1::GroupOrigin {
+            backup: origin(&backup.manifest, *id),
+            voters: *voters,
+            ..Default::default()
+        }),
+        state: Some(v1::BackupHeader {
+            index: *index,
+            data_format: *data_format,
+            memory_bytes: *memory_bytes,
+            ..Default::default()
+        }),
+        sum: Some(task.source.sum()),
+    };
+    let ((sender, records), mut chunks) = (mpsc::channel(1), backup.chunks(task.source)?);
+    let read = async move {
+        while let (Some(chunk), Ok(room)) = (chunks.try_next().await?, sender.reserve().await) {
+            progress.add_bytes(chunk.len());
+            room.send(chunk);
+        }
+        Ok::<(), Error>(())
+    };
+    let node = admin.node(node.node_id);
+    let call = async { Ok(node.restore_group(header, ReceiverStream::new(records)).await?) };
+    futures::try_join!(read, call).map(drop)
+}
+
+async fn grow(admin: &Admin, task: &Task<'_>, progress: &Progress) -> Result<()> {
+    let new = task.nodes.iter().skip(usize::from(!task.exists)).filter_map(|node| node.address.clone());
+    let new: Vec<v1::NodeAddress> = new.collect();
+    if !new.is_empty() {
+        admin
+            .add_voters(task.id, &new)
+            .await
+            .map_err(|error| error.context(format!("g{} lacks voters", task.id)))?;
+    }
+    progress.add_group();
+    Ok(())
+}

@@ -1,0 +1,252 @@
+//! Backups in real directories. The tests with nodes and an S3 server are in `e2e/tests/cluster/backups`.
+
+use crate::catalog::{self, Catalog, Keep};
+use crate::manifest::{self, Group, Manifest};
+use crate::*;
+use bytes::Bytes;
+use dtkv_client::v1::{GroupStatus, PeerProgress, RecordsSum};
+use dtkv_contract::records::{Hasher, head};
+use jiff::{Timestamp, ToSpan};
+use std::fs;
+
+const VALUE: &[u8] = b"not for everybody";
+
+fn directory() -> (tempfile::TempDir, Location) {
+    let directory = tempfile::tempdir().unwrap();
+    let root = Location::open(&format!("{}/my backups 100%", directory.path().display()), &Access::default());
+    (directory, root.unwrap())
+}
+
+fn key(byte: u8) -> Key {
+    Key::parse(&[byte; 32]).unwrap()
+}
+
+fn of(cluster: &str, days_ago: i64) -> Manifest {
+    let began_at = Timestamp::now() - (24 * days_ago).hours();
+    Manifest { format: 1, cluster_id: cluster.into(), began_at, whole: true, ..Manifest::default() }
+}
+
+/// Writes a backup with a part for each record.
+async fn write(root: &Location, mut manifest: Manifest, keys: &[&str], key: Option<&Key>) -> Location {
+    let folder = catalog::new_folder(root, &manifest.cluster_id, manifest.began_at);
+    let (mut hasher, mut parts) = (Hasher::default(), Vec::new());
+    for name in keys {
+        let chunk = Bytes::from([&head(name.as_bytes(), VALUE), name.as_bytes(), VALUE].concat());
+        hasher.add_chunk(&chunk, 1);
+        parts.push(
+            create::write_part(folder.of_group(1).join(name), vec![chunk], key.cloned()).await.unwrap(),
+        );
+    }
+    let RecordsSum { records, bytes, digest } = hasher.sum();
+    manifest.groups = vec![Group { id: 1, records, bytes, digest, parts, ..Group::default() }];
+    manifest.key_id = key.map(Key::id);
+    create::complete(&folder, &manifest, key).await.unwrap().location
+}
+
+async fn verify(folder: &Location, key: Option<&Key>) -> Result<()> {
+    let backup = Backup::open(folder, key).await?;
+    backup.verify(&[backup.group(1)?], &Progress::default()).await
+}
+
+#[track_caller]
+fn refused<T>(result: Result<T>, words: &str) {
+    let error = result.err().expect("an error");
+    assert!(
+        matches!(&error, Error::Refused(text) | Error::Invalid(text) if text.contains(words)),
+        "{error:?}"
+    );
+}
+
+/// Changes the manifest, as somebody could who has no key.
+fn rewrite(folder: &Location, from: &str, to: &str) {
+    let (file, seal) = (format!("{folder}/manifest.json"), format!("{folder}/complete"));
+    let old = fs::read_to_string(&file).unwrap();
+    let new = old.replace(from, to);
+    assert_ne!(old, new);
+    let sealed = fs::read_to_string(&seal).unwrap().replace(&sha256(old.as_bytes()), &sha256(new.as_bytes()));
+    fs::write(seal, sealed).and(fs::write(file, new)).unwrap();
+}
+
+#[tokio::test]
+async fn every_flipped_missing_or_added_byte_of_every_file_is_found() {
+    for key in [None, Some(&key(1))] {
+        let (_directory, root) = directory();
+        let folder = write(&root, of("c", 0), &["a", "b"], key).await;
+        let files = folder.files().await.unwrap();
+        assert_eq!(files.len(), 4);
+        for path in files.iter().map(|(file, _)| file.to_string()) {
+            let good = fs::read(&path).unwrap();
+            let variants = (0..good.len()).flat_map(|at| {
+                let (before, after) = (&good[..at], &good[at + 1..]);
+                [
+                    [before, &[good[at] ^ 1 << (at % 8)], after].concat(),
+                    [before, after].concat(),
+                    before.to_vec(),
+                ]
+            });
+            for bad in variants.chain([[&good[..], b"\n"].concat()]) {
+                fs::remove_file(&path).and(fs::write(&path, bad)).unwrap();
+                refused(verify(&folder, key).await, "is damaged");
+            }
+            fs::remove_file(&path).unwrap();
+            refused(
+                verify(&folder, key).await,
+                if path.ends_with("complete") { "not a complete" } else { "missing" },
+            );
+            fs::write(&path, good).unwrap();
+        }
+        verify(&folder, key).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_encrypted_backup_shows_nothing_and_cannot_be_changed_without_its_key() {
+    let ((_directory, root), right) = (directory(), key(1));
+    let (plain, secret) =
+        (write(&root, of("c", 0), &["a"], None).await, write(&root, of("c", 0), &["a"], Some(&right)).await);
+    let shows =
+        |folder| fs::read(format!("{folder}/g1/a")).unwrap().windows(VALUE.len()).any(|bytes| bytes == VALUE);
+    assert!(shows(&plain) && !shows(&secret));
+    refused(verify(&secret, None).await, "--key-file");
+    refused(verify(&secret, Some(&key(2))).await, &right.id());
+    refused(verify(&plain, Some(&right)).await, "is not encrypted");
+    rewrite(&secret, "\"voters\": 0", "\"voters\": 1");
+    refused(verify(&secret, Some(&right)).await, "signature");
+}
+
+#[tokio::test]
+async fn unknown_fields_are_ignored_but_newer_foreign_and_inconsistent_backups_are_refused() {
+    let (_directory, root) = directory();
+    let changed = async |from, to| {
+        let folder = write(&root, of("c", 0), &["a"], None).await;
+        rewrite(&folder, from, to);
+        verify(&folder, None).await
+    };
+    changed("\"whole\"", "\"keyspaces\": [{}], \"whole\"").await.unwrap();
+    refused(changed("\"format\": 1", "\"format\": 2").await, "has format 2");
+    refused(changed("\"format\"", "\"schema\"").await, "does not describe a backup");
+    refused(changed("\"records\": 1", "\"records\": 2").await, "expected 2 records");
+    refused(changed("\"a\"", "\"../g1/a\"").await, "missing");
+    refused(verify(&write(&root, of("c", 0), &["b", "a"], None).await, None).await, "out of order");
+    refused(
+        restore::check_format(&Group { data_format: 99, ..Group::default() }, &of("c", 0)),
+        "data format 99",
+    );
+}
+
+#[test]
+fn a_small_part_cannot_expand_without_bound() {
+    let decodes = |blocks| {
+        part::decode(part::encode(vec![vec![0; 1 << 20].into(); blocks], None).unwrap(), None).is_some()
+    };
+    assert!(decodes(32) && !decodes(33));
+}
+
+#[test]
+fn a_key_file_may_be_saved_in_any_way() {
+    let (hex, base64) = ("ab".repeat(32), format!("{}q6s=", "q6ur".repeat(10)));
+    let utf16 = format!("\u{feff}{hex}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for saved in [utf16, hex.to_uppercase().into_bytes(), format!("\u{feff}\n{base64}\r\n\r\n").into_bytes()]
+    {
+        assert_eq!(Key::parse(&saved).map(|key| key.id()), Some(key(0xab).id()), "{saved:?}");
+    }
+    assert!(["", "password\n", &hex[2..]].iter().all(|text| Key::parse(text.as_bytes()).is_none()));
+}
+
+#[tokio::test]
+async fn pruning_keeps_what_either_rule_wants_and_all_that_it_does_not_understand() {
+    let (_directory, root) = directory();
+    let mut whole = Vec::new();
+    for days_ago in [40, 20, 10, 5] {
+        whole.push(write(&root, of("c", days_ago), &["a"], None).await.to_string());
+    }
+    for kept in [of("other", 90), of("c", -300), Manifest { whole: false, ..of("c", 1) }] {
+        write(&root, kept, &["a"], None).await;
+    }
+    rewrite(&write(&root, of("c", 2), &["a"], None).await, "\"format\": 1", "\"format\": 2");
+    root.join("c").join("photos").join("1").write(vec![1]).await.unwrap();
+    let running = write(&root, of("c", 3), &["a"], None).await;
+    running.join(manifest::COMPLETE_FILE).delete_file().await.unwrap();
+    let (catalog, now) = (Catalog::read(&root).await.unwrap(), Timestamp::now());
+    for (last, days, count) in [(9, 0, 0), (3, 7, 1), (1, 15, 2), (0, 0, 3)] {
+        let expired = catalog.expired(Keep { last, days }, now).await.unwrap();
+        assert_eq!(
+            expired.iter().map(Location::to_string).collect::<Vec<_>>(),
+            whole[..count],
+            "{last} {days}"
+        );
+    }
+    catalog::remove(catalog.expired(Keep { last: 1, days: 0 }, now + 25.hours()).await.unwrap())
+        .await
+        .unwrap();
+    let left = Catalog::read(&root).await.unwrap();
+    assert_eq!((left.backups.len(), left.unreadable.len(), left.incomplete.len()), (4, 1, 0));
+    assert!(fs::exists(format!("{root}/c/photos/1")).unwrap());
+}
+
+#[tokio::test]
+async fn latest_follows_restores_and_never_guesses() {
+    let (_directory, root) = directory();
+    let latest =
+        async |folder: &Location| Ok(Catalog::read(folder).await?.latest()?.unwrap().location.to_string());
+    write(&root, of("first", 9), &[], None).await;
+    let second =
+        write(&root, Manifest { restored_from: Some("first".into()), ..of("second", 5) }, &[], None).await;
+    write(&root, Manifest { whole: false, ..of("second", 4) }, &[], None).await;
+    assert_eq!(latest(&root).await.unwrap(), second.to_string());
+    write(&root, of("other", 7), &[], None).await;
+    refused(latest(&root).await, "unrelated");
+    assert_eq!(latest(&second.parent()).await.unwrap(), second.to_string());
+    write(&root, of("second", 1), &[], None).await.join(manifest::FILE).write(vec![]).await.unwrap();
+    refused(latest(&second.parent()).await, "damaged");
+}
+
+#[test]
+fn a_url_or_endpoint_that_would_expose_secrets_is_refused() {
+    let variables = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ALLOW_HTTP"]
+        .map(|name| (name.into(), "true".into()));
+    let open = |url, endpoint: &str| {
+        Location::open(
+            url,
+            &Access {
+                endpoint: Some(endpoint.into()),
+                variables: variables.clone().into(),
+                ..Access::default()
+            },
+        )
+    };
+    assert_eq!(open("S3://bucket/a/", "http://[::1]:9000").unwrap().to_string(), "s3://bucket/a");
+    refused(open("s3://bucket", "http://store.invalid"), "--allow-http");
+    refused(open("s3://bucket", "store.invalid:9000"), "must be a URL");
+    refused(open("s3://me:secret@bucket", "https://store.invalid"), "environment variables");
+    refused(open("ftp://bucket", "https://store.invalid"), "not supported");
+    refused(open("gs://bucket", "https://store.invalid"), "no credentials");
+}
+
+#[test]
+fn a_prefix_covers_whole_levels() {
+    for (key, prefix, to, expected) in [
+        ("a.b", "a", "x.y", Some("x.y.b")),
+        ("a", "a", "x", Some("x")),
+        ("a.b", "", "x", Some("x.a.b")),
+        ("a.b", "a", "", Some("b")),
+        ("ab", "a", "a", None),
+        ("\x01", "", "", None),
+    ] {
+        let options = put_back::Options { prefix: prefix.into(), to: to.into(), ..Default::default() };
+        assert_eq!(put_back::moved(key.as_bytes(), &options), expected.map(Vec::from), "{key}");
+    }
+}
+
+#[test]
+fn current_followers_are_asked_first_and_each_attempt_begins_elsewhere() {
+    let peer = |node_id, match_index, last_contact_ms| PeerProgress {
+        node_id,
+        match_index,
+        last_contact_ms,
+        ..Default::default()
+    };
+    let peers = vec![peer(2, 0, 0), peer(3, 5_000, 0), peer(4, 5_000, u64::MAX)];
+    let leader = GroupStatus { node_id: 1, commit_index: 5_000, peers, ..Default::default() };
+    assert_eq!([0, 1].map(|attempt| create::sources(&leader, attempt)), [[3, 1, 2], [1, 3, 2]]);
+}

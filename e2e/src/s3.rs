@@ -1,0 +1,76 @@
+//! An S3 server that checks signatures: MinIO, which `e2e/test` installs.
+
+use crate::checker::wait::{PATIENCE, wait_until};
+use crate::cluster::{host, http_get};
+use anyhow::{Context, Result, ensure};
+use std::fs::File;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+const BUCKET: &str = "backups";
+const USER: &str = "dtkv-test";
+
+/// The server's program.
+///
+/// # Errors
+/// When it is not installed.
+pub fn program() -> Result<PathBuf> {
+    let cache = std::env::var_os("XDG_CACHE_HOME")
+        .map(PathBuf::from)
+        .or(std::env::home_dir().map(|home| home.join(".cache")));
+    let path = cache.context("HOME is not set")?.join("dtkv/minio/bin/minio");
+    ensure!(path.exists(), "{} is missing: run e2e/s3.sh first", path.display());
+    Ok(path)
+}
+
+/// A server with one empty bucket. Dropping it kills the process and removes its data.
+pub struct S3 {
+    /// Where it listens.
+    pub address: SocketAddr,
+    secret: String,
+    _process: Child,
+    _directory: TempDir,
+}
+
+impl S3 {
+    /// Starts a server on a free port at this address of the machine.
+    ///
+    /// # Errors
+    /// When it does not become ready.
+    pub async fn start(ip: impl Into<IpAddr>) -> Result<S3> {
+        let (directory, secret) = (tempfile::tempdir()?, format!("{:032x}", rand::random::<u128>()));
+        let (data, log) = (directory.path().join("data"), directory.path().join("log"));
+        std::fs::create_dir_all(data.join(BUCKET))?;
+        let (address, output) = (SocketAddr::new(ip.into(), host::free_ports(1)?[0]), File::create(&log)?);
+        let mut command = Command::new(program()?);
+        command.args(["server", "--quiet", "--address", &address.to_string()]).arg(data);
+        command
+            .env_clear()
+            .env("HOME", directory.path())
+            .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+        command.envs([("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", &secret)]);
+        let process = command.stdout(output.try_clone()?).stderr(output).kill_on_drop(true).spawn()?;
+        let is_ready = async || {
+            Ok(matches!(http_get(&address.to_string(), "/minio/health/cluster").await, Ok((200, _))))
+        };
+        wait_until("the S3 server", PATIENCE, is_ready).await.with_context(|| host::end_of_log(&log, 20))?;
+        Ok(S3 { address, secret, _process: process, _directory: directory })
+    }
+
+    /// The value of `--endpoint`.
+    pub fn endpoint(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    /// The environment variables with its credentials.
+    pub fn credentials(&self) -> [(&'static str, &str); 2] {
+        [("AWS_ACCESS_KEY_ID", USER), ("AWS_SECRET_ACCESS_KEY", &self.secret)]
+    }
+
+    /// A folder in its bucket.
+    pub fn url(&self) -> String {
+        format!("s3://{BUCKET}/dtkv")
+    }
+}
