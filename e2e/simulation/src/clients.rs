@@ -6,6 +6,7 @@ mod imports;
 mod leases;
 mod locks;
 pub(crate) mod probes;
+mod recovery;
 mod registers;
 mod repeats;
 mod watches;
@@ -178,6 +179,9 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
 
 /// Reads everything once more, and makes sure that the cluster still takes new data and grants locks. Must run after all other calls.
 pub(crate) async fn read_all(program: Program) {
+    while program.records.admin.borrow().is_recovering {
+        time::sleep(200).await;
+    }
     registers::read_all(&program).await;
     watches::catch_up(&program).await;
     leases::await_expiry(&program).await;

@@ -1,5 +1,6 @@
 //! Begins and ends the faults of a plan.
 
+mod disasters;
 mod links;
 mod older_copy;
 mod strike;
@@ -29,6 +30,7 @@ pub(crate) struct Nemesis {
     /// The end and number of each active fault.
     active: Vec<(Ms, usize)>,
     older_copy: OlderCopy,
+    disasters: disasters::Disasters,
     last_struck: Option<ProcessId>,
     /// What has been done.
     pub done: Vec<String>,
@@ -42,6 +44,7 @@ impl Nemesis {
             due: Vec::new(),
             active: Vec::new(),
             older_copy,
+            disasters: Default::default(),
             last_struck: None,
             done: Vec::new(),
         }
@@ -56,6 +59,7 @@ impl Nemesis {
             FAULTS_END => return repair(cluster, "all faults end", |_| true),
             _ => return,
         }
+        self.disasters.act(cluster, &moments);
         for (_, number) in self.active.extract_if(.., |(end, _)| *end <= now) {
             repair(cluster, &format!("fault {number} ends"), |fault| fault == number);
         }

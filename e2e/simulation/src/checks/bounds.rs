@@ -121,10 +121,14 @@ pub(super) fn unsettled(cluster: &Cluster, replicas: &Replicas) -> Option<String
         if let Some(leak) = leak_of(machine) {
             return Some(format!("n{node} keeps {leak}"));
         }
-        for group in 1..=setup.groups() {
-            let Some(status) = replicas.get(group, node) else { continue };
-            if status.history_bytes > setup.config(node).watch.history_group_bytes_max.0 as u64 {
-                return Some(format!("n{node} keeps {} bytes of history for g{group}", status.history_bytes));
+        for group in (1..=setup.groups()).chain([setup.recovered_group()]) {
+            let status = replicas.get(group, node);
+            if status.is_none() && group != setup.recovered_group() {
+                continue;
+            }
+            let history_bytes = status.map_or(0, |status| status.history_bytes);
+            if history_bytes > setup.config(node).watch.history_group_bytes_max.0 as u64 {
+                return Some(format!("n{node} keeps {history_bytes} bytes of history for g{group}"));
             }
             let (from, to) = disk_format::group_state_range(GroupId(group));
             let records =
@@ -132,7 +136,7 @@ pub(super) fn unsettled(cluster: &Cluster, replicas: &Replicas) -> Option<String
             let epochs =
                 records.flatten().filter_map(|(key, _)| Some(disk_format::decode_state_key(&key)?.1));
             let epochs: BTreeSet<u64> = epochs.filter(|epoch| *epoch > 0).collect();
-            if epochs.len() > 1 {
+            if epochs.len() > usize::from(status.is_some()) {
                 return Some(format!("n{node} keeps the states of the epochs {epochs:?} of g{group}"));
             }
         }

@@ -1,6 +1,6 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
-use super::{Program, accounts, imports, leases, locks, noted, probes, registers};
+use super::{Program, accounts, imports, leases, locks, noted, probes, recovery, registers};
 use crate::machine::network::address;
 use crate::plan::pick;
 use crate::time::{self, Ms};
@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use std::collections::BTreeSet;
 
-const CLUSTER: &str = "simulated";
+pub(super) const CLUSTER: &str = "simulated";
 /// A node that never starts, so nobody learns which data formats it knows.
 const ABSENT: ProcessId = 15;
 
@@ -21,6 +21,10 @@ const ABSENT: ProcessId = 15;
 pub(crate) struct State {
     /// Number of tasks that are running.
     pub busy: usize,
+    /// Whether `recovery` is at work.
+    pub is_recovering: bool,
+    /// The nodes that it wants to be down.
+    pub lost: Vec<u64>,
     /// The groups whose members are being changed.
     changing: BTreeSet<u32>,
     /// The groups in which a change has failed, and may still happen.
@@ -52,7 +56,7 @@ pub(crate) enum Task {
     },
 }
 
-fn node_address(node: ProcessId) -> NodeAddress {
+pub(super) fn node_address(node: ProcessId) -> NodeAddress {
     let [peer_address, client_address] = [9331, 9332].map(|port| address(node, port).to_string());
     NodeAddress { node_id: node as u64, client_address, peer_address }
 }
@@ -72,6 +76,9 @@ impl Program {
         }
         if self.setup().has_leases {
             tokio::task::spawn_local(locks::work(self.clone()));
+        }
+        if self.setup().has_disasters {
+            tokio::task::spawn_local(recovery::work(self.clone()));
         }
         probes::run(self).await;
     }
@@ -96,6 +103,9 @@ impl Program {
             accounts::open(&group).await
         };
         try_join_all((1..).zip(&setup.layout).map(create)).await?;
+        if setup.has_disasters {
+            self.bootstrap(setup.recovered_group(), &[1, 2, 3], "first").await?;
+        }
         imports::add_ballast(self).await
     }
 

@@ -125,6 +125,7 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
     }
     kinds.extend(vec![Kind::SwitchFormat; if setup.holds_format { 2 } else { 0 }]);
     kinds.extend(vec![Kind::LessMemory; if setup.has_small_node { 2 } else { 0 }]);
+    kinds.retain(|kind| !(setup.has_disasters && matches!(kind, Kind::OlderCopy | Kind::ClockJump)));
     if setup.has_few_voters {
         kinds.retain(|kind| !matches!(kind, Kind::OlderCopy | Kind::DamagedRecord));
         kinds.extend([Kind::ChangeMembers; 3]);

@@ -43,6 +43,9 @@ pub struct Setup {
     pub(crate) sessions_max: Option<usize>,
     /// Whether clients use TTLs and locks, which keep a group from resting.
     pub(crate) has_leases: bool,
+    /// Whether a further group is backed up, lost and recovered. It has one voter at times, and its indexes rely on wall
+    /// clocks, so neither disks nor clocks go back then.
+    pub(crate) has_disasters: bool,
     /// The part of the time in which a group is used, in percent.
     pub(crate) activity: u64,
     /// Keys that make the snapshots of the first group large.
@@ -91,6 +94,7 @@ impl Setup {
             ballast_keys: pick(rng, &[0, 80, 300]),
             has_few_voters: rng.random_bool(0.2) && !has_small_node,
             sessions_max: pick(rng, &[None, None, Some(2), Some(4)]).filter(|_| !holds_format),
+            has_disasters: rng.random_bool(0.3) && !holds_format,
             has_small_node,
             seed,
             load,
@@ -114,6 +118,11 @@ impl Setup {
     /// The group that is destroyed and created again. Clients do not use it, because no history outlasts that.
     pub(crate) fn spare_group(&self) -> u32 {
         self.groups() + 1
+    }
+
+    /// The group that is backed up, lost and recovered.
+    pub(crate) fn recovered_group(&self) -> u32 {
+        self.groups() + 2
     }
 
     /// The groups that clients use have the ids up to this one.

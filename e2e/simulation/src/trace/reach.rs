@@ -24,10 +24,20 @@ pub(crate) const WATCH_RESYNCED: &str = "watch lost its history";
 pub(crate) const TTL_EXPIRED: &str = "TTL expired";
 pub(crate) const TTL_IN_OUTAGE: &str = "TTL outlasted an outage";
 pub(crate) const FENCED: &str = "write fenced";
+pub(crate) const BACKUP_BEGUN: &str = "backup begun";
+pub(crate) const SEED_BEGUN: &str = "records of a new generation begun";
+pub(crate) const SEED_CHECKED: &str = "records of a new generation checked";
+pub(crate) const RESTORED: &str = "restored group checked";
+pub(crate) const RESTORE_RESUMED: &str = "restore continued by a second run";
+pub(crate) const REVIVED: &str = "revived group checked";
+pub(crate) const REVIVAL_LOST_WRITES: &str = "revival that lost writes";
 pub(crate) const BARE_MAJORITY: &str = "write by a bare majority";
 
 /// Paths that the log of a node shows, each with a part of its line.
-pub(super) const LOGGED: [(&str, &str); 15] = [
+pub(super) const LOGGED: [(&str, &str); 18] = [
+    (BACKUP_BEGUN, "streaming a backup"),
+    (SEED_BEGUN, "writing the records of a new generation"),
+    (SEED_CHECKED, "switching to a new generation"),
     (SNAPSHOT_BEGUN, "receiving a snapshot"),
     (SNAPSHOT_INSTALLED, "installed a snapshot"),
     ("snapshot interrupted", "did not receive the snapshot"),
@@ -45,7 +55,11 @@ pub(super) const LOGGED: [(&str, &str); 15] = [
     ("disk nearly full", "the disk is nearly full: refusing"),
 ];
 
-const OBSERVED: [&str; 21] = [
+const OBSERVED: [&str; 25] = [
+    RESTORED,
+    RESTORE_RESUMED,
+    REVIVED,
+    REVIVAL_LOST_WRITES,
     VOTE_GRANTED,
     LEADER_ELECTED,
     LEADERSHIP_OFFERED,

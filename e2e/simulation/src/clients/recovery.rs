@@ -1,0 +1,239 @@
+//! Backs a group up, takes its quorum and revives it, destroys and restores it, again and again, with the code of
+//! `dtkv backup` and `dtkv group revive`. Commands are killed at random, and repeated.
+
+use super::Program;
+use super::admin::{CLUSTER, node_address};
+use crate::plan::{FAULTS_FREEZE, spread};
+use crate::time::{self, Ms};
+use crate::trace::{self, ProcessId, reach, require};
+use anyhow::{Context, Result};
+use dtkv_backup::{Backup, Key, Location, Progress, create, restore};
+use dtkv_client::admin::Admin;
+use dtkv_client::admin::revival::Survivor;
+use dtkv_client::v1::GroupStatus;
+use dtkv_client::{Group, ListOptions};
+use dtkv_node_base::planted::{self, Mistake};
+use rand::seq::SliceRandom;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+/// Other groups suffer while nodes are lost, so a revival that other faults hold up is given up.
+const LOST_MAX: Ms = 40_000;
+
+/// The acknowledged writes, each to a key of its own, with their indexes.
+type Written = BTreeMap<String, u64>;
+
+struct Recovery {
+    program: Program,
+    admin: Admin,
+    group: Group,
+    written: RefCell<Written>,
+    /// The highest index or fencing token of the earlier generations, and of all.
+    highest_before: Cell<u64>,
+    highest: Cell<u64>,
+}
+
+/// Repeats a command until it succeeds.
+async fn insist<T>(what: &str, command: impl AsyncFn() -> Result<T>) -> T {
+    loop {
+        let patience = if rand::random_bool(0.3) { spread(&mut rand::rng(), 50, 3_000) } else { 40_000 };
+        match tokio::time::timeout(time::ms(patience), command()).await.context("it was killed").flatten() {
+            Ok(result) => return result,
+            Err(error) => trace::event(&format!("{what} failed: {error}")),
+        }
+        time::sleep(rand::random_range(0..2_000)).await;
+    }
+}
+
+pub(super) async fn work(program: Program) {
+    let recovery = Recovery {
+        admin: program.client.admin(),
+        group: program.client.group(program.setup().recovered_group()),
+        program: program.clone(),
+        written: RefCell::default(),
+        highest_before: Cell::default(),
+        highest: Cell::default(),
+    };
+    program.records.admin.borrow_mut().is_recovering = true;
+    while time::now() < FAULTS_FREEZE - LOST_MAX {
+        recovery.round().await;
+        time::sleep(spread(&mut rand::rng(), 1_000, 30_000)).await;
+    }
+    program.records.admin.borrow_mut().is_recovering = false;
+}
+
+impl Recovery {
+    async fn round(&self) {
+        self.write().await;
+        let (backup, ()) = tokio::join!(insist("the backup", async || self.back_up().await), self.write());
+        self.write().await;
+        let written = self.written.borrow().clone();
+        if rand::random() && time::now() < FAULTS_FREEZE - LOST_MAX {
+            let _ = tokio::time::timeout(time::ms(LOST_MAX), self.lose_and_revive()).await;
+            self.lose(&[]);
+        }
+        let replicas = Some(rand::random_range(3..=self.program.setup().configs.len().min(5)));
+        let options = restore::Options {
+            groups: [(self.group.id(), self.group.id())].into(),
+            replicas,
+            ..Default::default()
+        };
+        insist("the restore", async || self.restore(&backup, &options).await).await;
+        self.written.borrow_mut().extend(written);
+        let index = backup.group(self.group.id()).expect("it was asked for").index;
+        self.check("a restored group has exactly what its backup had", index, index).await;
+        trace::reach(reach::RESTORED);
+    }
+
+    async fn write(&self) {
+        for _ in 0..rand::random_range(1..4) {
+            let key = format!("{:016x}", rand::random::<u64>());
+            if let Ok(written) = self.group.put(&key, &key).await {
+                self.note_number(written.index);
+                self.written.borrow_mut().insert(key, written.index);
+            }
+        }
+        let lock = self.group.lock("lock").expect("the key is valid");
+        if let Ok(Some(token)) = lock.try_lock(time::ms(3_000), time::ms(0)).await {
+            self.highest.update(|highest| highest.max(token.fencing_token()));
+        }
+    }
+
+    fn note_number(&self, index: u64) {
+        let before = self.highest_before.get();
+        require!(index > before, "no index or token is given out again", "{index} after {before}");
+        self.highest.update(|highest| highest.max(index));
+    }
+
+    /// Takes a group of the other clients too, for its sessions, TTLs and changes of members.
+    async fn back_up(&self) -> Result<Backup> {
+        let other = self.program.any_group();
+        let acknowledged = [
+            (other.id(), other.read("any").await?.index),
+            (self.group.id(), self.written.borrow().values().copied().max().unwrap_or(0)),
+        ];
+        let key = Key::parse(&[7; 32]).filter(|_| rand::random());
+        let options =
+            create::Options { groups: acknowledged.map(|(id, _)| id).into(), key, ..Default::default() };
+        let backup =
+            create::create(&self.admin, &Location::in_memory(), &options, &Progress::default()).await?;
+        for (id, index) in acknowledged {
+            let group = backup.group(id)?;
+            require!(
+                group.index >= index,
+                "a backup has all earlier writes",
+                "g{id} at {}, not {index}",
+                group.index
+            );
+            let verified = backup.verify(&[group], &Progress::default()).await;
+            require!(verified.is_ok(), "a complete backup is undamaged", "{verified:?}");
+        }
+        Ok(backup)
+    }
+
+    async fn replicas(&self) -> Result<Vec<GroupStatus>> {
+        let groups = self.admin.groups().await?.groups.into_iter();
+        Ok(groups
+            .filter(|group| group.group_id == self.group.id())
+            .flat_map(|group| group.replicas)
+            .collect())
+    }
+
+    async fn restore(&self, backup: &Backup, options: &restore::Options) -> Result<()> {
+        for old in self.replicas().await? {
+            if old.origin.is_none_or(|origin| !origin.backup.contains(&backup.manifest.id)) {
+                self.admin
+                    .node(old.node_id)
+                    .destroy_generation(CLUSTER, old.group_id, old.generation)
+                    .await?;
+            }
+        }
+        if !restore::restore(&self.program.client, &self.admin, backup, options, &Progress::default())
+            .await?
+            .is_empty()
+        {
+            trace::reach(reach::RESTORE_RESUMED);
+        }
+        Ok(())
+    }
+
+    fn lose(&self, nodes: &[u64]) {
+        trace::event(&format!("the lost nodes are {nodes:?}"));
+        self.program.records.admin.borrow_mut().lost = nodes.to_vec();
+    }
+
+    async fn lose_and_revive(&self) {
+        let leader = async || Ok(self.admin.group_status(self.group.id(), true).await?);
+        let mut voters = insist("the status", leader).await.voters;
+        voters.shuffle(&mut rand::rng());
+        let (survivors, lost) = voters.split_at(voters.len() / 2);
+        // A survivor may miss the last writes.
+        self.lose(&survivors[..rand::random_range(0..2)]);
+        self.write().await;
+        let old = insist("the status", leader).await;
+        self.lose(lost);
+        let newest = Cell::new(None);
+        let source = Cell::new(0);
+        let revive = async || {
+            let mut proposal = self.admin.propose_revival(lost, &[self.group.id()]).await?;
+            if let Some(revival) = proposal.revivals.first_mut() {
+                let all = revival.others.iter().chain([&revival.source]).copied();
+                newest.set(all.max_by_key(|replica| (replica.last_term, replica.last_index)));
+                if let Some(other) =
+                    revival.others.last_mut().filter(|_| planted::has(Mistake::ShorterLogRevived))
+                {
+                    std::mem::swap(&mut revival.source, other);
+                }
+                source.set(revival.source.node_id);
+            }
+            self.admin.revive(&proposal).await?;
+            newest.get().context("nothing is proposed")
+        };
+        let Survivor { last_term, last_index, uncommitted, .. } = insist("the revival", revive).await;
+        let mut generations =
+            insist("the survey", async || self.replicas().await).await.into_iter().map(|it| it.generation);
+        let first = generations.next();
+        require!(
+            first != Some(old.generation) && generations.all(|other| Some(other) == first),
+            "a revival leaves one new generation",
+            "after the revival on n{}",
+            source.get()
+        );
+        // The end of a log from an earlier term may have been replaced.
+        let kept = if last_term >= old.term { last_index } else { last_index - uncommitted };
+        if self.check("a revival loses exactly what it names", kept, last_index).await {
+            trace::reach(reach::REVIVAL_LOST_WRITES);
+        }
+        trace::reach(reach::REVIVED);
+        let survivors: Vec<_> = survivors.iter().map(|node| node_address(*node as ProcessId)).collect();
+        insist("the growth", async || Ok(self.admin.add_voters(self.group.id(), &survivors).await?)).await;
+        self.write().await;
+    }
+
+    /// The writes up to `kept` must be there, and none after `last`. Returns whether any is gone.
+    async fn check(&self, rule: &str, kept: u64, last: u64) -> bool {
+        let page =
+            insist("the listing", async || Ok(self.group.list("", ListOptions::default()).await?)).await;
+        let mut written = self.written.borrow_mut();
+        let count = written.len();
+        written.retain(|key, index| {
+            let found = page.nodes.iter().find(|node| node.key == key.as_bytes());
+            let is_right = match found {
+                Some(node) => {
+                    *index <= last
+                        && node.update_index == *index
+                        && node.value.as_deref() == Some(key.as_bytes())
+                }
+                None => *index > kept,
+            };
+            require!(
+                is_right,
+                rule,
+                "{key} was written at {index}, and {kept} to {last} stay; found {found:?}"
+            );
+            found.is_some()
+        });
+        self.highest_before.set(self.highest.get());
+        written.len() < count
+    }
+}
