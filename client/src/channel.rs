@@ -101,6 +101,11 @@ impl Channels {
         self.cluster.get()
     }
 
+    /// See [`ClusterId::is_met`].
+    pub fn has_met_cluster(&self) -> bool {
+        self.cluster.is_met()
+    }
+
     pub fn credentials(&self) -> Arc<Credentials> {
         self.reach.keyring.current()
     }

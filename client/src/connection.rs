@@ -9,6 +9,7 @@ use http::{HeaderValue, Request, Response};
 use parking_lot::RwLock;
 use prost::Message;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -18,24 +19,33 @@ use tower::Service;
 
 /// The cluster of all connections of a client: the one that the user has set, or that of the first response.
 #[derive(Clone, Default)]
-pub(crate) struct ClusterId(Arc<RwLock<Option<HeaderValue>>>);
+pub(crate) struct ClusterId {
+    id: Arc<RwLock<Option<HeaderValue>>>,
+    is_met: Arc<AtomicBool>,
+}
 
 impl From<HeaderValue> for ClusterId {
     fn from(id: HeaderValue) -> ClusterId {
-        ClusterId(Arc::new(Some(id).into()))
+        ClusterId { id: Arc::new(Some(id).into()), is_met: Arc::default() }
     }
 }
 
 impl ClusterId {
     pub fn get(&self) -> Option<HeaderValue> {
-        self.0.read().clone()
+        self.id.read().clone()
+    }
+
+    /// Whether a node of a cluster has ever answered.
+    pub fn is_met(&self) -> bool {
+        self.is_met.load(Ordering::Relaxed)
     }
 
     /// Moves on to a cluster that was restored from ours. Nodes of the old one refuse the client from then on.
     fn follow(&self, response: &Response<Body>) {
         let headers = response.headers();
+        self.is_met.fetch_or(headers.contains_key(METADATA), Ordering::Relaxed);
         if let (Some(old), Some(new)) = (headers.get(RESTORED_FROM), headers.get(METADATA))
-            && let Some(ours) = self.0.write().as_mut().filter(|ours| **ours == *old)
+            && let Some(ours) = self.id.write().as_mut().filter(|ours| **ours == *old)
         {
             tracing::warn!(?old, ?new, "the cluster was restored from a backup; later writes are lost");
             ours.clone_from(new);
@@ -45,7 +55,7 @@ impl ClusterId {
     /// Checks the response to a request that was sent before the cluster was known.
     fn learn(&self, response: Response<Body>) -> Response<Body> {
         let Some(theirs) = response.headers().get(METADATA) else { return response };
-        let ours = &self.0.write().get_or_insert_with(|| theirs.clone()).clone();
+        let ours = &self.id.write().get_or_insert_with(|| theirs.clone()).clone();
         if theirs == ours { response } else { refusal(theirs, ours).into_http() }
     }
 }

@@ -360,7 +360,15 @@ async fn ask_node(channels: &Channels, address: &Address) -> Listing {
     let mut same = admin.clone();
     let answers =
         tokio::try_join!(admin.list_nodes(ListNodesRequest {}), same.list_groups(ListGroupsRequest {}));
+    let is_empty = |answer: &tonic::Response<crate::v1::ListGroupsResponse>| {
+        answer.get_ref().groups.is_empty() && !answer.metadata().contains_key(crate::cluster_id::METADATA)
+    };
     match answers {
+        // It does not show that a group is gone: the cluster may be about to be restored.
+        Ok((_, groups)) if channels.has_met_cluster() && is_empty(&groups) => Err(Error::did_not_happen(
+            Reason::GroupNotReady,
+            format!("{address} has not joined a cluster yet"),
+        )),
         Ok((nodes, groups)) => Ok((nodes.into_inner().nodes, groups.into_inner().groups)),
         Err(status) => match call_error(address, &status).of_read() {
             error if status.details().is_empty() || REFUSALS.contains(&error.reason()) => Err(error),

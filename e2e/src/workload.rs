@@ -6,6 +6,7 @@
 mod client;
 mod verify;
 
+pub use client::INSERTS;
 pub use verify::Verdict;
 
 use crate::cluster::Cluster;
@@ -76,6 +77,8 @@ struct Shared {
     options: WorkloadOptions,
     origin: Instant,
     stop: AtomicBool,
+    /// Shared by the operations that are running.
+    turn: tokio::sync::RwLock<()>,
     next_value: AtomicU64,
     acknowledged: AtomicU64,
     definite_failures: AtomicU64,
@@ -156,6 +159,11 @@ impl Workload {
         Ok(())
     }
 
+    /// Waits for the running operations. No other begins until the result is dropped.
+    pub async fn pause(&self) -> tokio::sync::RwLockWriteGuard<'_, ()> {
+        self.shared.turn.write().await
+    }
+
     /// Stops the clients and returns their records.
     ///
     /// # Errors
@@ -174,6 +182,7 @@ impl Shared {
         Shared {
             origin: Instant::now(),
             stop: AtomicBool::new(false),
+            turn: Default::default(),
             next_value: AtomicU64::new(1),
             acknowledged: AtomicU64::new(0),
             definite_failures: AtomicU64::new(0),

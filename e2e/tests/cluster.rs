@@ -8,6 +8,14 @@ mod cluster {
         mod external;
         mod foreign_cluster;
     }
+    /// Backups, restores and revivals.
+    mod backups {
+        mod command;
+        mod create;
+        mod object_store;
+        mod restore;
+        mod revive;
+    }
     /// The command line.
     mod commands {
         mod bench_suite;

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const LATEST: &str = "latest";
 
 const TIME_IN_ID: &str = "%Y%m%dT%H%M%SZ";
+const CLOCK_ERROR_MAX: SignedDuration = SignedDuration::from_mins(15);
 const READS_AT_ONCE: usize = 8;
 /// A backup that is not complete, and has not been written to for this long, has been abandoned.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_hours(24);
@@ -104,6 +105,10 @@ impl Catalog {
             return Err(error.clone());
         }
         let Some(newest) = newest else { return Ok(None) };
+        if newest.manifest.began_at.duration_since(Timestamp::now()) > CLOCK_ERROR_MAX {
+            let why = "is dated in the future, so it may not be the newest; name a backup by its id";
+            return Err(Error::Refused(format!("{} {why}", newest.location)));
+        }
         let mut others: BTreeMap<_, _> =
             whole().map(|it| (&it.manifest.cluster_id, &it.manifest.restored_from)).collect();
         let mut ancestor = &newest.manifest.cluster_id;

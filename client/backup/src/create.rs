@@ -73,7 +73,14 @@ pub async fn create(
 ) -> Result<Backup> {
     let began_at = Timestamp::now();
     let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
-    let nodes: Vec<IdentityResponse> = nodes.filter_map(|node| node.identity.ok()).collect();
+    // A node without a cluster may have lost its disk.
+    let (nodes, silent): (Vec<_>, Vec<_>) =
+        nodes.partition(|node| node.identity.as_ref().is_ok_and(|it| !it.cluster_id.is_empty()));
+    let silent_nodes: Vec<u64> = silent.iter().map(|node| node.address.node_id).collect();
+    let nodes: Vec<IdentityResponse> = nodes.into_iter().flat_map(|node| node.identity).collect();
+    if nodes.is_empty() {
+        return Err(Error::Refused("no node belongs to a cluster yet".into()));
+    }
     if nodes.iter().all(|node| node.backups.is_none()) {
         return Err(Error::Refused("backups need nodes of release 0.20.0 or later; upgrade them".into()));
     }
@@ -81,7 +88,7 @@ pub async fn create(
     let folder = catalog::new_folder(root, cluster_id, began_at);
     let run =
         Run { admin, cluster_id, folder: folder.clone(), options, progress, due: Mutex::new(Instant::now()) };
-    let groups = run.copy_all().await;
+    let groups = run.copy_all(silent_nodes.len()).await;
     if groups.is_err() {
         // If this fails too, pruning removes it.
         let _ = folder.delete_folder().await;
@@ -96,6 +103,7 @@ pub async fn create(
         ended_at: Timestamp::now(),
         key_id: options.key.as_ref().map(Key::id),
         whole: options.groups.is_empty(),
+        silent_nodes,
         groups: groups?,
     };
     let backup = complete(&folder, &manifest, options.key.as_ref()).await?;
@@ -145,10 +153,10 @@ pub(crate) async fn write_part(file: Location, chunks: Vec<Bytes>, key: Option<K
 }
 
 impl Run<'_> {
-    async fn copy_all(&self) -> Result<Vec<Group>> {
+    async fn copy_all(&self, silent: usize) -> Result<Vec<Group>> {
         self.folder.make_private().await?;
         let ids = if self.options.groups.is_empty() {
-            self.all_groups().await?
+            self.all_groups(silent).await?
         } else {
             self.options.groups.clone()
         };
@@ -160,18 +168,18 @@ impl Run<'_> {
     }
 
     /// Only the nodes of a group know that it exists, so silent nodes can hide one.
-    async fn all_groups(&self) -> Result<BTreeSet<u32>> {
+    async fn all_groups(&self, silent: usize) -> Result<BTreeSet<u32>> {
         let report = self.admin.groups().await?;
         let ids: BTreeSet<u32> = report.groups.iter().map(|group| group.group_id).collect();
-        if let Some((_, silence)) = report.unreachable.first() {
+        if silent > 0 || !report.unreachable.is_empty() {
             let catalog = Catalog::read(&self.folder.parent()).await?;
             let previous = catalog.backups.iter().rfind(|backup| backup.manifest.whole);
             if report.is_partial
                 || previous.is_some_and(|backup| backup.groups.iter().any(|id| !ids.contains(id)))
             {
+                let why = "groups may be missing, because nodes are down or empty (see dtkv status)";
                 return Err(Error::Failed(format!(
-                    "groups may be missing, because nodes do not answer: {}; bring them back, or name the groups",
-                    silence.message()
+                    "{why}; bring them back, restore those groups, or name the others"
                 )));
             }
         }

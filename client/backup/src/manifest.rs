@@ -36,6 +36,9 @@ pub struct Manifest {
     pub key_id: Option<String>,
     /// Whether it has all groups of the cluster.
     pub whole: bool,
+    /// The nodes that could not say which groups they have.
+    #[serde(default)]
+    pub silent_nodes: Vec<u64>,
     /// By id.
     pub groups: Vec<Group>,
 }

@@ -4,7 +4,7 @@
 use crate::catalog::Catalog;
 use crate::manifest::{Group, Manifest};
 use crate::{Backup, Error, GROUPS_AT_ONCE, Location, Progress, Result};
-use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, backup_history};
+use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, NodeInfo, backup_history};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, IdentityResponse};
 use dtkv_client::{Client, text};
@@ -27,6 +27,8 @@ pub struct Options {
     pub groups: BTreeMap<u32, u32>,
     /// The nodes that get replicas. Empty: all that are not draining.
     pub nodes: BTreeSet<u64>,
+    /// The nodes that need not answer.
+    pub lost: BTreeSet<u64>,
     /// Voters of each group. None: as many as it had, if there are enough nodes.
     pub replicas: Option<usize>,
     /// Whether the original cluster goes on, and keeps its clients.
@@ -78,7 +80,7 @@ pub async fn restore(
     options: &Options,
     progress: &Progress,
 ) -> Result<Vec<u32>> {
-    let (nodes, existing) = survey(admin).await?;
+    let (nodes, existing) = survey(admin, &options.lost).await?;
     let planned = plan(backup, options, &nodes, &existing)?;
     let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
     backup.verify(&sources, progress).await?;
@@ -86,36 +88,40 @@ pub async fn restore(
         admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
     }
     // The check may have taken long.
-    let (nodes, existing) = survey(admin).await?;
+    let (nodes, existing) = survey(admin, &options.lost).await?;
     let tasks = plan(backup, options, &nodes, &existing)?;
 
     progress.begin("restoring", tasks.len());
     let seeds: Vec<_> = tasks.iter().map(|task| seed(client, admin, backup, task, progress)).collect();
     stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
     // Refuses if another run has created one of the groups on another node meanwhile.
-    plan(backup, options, &nodes, &survey(admin).await?.1)?;
+    plan(backup, options, &nodes, &survey(admin, &options.lost).await?.1)?;
 
     progress.begin("adding voters", tasks.len());
     let growths: Vec<_> = tasks.iter().map(|task| grow(admin, task, progress)).collect();
     stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
 
     let (is_whole, old) = (options.groups.is_empty() && backup.manifest.whole, &backup.manifest.cluster_id);
+    // A repetition that has read no records proves nothing about the backup.
+    let recorded = Some(backup_history(&nodes).restored_at_ms).filter(|at| *at > 0 && sources.is_empty());
+    let at_ms = recorded.unwrap_or(Timestamp::now().as_millisecond() as u64);
     for node in nodes.iter().filter(|node| is_whole || node.cluster_id == *old) {
         let replaces = (node.cluster_id != *old && !options.is_copy).then_some(old.as_str());
-        admin.node(node.node_id).record_restore(Timestamp::now().as_millisecond() as u64, replaces).await?;
+        admin.node(node.node_id).record_restore(at_ms, replaces).await?;
     }
     Ok(tasks.iter().filter(|task| task.exists).map(|task| task.id).collect())
 }
 
-/// Every node must answer, because it may have one of the groups.
-async fn survey(admin: &Admin) -> Result<(Vec<IdentityResponse>, Vec<GroupInfo>)> {
+/// Every node that is not lost must answer, because it may have one of the groups.
+async fn survey(admin: &Admin, lost: &BTreeSet<u64>) -> Result<(Vec<IdentityResponse>, Vec<GroupInfo>)> {
+    const ADVICE: &str = "if its data is gone for good, name it with --lost";
     let silent = |error: &dtkv_client::Error| {
-        let advice = "start it, or leave it out of the endpoints and remove it with dtkv node tombstone";
-        Error::Failed(format!("every node must answer, but: {}; {advice}", error.message()))
+        Error::Failed(format!("every node must answer: {}; {ADVICE}", error.message()))
     };
-    let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
+    let is_gone = |node: &NodeInfo| node.tombstone || lost.contains(&node.address.node_id);
+    let (gone, nodes): (Vec<_>, Vec<_>) = admin.nodes().await?.into_iter().partition(is_gone);
     let nodes: Vec<_> =
-        nodes.map(|node| node.identity.map_err(|error| silent(&error))).collect::<Result<_>>()?;
+        nodes.into_iter().map(|node| node.identity.map_err(|error| silent(&error))).collect::<Result<_>>()?;
     if let Some(old) = nodes.iter().find(|node| node.backups.is_none()) {
         return Err(Error::Refused(format!(
             "n{} runs {}; upgrade it to 0.20.0 or later",
@@ -123,7 +129,17 @@ async fn survey(admin: &Admin) -> Result<(Vec<IdentityResponse>, Vec<GroupInfo>)
         )));
     }
     let report = admin.groups().await?;
-    match report.unreachable.first() {
+    if let Some(empty) = nodes.iter().find(|node| node.cluster_id.is_empty() && !report.groups.is_empty()) {
+        let id = empty.node_id;
+        return Err(Error::Refused(format!(
+            "n{id} is empty; if it is new, add it with dtkv cluster add-nodes; {ADVICE}"
+        )));
+    }
+    match report
+        .unreachable
+        .iter()
+        .find(|(address, _)| !gone.iter().any(|node| node.address.client_address == *address))
+    {
         Some((_, error)) => Err(silent(error)),
         None => Ok((nodes, report.groups)),
     }

@@ -199,6 +199,19 @@ async fn latest_follows_restores_and_never_guesses() {
     assert_eq!(latest(&second.parent()).await.unwrap(), second.to_string());
     write(&root, of("second", 1), &[], None).await.join(manifest::FILE).write(vec![]).await.unwrap();
     refused(latest(&second.parent()).await, "damaged");
+    refused(latest(&write(&root, of("hasty", -1), &[], None).await.parent()).await, "in the future");
+}
+
+#[test]
+fn credentials_in_the_wrong_form_are_not_shown() {
+    for name in ["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT_KEY"] {
+        let variables = [(name.into(), "\"hidden\"".into())].into();
+        let error = Location::open("gs://bucket", &Access { variables, ..Access::default() })
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(error.contains(name) && !error.contains("hidden"), "{error}");
+    }
 }
 
 #[test]

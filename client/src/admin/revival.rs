@@ -2,9 +2,10 @@
 //! [`Proposal`] by its hash first.
 //!
 //! 1. [`propose`] chooses a survivor for each such group.
-//! 2. [`NodeAdmin::revive_group`] makes that replica the only voter of a new generation.
-//! 3. [`NodeAdmin::destroy_generation`] removes the other old replicas.
-//! 4. The group gets its other voters as usual.
+//! 2. [`NodeAdmin::tombstone_lost`] on every node keeps the lost ones from serving the old data if they come back.
+//! 3. [`NodeAdmin::revive_group`] makes that replica the only voter of a new generation.
+//! 4. [`NodeAdmin::destroy_generation`] removes the other old replicas.
+//! 5. The group gets its other voters as usual.
 
 use super::{Admin, NodeAdmin};
 use crate::error::Error;
@@ -115,9 +116,12 @@ impl Proposal {
         let sources = self.revivals.iter().map(|Revival { source: s, .. }| {
             format!("/{}:{}:{}:{}:{}", s.group_id, s.generation, s.node_id, s.last_term, s.last_index)
         });
-        let text = format!("{}/{:?}{}", self.cluster_id, self.lost_nodes, sources.collect::<String>());
-        // The second round spreads a change of the last digit over all digits.
-        placement::digest(placement::digest(text.as_bytes()).as_bytes())[..16].to_owned()
+        self.loss_id() + &mixed(&(self.loss_id() + &sources.collect::<String>()))[..12]
+    }
+
+    /// The beginning of the hashes of all proposals for these lost nodes.
+    pub fn loss_id(&self) -> String {
+        mixed(&format!("{}/{:?}", self.cluster_id, self.lost_nodes))[..4].to_owned()
     }
 
     /// The request that carries out one of the revivals.
@@ -179,20 +183,41 @@ pub fn propose<'a>(
     proposal
 }
 
+/// The second round spreads a change of the last byte over all digits.
+fn mixed(text: &str) -> String {
+    placement::digest(placement::digest(text.as_bytes()).as_bytes())
+}
+
 fn log_end(status: &GroupStatus) -> (u64, u64) {
     (status.last_term, status.last_index)
+}
+
+/// Not if its disk went back in time, or it cannot be opened.
+fn can_vote(replica: &GroupStatus) -> bool {
+    !replica.gone_back && (replica.failure.is_empty() || !replica.voters.is_empty())
 }
 
 /// Replicas may disagree on the voters, so each candidate counts by its own configuration, as Raft does.
 fn can_be_elected(candidate: &GroupStatus, replicas: &[&GroupStatus]) -> bool {
     let votes = |node: &&u64| {
-        replicas.iter().any(|voter| voter.node_id == **node && log_end(voter) <= log_end(candidate))
+        replicas
+            .iter()
+            .any(|voter| voter.node_id == **node && can_vote(voter) && log_end(voter) <= log_end(candidate))
     };
     let is_won = |voters: &[u64]| voters.iter().filter(votes).count() > voters.len() / 2;
     is_won(&candidate.voters) && (candidate.outgoing_voters.is_empty() || is_won(&candidate.outgoing_voters))
 }
 
 impl NodeAdmin {
+    /// Like [`NodeAdmin::tombstone`], for a node that may still be a member of groups.
+    ///
+    /// # Errors
+    /// `Precondition` if that node responds.
+    pub async fn tombstone_lost(&self, node_id: u64) -> Result<(), Error> {
+        let request = v1::TombstoneRequest { epoch: self.admin.epoch, node_id };
+        self.change(request, async |mut admin, request| admin.tombstone_lost(request).await).await.map(drop)
+    }
+
     /// Revives a group from the replica on this node; see [`Proposal::request`]. Returns false if that has happened before.
     ///
     /// # Errors
@@ -267,7 +292,7 @@ impl Admin {
         Ok(proposal)
     }
 
-    /// Carries out a proposal. Each revived group then has one voter; see [`Admin::add_voters`].
+    /// Carries out steps 3 and 4. Each revived group then has one voter; see [`Admin::add_voters`].
     ///
     /// # Errors
     /// As [`NodeAdmin::revive_group`]. Some groups may have been revived; a new proposal has the rest.

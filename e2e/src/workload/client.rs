@@ -59,8 +59,9 @@ pub async fn run(shared: Arc<Shared>, client: Client, group: u32, number: u32) -
     let consistency = if uses_lease { Consistency::Lease } else { Consistency::Linearizable };
     let group = client.group(group).with_timeout(shared.options.timeout).with_consistency(consistency);
     let rng = SmallRng::seed_from_u64(u64::from(group.id()) << 32 | u64::from(number));
-    let mut worker = Worker { shared, group, number, rng, seen: HashMap::new(), inserts: 0 };
+    let mut worker = Worker { shared: shared.clone(), group, number, rng, seen: HashMap::new(), inserts: 0 };
     while !worker.shared.stop.load(Ordering::Relaxed) {
+        let _turn = shared.turn.read().await;
         match worker.rng.random_range(0..5) {
             0 => worker.insert().await?,
             _ => worker.operate().await?,

@@ -179,6 +179,11 @@ impl Transport {
         self.0.is_removed.load(Ordering::Relaxed)
     }
 
+    /// Notes that this has happened in an earlier run.
+    pub fn note_removal(&self) {
+        self.0.is_removed.store(true, Ordering::Relaxed);
+    }
+
     /// Sets the receiver of what peers send. Until then, peers get the answer that the node is starting.
     pub fn set_inbound(&self, inbound: Arc<dyn Inbound>) {
         *self.0.inbound.write() = Some(inbound);

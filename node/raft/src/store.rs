@@ -1,7 +1,6 @@
 //! All replicas of this node, on one engine and one transport.
 
 pub mod admin;
-mod backup;
 mod balance;
 mod disks;
 mod external;
@@ -10,13 +9,11 @@ pub mod identity;
 pub mod inbound;
 mod integrity;
 mod memory;
-mod origin;
 mod progress;
 pub mod records;
-mod restore;
-mod revive;
+mod recovery;
+mod removal;
 pub mod roll_call;
-mod seed;
 mod sweep;
 pub mod ticker;
 
@@ -26,6 +23,7 @@ use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::{Group, GroupOptions};
 use crate::store::identity::NodeIdentity;
+use crate::store::recovery::{backup, origin};
 use crate::store::roll_call::RollCallOptions;
 use dtkv_contract::v1;
 use dtkv_node_base::failure::Failure;
@@ -183,6 +181,7 @@ impl Store {
         let limit = Some(self.memory().state().limit_bytes).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
         descriptors.for_each_concurrent((limit / START_BYTES).clamp(1, STARTS_AT_ONCE) as usize, start).await;
         greeting.await.map_err(io::Error::other)?;
+        self.recall_removal();
         self.stop_if_removed().await;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();

@@ -83,6 +83,13 @@ impl Access {
                 "{scheme}:// is not supported; use a directory, s3://, gs:// or az://"
             )));
         }
+        // A token in place of its file would appear in the error.
+        let is_missing =
+            |name: &str| self.variable(name).is_some_and(|path| !std::path::Path::new(path).exists());
+        if let Some(name) = sets.concat().into_iter().find(|name| name.ends_with("_FILE") && is_missing(name))
+        {
+            return Err(Error::Invalid(format!("{name} must name a file that exists")));
+        }
         if self.instance_credentials
             || sets.iter().any(|names| names.iter().all(|name| self.variable(name).is_some()))
         {
@@ -139,7 +146,12 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
     let _ = rustls::crypto::ring::default_provider().install_default();
     let options = ClientOptions::new().with_allow_http(is_plain).with_timeout(TIMEOUT);
     build(scheme, bucket, endpoint, options, access).map_err(|error| {
-        Error::Invalid(format!("cannot use {scheme}://{bucket}: {}", without_secrets(&error.to_string())))
+        let cause = match scheme {
+            // Its errors quote what they cannot parse.
+            "gs" => "GOOGLE_SERVICE_ACCOUNT_KEY, or the file in GOOGLE_APPLICATION_CREDENTIALS, must be a key in JSON".into(),
+            _ => without_secrets(&error.to_string()),
+        };
+        Error::Invalid(format!("cannot use {scheme}://{bucket}: {cause}"))
     })
 }
 

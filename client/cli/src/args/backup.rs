@@ -161,6 +161,9 @@ pub struct RestoreArgs {
     /// Place replicas only on these nodes
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub nodes: Vec<u64>,
+    /// Nodes whose data is gone for good; all others must answer
+    #[arg(long, value_delimiter = ',', value_name = "NODE")]
+    pub lost: Vec<u64>,
     /// Number of voters of each group; default: as many as it had, or all nodes if there are fewer
     #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
     pub replicas: Option<u8>,
@@ -198,9 +201,9 @@ pub struct PutBackArgs {
 Acknowledged writes may be lost, so first try to bring a disk back. Without --approve, the command
 only prints a proposal that says what is given up, and exits with 1.
 
-Once approved, each group continues from its newest replica, and gets its other voters on the nodes
-that are left. The lost nodes are removed for good as soon as no group has them as members. Repeat
-the command after an interruption, and after you have added new nodes.
+Once approved, the lost nodes are removed for good. Each group continues from its newest replica,
+and gets its other voters on the nodes that are left. Repeat the command after you have added new
+nodes. After an interruption, the groups that are left need a new approval.
 
 Examples:
   dtkv group revive --lost 2,3

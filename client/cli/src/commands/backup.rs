@@ -139,6 +139,12 @@ impl Run<'_> {
                 "dtkv: note: without the key {id}, this backup is lost; keep a copy of the key file elsewhere"
             );
         }
+        if !backup.manifest.silent_nodes.is_empty() {
+            let silent = output::nodes(&backup.manifest.silent_nodes);
+            eprintln!(
+                "dtkv: note: {silent} did not answer; a new group with all its replicas there would be missing"
+            );
+        }
         // The backup is good all the same, and a retry would only add another one.
         let pruned = prune(&backup.location.parent(), &args.keep, false).await.map(|removed| removed.len());
         Ok(report::created(&backup, pruned.map_err(|error| error.message)))
@@ -176,6 +182,7 @@ impl Run<'_> {
             groups: args.groups.iter().map(|id| (*id, args.new_id.unwrap_or(*id))).collect(),
             nodes: args.nodes.iter().copied().collect(),
             replicas: if args.seeds_only { Some(1) } else { args.replicas.map(usize::from) },
+            lost: args.lost.iter().copied().collect(),
             is_copy: args.copy,
         };
         let restored = restore::restore(&context.client, &admin, &backup, &options, self.progress).await;

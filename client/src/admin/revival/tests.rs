@@ -31,6 +31,7 @@ fn the_usable_replica_with_the_newest_log_is_chosen() {
 fn a_group_that_can_elect_a_leader_is_left_alone() {
     let small = |node| GroupStatus { voters: vec![1, 2, 3], ..replica(node, (2, 10 + node)) };
     assert_eq!(source(&[small(1), small(2)]), None);
+    assert_eq!(source(&[small(1), GroupStatus { gone_back: true, last_index: 1, ..small(2) }]), Some(1));
     let joint = GroupStatus { outgoing_voters: vec![2, 4, 5], ..small(2) };
     assert_eq!(source(&[small(1), joint]), Some(2));
 }

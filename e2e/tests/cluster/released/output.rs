@@ -136,6 +136,18 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     {
         print(&cluster, &mut fields, (name, &[&[more, &path(name), "--ca", &path("ca")]], "")).await?;
     }
+    let (root, latest) = (path("backups"), path("backups/latest"));
+    for (name, arguments) in [
+        ("backup create", &[root.as_str()][..]),
+        ("backup ls", &[&root]),
+        ("backup show", &[&latest]),
+        ("backup verify", &[&latest]),
+        ("backup put-back", &[&latest, "--prefix=d"]),
+        ("backup restore", &[&latest, "-g9", "--as=8"]),
+        ("backup prune", &[&root, "--keep-last=1"]),
+    ] {
+        print(&cluster, &mut fields, (name, &[arguments], "")).await?;
+    }
     wait_until("a follower to know how old its data is", Duration::from_secs(20), async || {
         print(&cluster, &mut fields, ("get", &[&["d.a", "--consistency", "stale"]], "")).await?;
         Ok(if fields.lines().contains("dtkv get.lag_ms number") { Ok(()) } else { Err("no lag") })
@@ -151,6 +163,7 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     for command in ["nodes", "status", "digest"] {
         print(&cluster, &mut fields, (command, &[&["--timeout", "2s"]], "")).await?;
     }
+    print(&cluster, &mut fields, ("group revive", &[&["--lost=3"]], "")).await?;
     check("dtkv-json", fields.lines(), |line| fields.may_have(line))?;
 
     use_every_metric(&mut cluster).await?;

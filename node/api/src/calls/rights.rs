@@ -30,7 +30,7 @@ const ROWS: &[(&str, Row, &[&str])] = &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
         "AcceptLoss", "RepairReplica", "RemoveSetAside", "RestoreGroup", "ReviveGroup", "DestroyGeneration",
-        "RecordRestore",
+        "RecordRestore", "TombstoneLost",
     ]),
     ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
     ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),

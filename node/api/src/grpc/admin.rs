@@ -287,6 +287,16 @@ impl Admin for Service {
         .await
     }
 
+    async fn tombstone_lost(
+        &self,
+        request: Request<v1::TombstoneRequest>,
+    ) -> CallResult<v1::TombstoneResponse> {
+        self.ask_store("TombstoneLost", request, |store, request| async move {
+            store.tombstone_lost(request).await
+        })
+        .await
+    }
+
     async fn revive_group(
         &self,
         request: Request<v1::ReviveGroupRequest>,

@@ -170,18 +170,22 @@ pub struct Chunk {
 pub struct Chunks {
     shared: Arc<Shared>,
     packed: mpsc::Receiver<io::Result<Chunk>>,
+    packing: Option<tokio::task::JoinHandle<()>>,
 }
 
 impl Chunks {
     fn new(shared: Arc<Shared>, records: Records) -> Chunks {
         let (sender, packed) = mpsc::channel(CHUNKS_AHEAD);
-        dtkv_host::thread::spawn_blocking(move || pack(records, &sender));
-        Chunks { shared, packed }
+        let packing = Some(dtkv_host::thread::spawn_blocking(move || pack(records, &sender)));
+        Chunks { shared, packed, packing }
     }
 
     /// The next chunk, once it may be sent.
     pub async fn next(&mut self) -> Option<io::Result<Chunk>> {
-        let chunk = self.packed.recv().await?;
+        let Some(chunk) = self.packed.recv().await else {
+            // A thread that has not finished must not look like the end of the records.
+            return self.packing.take()?.await.err().map(|error| Err(io::Error::other(error)));
+        };
         if let Ok(chunk) = &chunk {
             self.shared.snapshot_rate.take(chunk.bytes.len()).await;
         }

@@ -344,6 +344,7 @@ impl Store {
         }
         let committed = of_own_term().ok_or_else(not_leader)?;
         let members = status.voters.iter().chain(&status.outgoing_voters).chain(&status.learners);
+        let members = members.filter(|id| !self.0.transport.book().is_tombstone(NodeId(**id)));
         let nodes = members.filter_map(|id| self.address(NodeId(*id))).map(|address| peer::KnownNode {
             node_id: address.node_id,
             peer_address: address.peer_address,
@@ -617,30 +618,6 @@ impl Store {
     pub(super) fn tombstone_of(&self, id: GroupId) -> Result<pb::ReplicaTombstone, Failure> {
         let known = records::replica_tombstone(&self.0.engine, id).map_err(io_failure)?;
         Ok(pb::ReplicaTombstone { group_id: id.0, ..known.unwrap_or_default() })
-    }
-
-    /// Permanently removes a node from the cluster.
-    ///
-    /// # Errors
-    /// PRECONDITION when it is still a member of a group on this node.
-    pub async fn tombstone(&self, request: v1::TombstoneRequest) -> Result<v1::TombstoneResponse, Failure> {
-        self.check_epoch(request.epoch).await?;
-        let node = NodeId(request.node_id);
-        if node == self.node_id() || node.0 == 0 {
-            return Err(Failure::invalid(format!("{node} cannot tombstone itself")));
-        }
-        for group in self.groups() {
-            let status = group.status_now();
-            if [&status.voters, &status.outgoing_voters, &status.learners]
-                .iter()
-                .any(|set| set.contains(&node.0))
-            {
-                return Err(Failure::precondition(format!("{node} is still a member of {}", group.id())));
-            }
-        }
-        self.0.transport.book().tombstone(node);
-        self.save_node(node).await.map_err(io_failure)?;
-        Ok(v1::TombstoneResponse {})
     }
 
     /// All nodes, as far as this one knows.

@@ -8,6 +8,7 @@ mod leadership;
 mod memory;
 mod once;
 mod placement;
+mod recovery;
 mod removal;
 
 use dtkv_checker::wait::eventually;

@@ -4,12 +4,12 @@ use super::report::Confirmation;
 use super::{belongs, patient};
 use crate::args::ReviveArgs;
 use crate::context::Context;
-use crate::output::nodes;
+use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::admin::revival::{Proposal, Revival};
 use dtkv_client::admin::{Admin, GroupInfo};
-use dtkv_client::v1::{GroupOrigin, NodeAddress};
+use dtkv_client::v1::NodeAddress;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -38,22 +38,11 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
             false
         }
         Some(approved) => {
-            let is_repeated =
-                |group: &GroupInfo| revival_of(group).is_some_and(|origin| origin.proposal == approved);
-            let is_valid = if is_empty {
-                admin.groups().await?.groups.iter().any(is_repeated)
-            } else {
-                approved == hash
-            };
-            if !is_valid {
-                let advice = "nothing was changed; see the current one without --approve";
-                return Err(CommandError::refused(format!(
-                    "{approved} is not the hash of the current proposal; {advice}"
-                )));
-            }
+            check_approval(&admin, &proposal, &approved).await?;
             let carried_out = carry_out(&admin, &proposal, &mut lines).await;
             carried_out
-                .map_err(|error| error.then("Some groups may have been revived. Repeat the command."))?
+                .map_err(|error| error.then("Some groups may have been revived. Repeat the command."))?;
+            proposal.unusable.is_empty()
         }
     };
     let entry = |revival: &Revival| {
@@ -73,61 +62,50 @@ fn describe(revival: &Revival) -> String {
     revival.describe(|ms| format!("{:.0}", Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default()))
 }
 
-fn revival_of(group: &GroupInfo) -> Option<&GroupOrigin> {
-    group
-        .replicas
-        .iter()
-        .filter_map(|replica| replica.origin.as_ref())
-        .find(|origin| origin.replaced_generation != 0)
+/// Once the lost nodes are removed and their groups revived, nothing more is given up, and any of their hashes will do.
+async fn check_approval(admin: &Admin, proposal: &Proposal, approved: &str) -> Result<(), CommandError> {
+    let mut lost = admin.nodes().await?;
+    lost.retain(|node| proposal.lost_nodes.contains(&node.address.node_id));
+    let has_begun = approved.starts_with(&proposal.loss_id()) && lost.iter().all(|node| node.tombstone);
+    let why = match (proposal.revivals.len(), has_begun) {
+        (0, true) => return Ok(()),
+        (1.., _) if approved == proposal.hash() => return Ok(()),
+        (left, true) => {
+            format!("an earlier run has begun, and the rest ({}) needs a new approval", count(left, "group"))
+        }
+        (_, false) => format!("{approved} is not the hash of the current proposal, so nothing was changed"),
+    };
+    Err(CommandError::refused(format!("{why}; repeat the command without --approve")))
 }
 
-/// Returns whether nothing is left to do about the lost nodes.
-async fn carry_out(
-    admin: &Admin,
-    proposal: &Proposal,
-    lines: &mut Vec<String>,
-) -> Result<bool, CommandError> {
-    admin.revive(proposal).await?;
-    let (lost, groups) = (&proposal.lost_nodes, admin.groups().await?.groups);
-    let mut left = admin.nodes().await?;
+async fn carry_out(admin: &Admin, proposal: &Proposal, lines: &mut Vec<String>) -> Result<(), CommandError> {
+    let (lost, mut left) = (&proposal.lost_nodes, admin.nodes().await?);
     left.retain(|node| belongs(node) && !lost.contains(&node.address.node_id));
-    let has_lost = |group: &&GroupInfo| {
-        let members = group.replicas.iter().flat_map(|it| [&it.voters, &it.outgoing_voters, &it.learners]);
-        members.flatten().any(|id| lost.contains(id))
-    };
-    let (waiting, free): (Vec<_>, Vec<_>) = groups.iter().partition(has_lost);
-    // Before the voters, which take long: until then, the lost nodes could come back and serve.
-    if waiting.is_empty() {
-        for (node, id) in left.iter().flat_map(|node| lost.iter().map(move |id| (node, *id))) {
-            admin.node(node.address.node_id).tombstone(id).await?;
+    for (node, id) in left.iter().flat_map(|node| lost.iter().map(move |id| (node, *id))) {
+        admin.node(node.address.node_id).tombstone_lost(id).await?;
+    }
+    lines.push(format!("Removed for good: {}.", nodes(lost)));
+    admin.revive(proposal).await?;
+    left.retain(|node| node.identity.as_ref().is_ok_and(|identity| !identity.draining));
+    for GroupInfo { group_id: id, voters, learners, replicas, leader, .. } in admin.groups().await?.groups {
+        let mut origins = replicas.into_iter().filter_map(|replica| replica.origin);
+        if let Some(origin) = origins.find(|origin| origin.proposal.starts_with(&proposal.loss_id())) {
+            let lacking = (origin.voters as usize).saturating_sub(voters.len());
+            let in_turn = left.iter().cycle().skip(id as usize % left.len().max(1)).take(left.len());
+            let new = in_turn.map(|node| node.address.clone()).filter(|node| !voters.contains(&node.node_id));
+            let new: Vec<NodeAddress> = new.take(lacking).collect();
+            admin.add_voters(id, &new).await?;
+            let advice = if new.len() < lacking { "; add nodes, and repeat the command" } else { "" };
+            lines.push(format!(
+                "g{id} serves with {} of {} voters{advice}.",
+                voters.len() + new.len(),
+                origin.voters
+            ));
+        } else if leader.is_some() && voters.iter().chain(&learners).any(|node| lost.contains(node)) {
+            lines.push(format!(
+                "g{id} still has lost members; replace them with dtkv group add-learner and change."
+            ));
         }
     }
-    left.retain(|node| node.identity.as_ref().is_ok_and(|identity| !identity.draining));
-    for (group, origin) in free.into_iter().filter_map(|group| Some((group, revival_of(group)?))) {
-        let (id, lacking) = (group.group_id, (origin.voters as usize).saturating_sub(group.voters.len()));
-        let in_turn = left
-            .iter()
-            .cycle()
-            .skip(id as usize % left.len().max(1))
-            .take(left.len())
-            .map(|node| node.address.clone());
-        let new: Vec<NodeAddress> =
-            in_turn.filter(|node| !group.voters.contains(&node.node_id)).take(lacking).collect();
-        admin.add_voters(id, &new).await?;
-        let advice = if new.len() < lacking { "; add nodes, and repeat the command" } else { "" };
-        lines.push(format!(
-            "g{id} serves with {} of {} voters{advice}.",
-            group.voters.len() + new.len(),
-            origin.voters
-        ));
-    }
-    let named: Vec<String> = waiting.iter().map(|group| format!("g{}", group.group_id)).collect();
-    lines.push(match named.join(", ").as_str() {
-        "" => format!("Removed for good: {}.", nodes(lost)),
-        named => format!(
-            "Keep {} off: they are still members of {named}. Remove them there with dtkv group change, and repeat the command.",
-            nodes(lost)
-        ),
-    });
-    Ok(waiting.is_empty() && proposal.unusable.is_empty())
+    Ok(())
 }

@@ -3,12 +3,13 @@
 //! The records and the descriptor are in two databases. So the records become durable first, under an epoch that nothing
 //! refers to, and one write of the descriptor makes them valid. Before that write, a crash changes nothing.
 
+use super::origin;
 use crate::group::integrity::rollback_guard;
 use crate::group::lifecycle;
 use crate::group::storage::replica::read_back;
 use crate::group::storage::stored_state::{Database, Loaded, StoredState};
 use crate::store::admin::{EPOCH_BITS, io_failure};
-use crate::store::{SPACE_RETRY_AFTER_MS, Store, origin, records};
+use crate::store::{SPACE_RETRY_AFTER_MS, Store, records};
 use dtkv_contract::v1::GroupOrigin;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -133,7 +134,7 @@ impl Store {
     }
 
     /// Makes the seed in a descriptor the stored state of its replica, unless that has happened.
-    pub(super) async fn plant_seed(&self, descriptor: &pb::Descriptor) -> io::Result<()> {
+    pub(in crate::store) async fn plant_seed(&self, descriptor: &pb::Descriptor) -> io::Result<()> {
         let (engine, id) = (&self.0.engine, GroupId(descriptor.group_id));
         if let Some(seed) = &descriptor.seed
             && StoredState::find(engine, id, descriptor.first_epoch)?.progress.is_none()

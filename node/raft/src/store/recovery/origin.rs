@@ -8,7 +8,7 @@ pub(super) fn layout_hash(origin: &GroupOrigin) -> String {
 }
 
 /// None for a group that began empty.
-pub(super) fn of(layout_hash: &str) -> Option<GroupOrigin> {
+pub(in crate::store) fn of(layout_hash: &str) -> Option<GroupOrigin> {
     let mut parts = layout_hash.strip_prefix("origin/")?.splitn(4, '/');
     Some(GroupOrigin {
         voters: parts.next()?.parse().ok()?,

@@ -1,6 +1,5 @@
 //! Revives a group that has lost its quorum, and ends what is left of its old generation.
 
-use crate::group::Group;
 use crate::store::admin::io_failure;
 use crate::store::{Store, records};
 use dtkv_contract::v1;
@@ -105,17 +104,8 @@ impl Store {
         Ok(v1::DestroyGroupResponse { destroyed: true })
     }
 
-    /// Stops all replicas of a node that has a tombstone, and leaves their data alone. Otherwise, lost nodes that come back
-    /// together would serve the old generation of a revived group.
-    pub(super) async fn stop_if_removed(&self) {
-        if !self.0.transport.is_removed() || self.0.groups.read().is_empty() {
-            return;
-        }
-        tracing::error!("this node was permanently removed from the cluster, and stops its replicas");
-        let _changing = self.0.changing.lock().await;
-        let groups = self.groups();
-        self.0.groups.write().clear();
-        self.0.peers.note_role();
-        futures::future::join_all(groups.iter().map(Group::shutdown)).await;
+    /// The generation of a replica, even if it cannot be opened; 0 if unknown.
+    pub fn stored_generation(&self, id: GroupId) -> u64 {
+        records::descriptor(&self.0.engine, id).ok().flatten().map_or(0, |found| found.generation)
     }
 }

@@ -12,7 +12,7 @@ use dtkv_node_net::transport::Chunks;
 /// Longest id of a backup or a cluster.
 const ID_BYTES_MAX: usize = 256;
 
-pub(super) fn history(stored: &pb::Backups) -> v1::BackupHistory {
+pub(in crate::store) fn history(stored: &pb::Backups) -> v1::BackupHistory {
     let pb::Backups { newest_id, newest_at_ms, restored_at_ms, restored_from } = stored.clone();
     v1::BackupHistory { newest_id, newest_at_ms, restored_at_ms, restored_from }
 }

@@ -1,0 +1,132 @@
+//! Backups in a real S3 server.
+
+use super::command::{Shell, fill};
+use anyhow::{Result, ensure};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use dtkv_e2e::s3::S3;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+const PAGE: &str = include_str!("../../../../node/docs/recovery.md");
+const UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+
+/// Passes one request on. Of every six, one fails before the server has it, and one afterwards.
+async fn relay(client: TcpStream, server: SocketAddr, number: usize) -> Result<()> {
+    let (mut client, mut head) = (BufReader::new(client), String::new());
+    while client.read_line(&mut head).await? > "\r\n".len() {}
+    let length =
+        head.lines().find_map(|line| line.strip_prefix("content-length: ")).map_or(Ok(0), str::parse)?;
+    let (mut body, mut answer) = (vec![0; length], Vec::new());
+    client.read_exact(&mut body).await?;
+    if number % 6 != 2 {
+        let mut server = TcpStream::connect(server).await?;
+        server
+            .write_all(&[head.trim_end().as_bytes(), b"\r\nconnection: close\r\n\r\n", &body].concat())
+            .await?;
+        server.read_to_end(&mut answer).await?;
+    }
+    Ok(client.write_all(if number % 3 == 2 { UNAVAILABLE } else { &answer }).await?)
+}
+
+/// Returns the endpoint of a server that fails every third request, and their number.
+async fn unreliable(server: SocketAddr) -> Result<(String, Arc<AtomicUsize>)> {
+    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, Arc::<AtomicUsize>::default());
+    let answer = (format!("http://{}", listener.local_addr()?), requests.clone());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(relay(client, server, requests.fetch_add(1, Ordering::Relaxed)));
+        }
+    });
+    Ok(answer)
+}
+
+async fn start(name: &str) -> Result<(Cluster, S3, Shell)> {
+    let cluster =
+        Cluster::start(name, "it backs up all groups", ClusterOptions::new(1, 2).in_plaintext()).await?;
+    let (s3, mut shell) = (S3::start(Ipv4Addr::LOCALHOST).await?, Shell::new(&cluster)?);
+    s3.credentials().into_iter().for_each(|(name, value)| shell.set(name, value));
+    shell.set("AWS_ENDPOINT_URL", s3.endpoint());
+    shell.set("ROOT", s3.url());
+    Ok((cluster, s3, shell))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_that_fails_sometimes_is_used_and_one_that_always_fails_is_named() -> Result<()> {
+    let (cluster, s3, mut shell) = start("s3").await?;
+    fill(&cluster.client().group(1), 9).await?;
+    let said = shell
+        .fails("AWS_SECRET_ACCESS_KEY=wrong-secret dtkv backup create $ROOT", 3, "SignatureDoesNotMatch")
+        .await?;
+    promise!(!said.contains("wrong-secret"), "{said}");
+    shell.fails("dtkv backup create s3://gone/dtkv --result-file result", 3, "NoSuchBucket").await?;
+    ensure!(shell.run("cat result").await?.starts_with(r#"{"error":"the backup has failed"#));
+    shell.fails("dtkv backup restore $ROOT/latest", 1, "no complete backup").await?;
+
+    let (endpoint, requests) = unreliable(s3.address).await?;
+    shell.set("AWS_ENDPOINT_URL", endpoint);
+    shell.run("head -c 32 /dev/urandom | base64 >key; dtkv backup create $ROOT").await?;
+    let second = shell.json("dtkv backup create $ROOT --key-file key").await?;
+    for (option, left) in [("--dry-run", 2), ("", 1)] {
+        shell.run(&format!("dtkv backup prune $ROOT --keep-last 1 {option}")).await?;
+        let listed = shell.json("dtkv backup ls $ROOT").await?;
+        promise!(listed[left - 1]["url"] == second["url"] && listed[left].is_null(), "{listed}");
+    }
+    shell.run("dtkv backup restore $ROOT/latest --key-file key -g 1 --as 3").await?;
+    promise!(
+        cluster.same_digest(3, &[1]).await?.digest == cluster.same_digest(1, &[1]).await?.digest,
+        "g3 differs"
+    );
+    ensure!(requests.load(Ordering::Relaxed) > 30);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_credentials_nobody_is_asked_for_any() -> Result<()> {
+    let cluster = Cluster::share("no-credentials", 1).await?;
+    let (mut shell, listener) = (Shell::new(&cluster)?, std::net::TcpListener::bind("127.0.0.1:0")?);
+    let (address, url) = (listener.local_addr()?.to_string(), format!("http://{}", listener.local_addr()?));
+    // Whatever the command might ask is this listener.
+    ["GCE_METADATA_HOST", "GCE_METADATA_ROOT", "GCE_METADATA_IP"]
+        .into_iter()
+        .for_each(|name| shell.set(name, &address));
+    ["AWS_METADATA_ENDPOINT", "AZURE_MSI_ENDPOINT", "ALL_PROXY"]
+        .into_iter()
+        .for_each(|name| shell.set(name, &url));
+    for (name, value) in [
+        ("AWS_ACCESS_KEY_ID", ""),
+        ("AWS_ROLE_ARN", "a"),
+        ("AZURE_STORAGE_ACCOUNT_NAME", "a"),
+        ("AZURE_CLIENT_ID", "a"),
+    ] {
+        shell.set(name, value);
+    }
+    for scheme in ["s3", "gs", "az"] {
+        shell
+            .fails(&format!("dtkv backup create {scheme}://bucket --endpoint {url}"), 2, "no credentials")
+            .await?;
+    }
+    listener.set_nonblocking(true)?;
+    promise!(listener.accept().is_err(), "the command has asked for credentials");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_about_recovery_brings_everything_back() -> Result<()> {
+    let (cluster, s3, shell) = start("recovery-page").await?;
+    shell.run("dtkv put -p user.alice hello; dtkv -g 2 put other world; dtkv backup create $ROOT").await?;
+    cluster.finish()?;
+    let typed: String = PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+    let ports = [9331, 9332, 9333, 9341, 9342, 9343, 9351, 9352, 9353].into_iter().zip(host::free_ports(9)?);
+    let typed =
+        ports.fold(typed, |text, (shown, free)| text.replace(&format!(":{shown}"), &format!(":{free}")));
+    let typed = typed.replace("s3://bucket/dtkv", &s3.url());
+    let nodes_end_with_it = "dtkv-node() { exec setpriv --pdeathsig KILL dtkv-node \"$@\"; }";
+    let reads = "dtkv get user.alice; dtkv get -g 2 other; dtkv get -g 9 user.alice; dtkv get old.alice";
+    let read = shell.run(&format!("{nodes_end_with_it}\n{{ {typed} }} >&2\n{reads}")).await?;
+    promise!(read == "hello\nworld\nhello\nhello\n", "{read}");
+    Ok(())
+}

@@ -1,0 +1,84 @@
+//! Removes nodes from the cluster for good, and stops this one when that has happened to it.
+
+use crate::group::Group;
+use crate::store::Store;
+use crate::store::admin::io_failure;
+use dtkv_contract::v1;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use std::fs::File;
+
+/// In the data directory of a removed node. It is a file, so that a person can delete it to get at the data.
+const MARK: &str = "REMOVED";
+
+impl Store {
+    /// Permanently removes a node from the cluster.
+    ///
+    /// # Errors
+    /// PRECONDITION when it is still a member of a group on this node.
+    pub async fn tombstone(&self, request: v1::TombstoneRequest) -> Result<v1::TombstoneResponse, Failure> {
+        let is_member = |group: &Group| {
+            let status = group.status_now();
+            [status.voters, status.outgoing_voters, status.learners].concat().contains(&request.node_id)
+        };
+        let membership = || self.groups().into_iter().find(is_member);
+        self.remove_node(request, || membership().map(|group| format!("is still a member of {}", group.id())))
+            .await
+    }
+
+    /// Permanently removes a node, even if groups have it as a member.
+    ///
+    /// # Errors
+    /// PRECONDITION when it responds.
+    pub async fn tombstone_lost(
+        &self,
+        request: v1::TombstoneRequest,
+    ) -> Result<v1::TombstoneResponse, Failure> {
+        let responds = || self.0.transport.is_connected(NodeId(request.node_id));
+        self.remove_node(request, || responds().then(|| "responds, so it is not lost".to_owned())).await
+    }
+
+    async fn remove_node(
+        &self,
+        request: v1::TombstoneRequest,
+        objection: impl Fn() -> Option<String>,
+    ) -> Result<v1::TombstoneResponse, Failure> {
+        self.check_epoch(request.epoch).await?;
+        let node = NodeId(request.node_id);
+        if node == self.node_id() || node.0 == 0 {
+            return Err(Failure::invalid(format!("{node} cannot tombstone itself")));
+        }
+        if let Some(why) = objection() {
+            return Err(Failure::precondition(format!("{node} {why}")));
+        }
+        self.0.transport.book().tombstone(node);
+        self.save_node(node).await.map_err(io_failure)?;
+        Ok(v1::TombstoneResponse {})
+    }
+
+    /// To be called at the start.
+    pub(super) fn recall_removal(&self) {
+        if self.0.engine.path().join(MARK).exists() {
+            self.0.transport.note_removal();
+        }
+    }
+
+    /// Stops all replicas of a node that has a tombstone, and leaves their data alone. Otherwise, lost nodes that come back
+    /// together would serve the old generation of a revived group.
+    pub(super) async fn stop_if_removed(&self) {
+        if !self.0.transport.is_removed() || self.0.groups.read().is_empty() {
+            return;
+        }
+        tracing::error!("this node was permanently removed from the cluster, and stops its replicas");
+        let _changing = self.0.changing.lock().await;
+        let directory = self.0.engine.path();
+        if let Err(error) = File::create(directory.join(MARK)).and_then(|_| File::open(directory)?.sync_all())
+        {
+            tracing::warn!(%error, "cannot note the removal; do not start this node again");
+        }
+        let groups = self.groups();
+        self.0.groups.write().clear();
+        self.0.peers.note_role();
+        futures::future::join_all(groups.iter().map(Group::shutdown)).await;
+    }
+}

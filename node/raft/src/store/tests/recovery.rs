@@ -1,0 +1,153 @@
+//! What a node does and refuses in backups, restores and revivals.
+
+use super::harness::{Cluster, Options};
+use bytes::Bytes;
+use dtkv_checker::wait::eventually;
+use dtkv_contract::records::{Hasher, head, unpack};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::Mistake;
+use futures::{StreamExt, stream};
+
+/// The header that restores these records as g2.
+fn header(state: &v1::BackupHeader, records: &Bytes) -> v1::RestoreHeader {
+    let mut hasher = Hasher::default();
+    hasher.add_chunk(records, unpack(records.clone()).unwrap().len() as u64);
+    let (state, sum, origin) = (Some(state.clone()), Some(hasher.sum()), Some(v1::GroupOrigin::default()));
+    v1::RestoreHeader { cluster_id: "c".into(), group_id: 2, state, sum, origin }
+}
+
+async fn back_up(cluster: &Cluster) -> (v1::BackupHeader, Bytes) {
+    let request =
+        v1::BackupGroupRequest { group_id: 1, min_index: cluster.status(1, 1).applied_index, generation: 0 };
+    let (state, mut chunks) = cluster.store(1).backup_group(request).await.unwrap();
+    (state, chunks.next().await.unwrap().unwrap().bytes)
+}
+
+async fn restore(cluster: &Cluster, header: v1::RestoreHeader, records: Bytes) -> Result<u64, Failure> {
+    Ok(cluster.store(1).restore_group(header, stream::iter([Ok(records)]).boxed()).await?.index)
+}
+
+async fn one_node() -> Cluster {
+    let cluster = Cluster::start(1, Options::no_checkpoints()).await;
+    cluster.bootstrap(1, &[1]).await;
+    cluster.put(cluster.leader(1).await, 1, "key", "old").await.unwrap();
+    cluster
+}
+
+async fn value(cluster: &Cluster, group: u32) -> Option<String> {
+    cluster.get(cluster.leader(group).await, group, "key", Consistency::Linearizable).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_restored_group_has_the_last_write_and_new_indexes() {
+    for mistake in [None, Some(Mistake::BackupOfOldCheckpoint), Some(Mistake::IndexesUsedAgain)] {
+        let mut cluster = one_node().await;
+        back_up(&cluster).await;
+        cluster.put(1, 1, "key", "last").await.unwrap();
+        let _planted = mistake.map(Mistake::plant);
+        let (state, records) = back_up(&cluster).await;
+        cluster.put(1, 1, "key", "lost").await.unwrap();
+        let index = restore(&cluster, header(&state, &records), records).await.unwrap();
+        let is_new = index > cluster.status(1, 1).applied_index;
+        cluster.restart(1).await;
+        assert_eq!(is_new && value(&cluster, 2).await.unwrap() == "last", mistake.is_none(), "{mistake:?}");
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_that_is_refused_leaves_nothing() {
+    let cluster = one_node().await;
+    let (state, good) = back_up(&cluster).await;
+    let foreign = Bytes::from([&good[..], &head(b"z", b"?"), b"z?"].concat());
+    let twice = Bytes::from(good.repeat(2));
+    let (right, newer) = (header(&state, &good), v1::BackupHeader { data_format: 99, ..state.clone() });
+    let huge = Some(v1::RecordsSum { bytes: u64::MAX, ..Default::default() });
+    for (header, records, words) in [
+        (right.clone(), Bytes::new(), "but received 0 records"),
+        (right.clone(), good.slice(..good.len() - 1), "cut off"),
+        (right.clone(), [&good[..good.len() - 1], b"x"].concat().into(), "was not restored"),
+        (header(&state, &foreign), foreign, "cannot be loaded"),
+        (header(&state, &twice), twice, "cannot be loaded"),
+        (header(&newer, &good), good.clone(), "data format 99"),
+        (v1::RestoreHeader { sum: huge, ..right.clone() }, good.clone(), "the disk of n1"),
+        (v1::RestoreHeader { group_id: 1, ..right.clone() }, good.clone(), "has g1 already"),
+        (v1::RestoreHeader { cluster_id: "d".into(), ..right.clone() }, good.clone(), "belongs to cluster c"),
+    ] {
+        let failure = restore(&cluster, header, records).await.unwrap_err();
+        assert!(failure.message.contains(words) && !failure.outcome_unknown, "{words}: {failure:?}");
+        let (store, (from, to)) = (cluster.store(1), disk_format::group_state_range(GroupId(2)));
+        assert!(
+            store.group(GroupId(2)).is_err()
+                && store.0.engine.scan(Family::State, &from, &to).next().is_none()
+        );
+    }
+
+    let (store, empty) = (cluster.store(1).clone(), cluster.bootstrap_request(2, &[1], "empty"));
+    let records = stream::once(async move {
+        assert_eq!(store.bootstrap(empty).await.unwrap_err().reason, Reason::GroupNotReady);
+        Ok(good)
+    });
+    cluster.store(1).restore_group(right, records.boxed()).await.unwrap();
+    assert_eq!(value(&cluster, 2).await.unwrap(), "old");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
+    let mut cluster = Cluster::start(3, Options::no_checkpoints()).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.lead(1).await;
+    cluster.put(1, 1, "key", "in the log").await.unwrap();
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let request = |cluster: &Cluster| {
+        let v1::GroupStatus { generation, last_term, last_index, .. } = cluster.status(1, 1);
+        let (cluster_id, lost_nodes, proposal) = ("c".into(), vec![2, 3], "ab".into());
+        v1::ReviveGroupRequest {
+            epoch: 0,
+            group_id: 1,
+            cluster_id,
+            lost_nodes,
+            generation,
+            last_term,
+            last_index,
+            proposal,
+        }
+    };
+    let refusal =
+        async |cluster: &Cluster, request| cluster.store(1).revive_group(request).await.unwrap_err().message;
+    assert!(refusal(&cluster, request(&cluster)).await.contains("n2 responds"));
+    for node in [2, 3, 1] {
+        cluster.kill(node).await;
+    }
+    cluster.revive(1).await;
+    eventually("n1 reports its log", || async { request(&cluster).last_term > 0 }).await;
+    let right = request(&cluster);
+    assert!(cluster.status(1, 1).applied_index < right.last_index);
+    let moved = v1::ReviveGroupRequest { last_index: right.last_index - 1, ..right.clone() };
+    assert!(refusal(&cluster, moved).await.contains("does not end at"));
+    assert!(
+        refusal(&cluster, v1::ReviveGroupRequest { generation: 5, ..right.clone() })
+            .await
+            .contains("another generation")
+    );
+
+    assert!(cluster.store(1).revive_group(right.clone()).await.unwrap().revived);
+    assert_eq!(value(&cluster, 1).await.unwrap(), "in the log");
+    cluster.put(1, 1, "key", "new").await.unwrap();
+    cluster.restart(1).await;
+    let late = v1::DestroyGenerationRequest {
+        epoch: 0,
+        group_id: 1,
+        cluster_id: "c".into(),
+        generation: right.generation,
+    };
+    assert!(!cluster.store(1).destroy_generation(late).await.unwrap().destroyed);
+    assert!(!cluster.store(1).revive_group(right).await.unwrap().revived);
+    assert_eq!(value(&cluster, 1).await.unwrap(), "new");
+    cluster.stop().await;
+}
