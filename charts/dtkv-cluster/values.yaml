@@ -24,9 +24,19 @@ annotations: {}
 #     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead
 #   tls: {mode: Required}                # clients must use TLS
 #   access: {mode: Enforce}              # and may do only what DtKvAccess objects allow
+#   bootstrap:                           # only at the installation: begin with the data of a backup
+#     backup: {from: {url: "s3://bucket/orders", credentialsSecretName: bucket}, id: latest}
 spec:
   # Version of DtKV. Defaults to that of the chart.
   version: ""
+
+# The specification of a DtKvBackupSchedule, without clusterRef; `kubectl explain dtkvbs.spec` describes all fields.
+# Empty: no backups.
+#   to: {url: "s3://bucket/orders", credentialsSecretName: bucket}
+#   schedule: "0 3 * * *"                # the default
+#   keep: {last: 7, days: 30}
+#   restoreTest: {every: 7d}
+backup: {}
 
 # Lets an operator that manages all namespaces keep certificates in Secrets of this one. TLS needs that.
 grantSecretsTo:

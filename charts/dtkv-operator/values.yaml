@@ -60,7 +60,7 @@ rbac:
   # Let the operator keep certificates in Secrets of the managed namespaces; it cannot list them. Without this, clusters
   # have no TLS. With watchAllNamespaces, each namespace grants it instead: see operator/docs/security.md.
   secrets: true
-  # Add permissions for DtKvClusters, DtKvAccesses and DtKvRebalances to the roles view, edit and admin.
+  # Add permissions for the objects of DtKV to the roles view, edit and admin.
   aggregate: true
 
 serviceAccount:

@@ -1,5 +1,6 @@
 //! `DtKvCluster`: the store cluster that a user wants.
 
+mod bootstrap;
 mod external;
 mod leaders;
 mod parts;
@@ -7,6 +8,7 @@ mod schema;
 mod security;
 mod status;
 
+pub use bootstrap::{BackupSource, Bootstrap};
 pub use external::{External, ExternalStatus, ExternalType, TrafficPolicy};
 pub use leaders::Leaders;
 pub use parts::{
@@ -112,6 +114,7 @@ use std::collections::BTreeMap;
     validation = rules::status_grows("operatorEpoch"),
     validation = rules::status_grows("groupsMade"),
     validation = rules::layout_stays(),
+    validation = rules::bootstrap_stays(),
     validation = rules::groups_grow(),
     validation = rules::size_grows()
 )]
@@ -208,6 +211,10 @@ pub struct DtKvClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
 
+    /// The first data of a new cluster; without it, the cluster begins empty. It has no effect on volumes that already
+    /// have data. It cannot be added or changed later, and can be removed after the restore. Requires version 0.20.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Bootstrap>,
     /// Additions to the pods of the nodes.
     #[x_kube(
         validation = rules::pod_metadata_free(),
@@ -243,6 +250,7 @@ impl DtKvClusterSpec {
             external: None,
             tls: None,
             access: None,
+            bootstrap: None,
             pod_template: PodTemplate::default(),
             paused: false,
         }
@@ -269,6 +277,11 @@ impl DtKvCluster {
     /// The stage of new pods.
     pub fn tls_stage(&self) -> TlsStage {
         self.status.as_ref().and_then(|status| status.tls_stage).unwrap_or_default()
+    }
+
+    /// Whether it is the temporary cluster of a restore test.
+    pub fn is_restore_test(&self) -> bool {
+        self.metadata.owner_references.iter().flatten().any(|owner| owner.kind == "DtKvBackupSchedule")
     }
 
     /// The specified access mode.

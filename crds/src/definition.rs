@@ -1,6 +1,8 @@
 //! The definitions (CRDs) and the schema of the chart's values, as generated files.
 
-use crate::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance};
+use crate::{
+    DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery,
+};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
@@ -35,10 +37,18 @@ impl Definition {
 /// # Errors
 /// If a definition cannot be written as JSON. A test checks that this does not happen.
 pub fn definitions() -> serde_json::Result<Vec<Definition>> {
-    [DtKvAccess::crd(), DtKvCluster::crd(), DtKvNode::crd(), DtKvRebalance::crd()]
-        .into_iter()
-        .map(Definition::new)
-        .collect()
+    [
+        DtKvAccess::crd(),
+        DtKvBackup::crd(),
+        DtKvBackupSchedule::crd(),
+        DtKvCluster::crd(),
+        DtKvNode::crd(),
+        DtKvRebalance::crd(),
+        DtKvUnsafeRecovery::crd(),
+    ]
+    .into_iter()
+    .map(Definition::new)
+    .collect()
 }
 
 /// The schema of the values of the chart `dtkv-cluster`. Helm refuses what the API server would refuse, except for the
@@ -47,10 +57,7 @@ pub fn definitions() -> serde_json::Result<Vec<Definition>> {
 /// # Errors
 /// As [`definitions`].
 pub fn chart_values() -> serde_json::Result<Value> {
-    let definition = Definition::new(DtKvCluster::crd())?;
-    let schema = &definition.value["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let mut spec = schema["properties"]["spec"].clone();
-    plain(&mut spec);
+    let mut spec = plain_spec(DtKvCluster::crd())?;
     // An empty version means that of the chart.
     spec["properties"]["version"]["minLength"] = json!(0);
     if let Some(fields) = spec.as_object_mut() {
@@ -68,6 +75,7 @@ pub fn chart_values() -> serde_json::Result<Value> {
         "external",
         "tls",
         "access",
+        "bootstrap",
     ] {
         spec.pointer_mut(&format!("/properties/{field}/type")).into_iter().for_each(or_null);
     }
@@ -97,6 +105,7 @@ pub fn chart_values() -> serde_json::Result<Value> {
             "labels": texts,
             "annotations": texts,
             "spec": spec,
+            "backup": backup_values()?,
             "grantSecretsTo": {
                 "type": "object",
                 "additionalProperties": false,
@@ -116,6 +125,23 @@ pub fn chart_values() -> serde_json::Result<Value> {
             "extraObjects": { "type": "array", "items": { "type": ["object", "string"] } },
         },
     }))
+}
+
+/// The specification of a schedule, without the cluster, which the chart names. It may be empty.
+fn backup_values() -> serde_json::Result<Value> {
+    let mut properties = plain_spec(DtKvBackupSchedule::crd())?["properties"].take();
+    if let Some(fields) = properties.as_object_mut() {
+        fields.retain(|name, _| name != "clusterRef");
+    }
+    Ok(json!({ "type": ["object", "null"], "additionalProperties": false, "properties": properties }))
+}
+
+fn plain_spec(definition: CustomResourceDefinition) -> serde_json::Result<Value> {
+    let mut definition = Definition::new(definition)?.value;
+    let mut spec =
+        definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
+    plain(&mut spec);
+    Ok(spec)
 }
 
 /// Allows `null` beside a type or a list of types.

@@ -1,5 +1,5 @@
-//! The Kubernetes objects of DtKV: [`DtKvCluster`] and [`DtKvAccess`] (written by users), [`DtKvNode`] (written by the
-//! operator) and [`DtKvRebalance`] (written by either).
+//! The Kubernetes objects of DtKV: [`DtKvCluster`], [`DtKvAccess`], [`DtKvBackupSchedule`] and [`DtKvUnsafeRecovery`]
+//! (written by users), [`DtKvNode`] (written by the operator), [`DtKvBackup`] and [`DtKvRebalance`] (written by either).
 //!
 //! This crate has their types, schema and validation rules (CEL), the names and labels of all objects of a cluster, and
 //! the conditions. It does no I/O.
@@ -7,6 +7,7 @@
 #![allow(clippy::duplicated_attributes, reason = "printer columns of the same type are no duplicates")]
 
 mod access;
+mod backup;
 mod cluster;
 pub mod condition;
 mod definition;
@@ -15,12 +16,16 @@ pub mod names;
 mod node;
 mod overlay;
 mod rebalance;
+mod recovery;
 mod rules;
+mod schedule;
 
 pub use access::{
     Allow, Audit, ClientSecret, DtKvAccess, DtKvAccessSpec, DtKvAccessStatus, ServiceAccountRef, Verb, Who,
 };
+pub use backup::{BackupLocation, BackupPhase, DtKvBackup, DtKvBackupSpec, DtKvBackupStatus, Keep};
 pub use cluster::{Access, AccessMode, IssuerRef, Tls, TlsMode, TlsStage};
+pub use cluster::{BackupSource, Bootstrap};
 pub use cluster::{
     DtKvCluster, DtKvClusterSpec, Enforcement, Groups, Leaders, Metadata, OnEvictionTimeout, Placement,
     PodTemplate, PullPolicy, Rebalance, RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage,
@@ -35,6 +40,13 @@ pub use overlay::{Laid, OverlayFault, overlay};
 pub use rebalance::{
     Approval, DtKvRebalance, DtKvRebalanceSpec, DtKvRebalanceStatus, PlannedMove, Proposal, RebalanceKind,
     RebalancePhase,
+};
+pub use recovery::{
+    DtKvUnsafeRecovery, DtKvUnsafeRecoverySpec, DtKvUnsafeRecoveryStatus, GroupRevival, RecoveryPhase,
+    RecoveryProposal,
+};
+pub use schedule::{
+    DtKvBackupSchedule, DtKvBackupScheduleSpec, DtKvBackupScheduleStatus, RestoreTest, RestoreTestResult,
 };
 
 /// API group of all objects.

@@ -155,6 +155,11 @@ pub fn is_own_secret(cluster: &str, name: &str) -> bool {
     is_of_node || name == ca_secret(cluster) || name == operator_secret(cluster)
 }
 
+/// Name of the cluster in which a schedule tests its backups. That of a cluster has at most 40 characters.
+pub fn restore_test(schedule: &str) -> String {
+    format!("{schedule:.27}-restore-test")
+}
+
 /// The audience of ServiceAccount tokens. It names the cluster, so that no other one accepts them.
 pub fn audience(cluster: &str, namespace: &str) -> String {
     format!("{cluster}.{namespace}.dtkv")
@@ -190,6 +195,13 @@ pub fn node_labels(cluster: &str, id: u64) -> BTreeMap<String, String> {
     let mut all = cluster_labels(cluster);
     all.insert("app.kubernetes.io/component".to_owned(), "node".to_owned());
     all.insert(LABEL_NODE_ID.to_owned(), id.to_string());
+    all
+}
+
+/// Labels of the pods that back up or restore a cluster.
+pub fn backup_labels(cluster: &str) -> BTreeMap<String, String> {
+    let mut all = cluster_labels(cluster);
+    all.insert("app.kubernetes.io/component".to_owned(), "backup".to_owned());
     all
 }
 

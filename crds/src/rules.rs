@@ -19,6 +19,26 @@ pub(crate) fn cluster_name_is_free() -> Rule {
         .message("the name of a DtKvCluster must not end in -peers or -config")
 }
 
+/// A name that becomes part of the names of other objects.
+pub(crate) fn name_fits(kind: &str, length_max: usize) -> Rule {
+    let message = format!(
+        "the name of a {kind} must have at most {length_max} characters: lower case letters, digits and '-', starting with a letter"
+    );
+    Rule::new(format!(
+        "size(self.metadata.name) <= {length_max} && self.metadata.name.matches('^[a-z][-a-z0-9]*$')"
+    ))
+    .message(message.as_str())
+}
+
+/// A cluster must not begin with parts of two backups, or empty in the place of one.
+pub(crate) fn bootstrap_stays() -> Rule {
+    Rule::new(
+        "has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : \
+         (!has(oldSelf.spec.bootstrap) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt)))",
+    )
+    .message("spec.bootstrap cannot be added or changed, and can be removed only after the restore; create a new cluster")
+}
+
 /// A status field that never changes once it is set.
 pub(crate) fn status_once(field: &str) -> Rule {
     status_keeps(field, "==").message(format!("status.{field} cannot be changed once it is set").as_str())

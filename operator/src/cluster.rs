@@ -12,6 +12,7 @@ pub mod objects;
 pub mod observe;
 pub mod problems;
 pub mod reconcile;
+pub mod recoveries;
 pub mod security;
 pub mod specification;
 pub mod status;

@@ -4,7 +4,7 @@ mod namespace_permission;
 
 use crate::cluster::reconcile::{Guarded, after_failure, reconcile};
 use crate::context::Context;
-use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, names};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -67,12 +67,15 @@ async fn watch(
     let config = Config::default().concurrency(concurrency).debounce(DEBOUNCE);
     let mut complained: Option<Instant> = None;
     let mut controller = Controller::new(clusters, watcher::Config::default());
-    // Older definitions and roles lack this kind, and a failing watch would delay all others. Without the watch, the
+    // Older definitions and roles lack these kinds, and a failing watch would delay all others. Without the watch, the
     // periodic reconcile finds changes.
-    let (grants, one) =
-        (api::<DeserializeGuard<DtKvAccess>>(&client, namespace), ListParams::default().limit(1));
-    if matches!(tokio::time::timeout(DISCOVERY_TIMEOUT, grants.list(&one)).await, Ok(Ok(_))) {
+    let grants = api::<DeserializeGuard<DtKvAccess>>(&client, namespace);
+    if is_served(&grants).await {
         controller = controller.watches(grants, watcher::Config::default(), of_access);
+    }
+    let recoveries = api::<DeserializeGuard<DtKvUnsafeRecovery>>(&client, namespace);
+    if is_served(&recoveries).await {
+        controller = controller.watches(recoveries, watcher::Config::default(), of_recovery);
     }
     controller
         .with_config(config)
@@ -117,7 +120,7 @@ async fn watch(
 }
 
 /// The back-off of the watches.
-struct Constant;
+pub(crate) struct Constant;
 
 impl Iterator for Constant {
     type Item = Duration;
@@ -131,7 +134,13 @@ impl Backoff for Constant {
     fn reset(&mut self) {}
 }
 
-fn api<K>(client: &Client, namespace: Option<&str>) -> Api<K>
+/// Whether the API server has a kind, and lets the operator list it.
+pub(crate) async fn is_served<K: crate::api::Kind>(objects: &Api<K>) -> bool {
+    let one = ListParams::default().limit(1);
+    matches!(tokio::time::timeout(DISCOVERY_TIMEOUT, objects.list(&one)).await, Ok(Ok(_)))
+}
+
+pub(crate) fn api<K>(client: &Client, namespace: Option<&str>) -> Api<K>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned,
 {
@@ -154,6 +163,11 @@ fn of_volume(claim: PersistentVolumeClaim) -> Option<ObjectRef<Guarded>> {
 fn of_access(object: DeserializeGuard<DtKvAccess>) -> Option<ObjectRef<Guarded>> {
     let access = object.0.ok()?;
     Some(ObjectRef::new(&access.spec.cluster_ref.name).within(&access.namespace()?))
+}
+
+fn of_recovery(object: DeserializeGuard<DtKvUnsafeRecovery>) -> Option<ObjectRef<Guarded>> {
+    let recovery = object.0.ok()?;
+    Some(ObjectRef::new(&recovery.spec.cluster_ref.name).within(&recovery.namespace()?))
 }
 
 fn by_reference(object: DeserializeGuard<DtKvRebalance>) -> Option<ObjectRef<Guarded>> {

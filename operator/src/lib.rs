@@ -5,6 +5,7 @@
 
 pub mod api;
 pub mod backoff;
+pub mod backup;
 pub mod cluster;
 pub mod context;
 pub mod controller;

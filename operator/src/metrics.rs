@@ -1,5 +1,7 @@
 //! Metrics of the operator and of the clusters that it manages.
 
+pub mod schedules;
+
 use crate::failure::Failure;
 use dtkv_operator_decide::invariant;
 use prometheus::{
@@ -23,6 +25,8 @@ pub struct Metrics {
     pub reconciles: IntCounter,
     /// Their duration.
     pub reconcile_seconds: Histogram,
+    /// Those of backup schedules.
+    pub schedules: schedules::Schedules,
     failures: IntCounterVec,
     last_success: IntGaugeVec,
     api_writes: IntCounterVec,
@@ -119,6 +123,7 @@ impl Default for Metrics {
                 "Nodes of a cluster, by state.",
                 &["namespace", "cluster", "state"],
             ),
+            schedules: schedules::Schedules::new(r),
             registry,
         };
         metrics.begin();

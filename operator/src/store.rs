@@ -126,6 +126,13 @@ impl Stores {
         Ok((endpoint, admin))
     }
 
+    /// Calls to the nodes of a cluster that its last reconcile has asked.
+    pub fn connected(&self, cluster: &str) -> Vec<NodeAdmin> {
+        let connections = self.connections.lock();
+        let ours = connections.iter().filter(|((of, _), _)| of == cluster);
+        ours.map(|(_, it)| it.admin.clone().with_timeout(ASK_TIMEOUT).node(it.endpoint.as_str())).collect()
+    }
+
     /// Closes the connections to the nodes of a cluster for which `keep` is false.
     pub fn retain(&self, cluster: &str, keep: impl Fn(u64) -> bool) {
         self.connections.lock().retain(|(of, node), _| of != cluster || keep(*node));

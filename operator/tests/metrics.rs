@@ -18,10 +18,15 @@ fn the_operator_has_the_metrics_that_it_had() {
     all.condition("namespace", "cluster", "type", "True");
     all.groups("namespace", "cluster", "state", 1);
     all.nodes("namespace", "cluster", "state", 1);
+    all.schedules.set("namespace", "schedule", &Default::default());
     let text = String::from_utf8(all.render()).expect("text");
     check("operator-metrics", &metrics(&text), |_| false).expect("the released metrics");
     let clusters =
         ["dtkv_operator_condition", "dtkv_operator_groups", "dtkv_operator_nodes", "dtkv_operator_last_"];
-    let tables = reference::metrics(&text, &[("Clusters", &clusters), ("The operator itself", &[""])]);
+    let backups = ["dtkv_operator_backup_", "dtkv_operator_restore_"];
+    let tables = reference::metrics(
+        &text,
+        &[("Clusters", &clusters), ("Backups", &backups), ("The operator itself", &[""])],
+    );
     reference::check("operator/docs/reference/metrics.md", &tables).expect("the page of metrics");
 }

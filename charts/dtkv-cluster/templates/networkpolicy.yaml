@@ -23,6 +23,8 @@ spec:
       from:
         {{- include "dtkv-cluster.insiders" $ | nindent 8 }}
         {{- toYaml . | nindent 8 }}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/component: backup, dtkv.dev/cluster: {{ include "dtkv-cluster.name" $ }}}
       {{- end }}
     {{- if $.Values.spec.external }}
     - ports:
@@ -39,5 +41,35 @@ spec:
         {{- include "dtkv-cluster.insiders" $ | nindent 8 }}
         {{- toYaml . | nindent 8 }}
       {{- end }}
+{{- if (default dict $.Values.backup).restoreTest }}
+{{- $test := printf "%.27s-restore-test" (include "dtkv-cluster.name" $) }}
+---
+# The cluster of a restore test has all data, and no clients.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "dtkv-cluster.name" $ }}-restore-test
+  namespace: {{ $.Release.Namespace }}
+  labels:
+    {{- include "dtkv-cluster.labels" $ | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {dtkv.dev/cluster: {{ $test }}}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {dtkv.dev/cluster: {{ $test }}}
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              {{- toYaml .operatorLabels | nindent 14 }}
+    - ports:
+        - {port: 9333, protocol: TCP}
+      {{- with .metricsFrom }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

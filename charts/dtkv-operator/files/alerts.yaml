@@ -242,3 +242,26 @@ groups:
         annotations:
           summary: The audit log of {{ $labels.pod }} is incomplete
           description: Its disk is full or slow, or rules audit more single writes than the limit allows.
+  - name: dtkv-backups
+    rules:
+      - alert: DtkvBackupOld
+        expr: max by (namespace, schedule) (dtkv_operator_backup_overdue_timestamp_seconds > 0) < time()
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: The schedule {{ $labels.namespace }}/{{ $labels.schedule }} has missed two backups
+          description: A restore would lose all writes since the last one. kubectl get dtkvbs,dtkvb shows the reason.
+      - alert: DtkvRestoreTestFailed
+        expr: max by (namespace, schedule) (dtkv_operator_restore_test_failed) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: A backup of the schedule {{ $labels.namespace }}/{{ $labels.schedule }} could not be restored
+          description: status.lastRestoreTestError of the DtKvBackupSchedule has the reason. The next backup is tested again.
+      - alert: DtkvBackupNeverRestored
+        expr: >-
+          max by (namespace, schedule) (dtkv_operator_restore_test_last_success_timestamp_seconds == 0
+          and time() - dtkv_operator_backup_schedule_created_timestamp_seconds > 30 * 86400)
+        labels: {severity: warning}
+        annotations:
+          summary: No backup of the schedule {{ $labels.namespace }}/{{ $labels.schedule }} was restored in 30 days
+          description: Only a restore proves a backup. Set spec.restoreTest of the DtKvBackupSchedule.

@@ -56,21 +56,22 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 
 {{/* Permissions of the operator in managed namespaces. */}}
 {{- define "dtkv-operator.rules" -}}
+# It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
 - apiGroups: [dtkv.dev]
-  resources: [dtkvclusters]
-  verbs: [get, list, watch]
+  resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
+  verbs: [get, list, watch, create, delete]
 - apiGroups: [dtkv.dev]
   resources: [dtkvnodes]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [dtkv.dev]
-  resources: [dtkvaccesses, dtkvrebalances]
+  resources: [dtkvbackupschedules, dtkvrebalances, dtkvunsaferecoveries]
   verbs: [get, list, watch]
 - apiGroups: [dtkv.dev]
-  resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+  resources: [dtkvaccesses/status, dtkvbackups/status, dtkvbackupschedules/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status, dtkvunsaferecoveries/status]
   verbs: [patch]
 # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
 - apiGroups: [dtkv.dev]
-  resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
+  resources: [dtkvaccesses/finalizers, dtkvbackups/finalizers, dtkvbackupschedules/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
   verbs: [update]
 - apiGroups: [""]
   resources: [pods]

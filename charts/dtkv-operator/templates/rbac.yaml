@@ -131,6 +131,9 @@ rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
+    verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -142,7 +145,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvclusters, dtkvrebalances]
+    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]

@@ -83,3 +83,22 @@ tests:
       - expr: sum by (pod) (ALERTS{alertname=~"DtkvCertificate.*", alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{pod="14-days"}', value: 1}, {labels: '{pod="2-days"}', value: 2}]
+
+  - name: schedules raise alerts when they are overdue, fail their test, or were never tested
+    interval: 1m
+    input_series:
+      - {series: 'dtkv_operator_backup_overdue_timestamp_seconds{schedule="bad"}', values: 60x40}
+      - {series: 'dtkv_operator_backup_overdue_timestamp_seconds{schedule="good"}', values: 86400x40}
+      - {series: 'dtkv_operator_backup_overdue_timestamp_seconds{schedule="suspended"}', values: 0x40}
+      - {series: 'dtkv_operator_restore_test_failed{schedule="bad"}', values: 1x40}
+      - {series: 'dtkv_operator_restore_test_failed{schedule="good"}', values: 0x40}
+      - {series: 'dtkv_operator_restore_test_last_success_timestamp_seconds{schedule="bad"}', values: 0x40}
+      - {series: 'dtkv_operator_restore_test_last_success_timestamp_seconds{schedule="good"}', values: 1x40}
+      - {series: 'dtkv_operator_restore_test_last_success_timestamp_seconds{schedule="young"}', values: 0x40}
+      - {series: 'dtkv_operator_backup_schedule_created_timestamp_seconds{schedule="bad"}', values: -2592000x40}
+      - {series: 'dtkv_operator_backup_schedule_created_timestamp_seconds{schedule="good"}', values: -2592000x40}
+      - {series: 'dtkv_operator_backup_schedule_created_timestamp_seconds{schedule="young"}', values: 0x40}
+    promql_expr_test:
+      - expr: sum by (schedule) (ALERTS{alertname=~"Dtkv(Backup|Restore).*", alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{schedule="bad"}', value: 3}]

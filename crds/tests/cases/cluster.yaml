@@ -153,3 +153,11 @@ cases:
 - {name: a given CA, new: {spec: {tls: {caSecretName: ours}, access: {mode: Log}}}}
 - {name: two signers, new: {spec: {tls: {caSecretName: ours, issuerRef: {name: vault}}}}, refused: cannot be combined}
 - {name: a TLS mode that is none, new: {spec: {tls: {mode: Peers}}}, refused: mode}
+- {name: a restore, new: {spec: &restore {bootstrap: {backup: {from: {url: "s3://b"}, id: latest}}}}}
+- {name: a restore into a cluster that exists, old: {}, new: {spec: *restore}, refused: spec.bootstrap cannot}
+- {name: another backup, old: {spec: *restore}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}, refused: spec.bootstrap cannot}
+- {name: no restore after all, old: {spec: *restore}, new: {spec: {bootstrap: null}}, refused: spec.bootstrap cannot}
+- {name: the restore is over, old: {spec: *restore, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: null}}}
+- {name: a backup without its cluster, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: b1}}}}, refused: must be latest}
+- {name: a backup in a directory, new: {spec: {bootstrap: {backup: {from: {url: /b}, id: latest}}}}, refused: url must be like}
+- {name: a backup without TLS, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", endpoint: "http://s3"}, id: latest}}}}, refused: allowHttp}

@@ -75,11 +75,15 @@ fn the_definitions_are_updated_with_the_chart_and_outlive_it() {
 
 #[test]
 fn clusters_of_the_chart_are_accepted() {
+    let of_schedules = definition("DtKvBackupSchedule");
     let definition = definition("DtKvCluster");
     for values in value_files("dtkv-cluster") {
         let all = objects(&template("dtkv-cluster", &values).expect("is rendered"));
         let clusters = of_kind(&all, "DtKvCluster");
         assert_eq!(clusters.len(), 1);
+        for schedule in of_kind(&all, "DtKvBackupSchedule") {
+            store(schema(&of_schedules), None, &schedule).expect("a valid schedule");
+        }
         store(schema(&definition), None, &clusters[0])
             .unwrap_or_else(|why| panic!("{}: {why}", values.display()));
     }

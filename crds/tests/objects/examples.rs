@@ -1,7 +1,7 @@
 //! The examples: each is accepted as it is, and one names every field.
 
 use crate::schema::{definition, schema, store};
-use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvRebalance};
+use dtkv_crds::{DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvRebalance, DtKvUnsafeRecovery};
 use serde_json::Value;
 use std::path::Path;
 
@@ -50,6 +50,9 @@ fn accept(objects: Vec<(String, Value)>) {
             "DtKvAccess" => serde_json::from_value::<DtKvAccess>(stored).map(drop),
             "DtKvCluster" => serde_json::from_value::<DtKvCluster>(stored).map(drop),
             "DtKvRebalance" => serde_json::from_value::<DtKvRebalance>(stored).map(drop),
+            "DtKvBackup" => serde_json::from_value::<DtKvBackup>(stored).map(drop),
+            "DtKvBackupSchedule" => serde_json::from_value::<DtKvBackupSchedule>(stored).map(drop),
+            "DtKvUnsafeRecovery" => serde_json::from_value::<DtKvUnsafeRecovery>(stored).map(drop),
             other => panic!("{name}: no examples of {other} are expected"),
         };
         read.unwrap_or_else(|why| panic!("{name} is not read back: {why}"));
@@ -77,6 +80,8 @@ fn one_example_names_every_field() {
             match value.get(name) {
                 // It cannot be combined with issuerRef.
                 None if name == "caSecretName" => {}
+                // It is in restore.yaml.
+                None if name == "bootstrap" => {}
                 None => absent.push(inner),
                 // Kubernetes' own fields are not ours to list.
                 Some(_) if ["affinity", "resources"].contains(&name.as_str()) => {}
@@ -84,7 +89,11 @@ fn one_example_names_every_field() {
             }
         }
     }
-    for (kind, name) in [("DtKvCluster", "everything.yaml"), ("DtKvRebalance", "rebalance-everything.yaml")] {
+    for (kind, name) in [
+        ("DtKvCluster", "everything.yaml"),
+        ("DtKvRebalance", "rebalance-everything.yaml"),
+        ("DtKvBackupSchedule", "backup-schedule.yaml"),
+    ] {
         let definition = definition(kind);
         let mut absent = Vec::new();
         walk("spec", &schema(&definition)["properties"]["spec"], &example(name)["spec"], &mut absent);

@@ -108,3 +108,18 @@ fn rebalances_keep_their_rules() {
 fn accesses_keep_their_rules() {
     check(include_str!("../cases/access.yaml"));
 }
+
+#[test]
+fn backups_keep_their_rules() {
+    check(include_str!("../cases/backup.yaml"));
+}
+
+#[test]
+fn schedules_keep_their_rules() {
+    check(include_str!("../cases/schedule.yaml"));
+}
+
+#[test]
+fn recoveries_keep_their_rules() {
+    check(include_str!("../cases/recovery.yaml"));
+}

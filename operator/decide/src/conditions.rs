@@ -7,6 +7,7 @@ use crate::decision::{Condition, GroupCounts, Operation, OperationKind, ProblemK
 use crate::draft::{Draft, list, nodes};
 use crate::facts::Health;
 use crate::observed::NodeId;
+use crate::ops::shared::groups::await_restore;
 use crate::policy::RebalanceMode;
 
 /// Maximum length of a message, in characters.
@@ -14,7 +15,7 @@ const MESSAGE_MAX: usize = 512;
 
 /// All of them, always in the same order.
 pub fn all(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -> Vec<Condition> {
-    let available = available(draft, counts);
+    let available = available(draft, operation, counts);
     vec![
         ready::ready(draft, &available),
         available,
@@ -23,7 +24,7 @@ pub fn all(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -
         balanced(draft, operation),
         placement(draft, counts),
         scale_in_blocked(draft),
-        bootstrapped(draft),
+        bootstrapped(draft, operation),
         intact::intact(draft),
     ]
 }
@@ -45,10 +46,13 @@ fn is_silent(draft: &Draft) -> bool {
     draft.cluster().nodes.values().all(|node| node.store.answer().is_none())
 }
 
-fn available(draft: &Draft, counts: &GroupCounts) -> Condition {
+fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -> Condition {
     let says = |status, reason, message: String| condition("Available", status, reason, message);
     if draft.problems.contains_key(&ProblemKind::AllVolumesLost) {
         return says(Truth::False, "AllVolumesLost", "every node has lost its volume".into());
+    }
+    if let Some((reason, message)) = restore(draft, operation) {
+        return says(Truth::False, reason, message);
     }
     if !draft.cluster().identity.bootstrapped {
         return says(Truth::False, "NotBootstrapped", "the groups have not been created yet".into());
@@ -180,11 +184,22 @@ fn scale_in_blocked(draft: &Draft) -> Condition {
     }
 }
 
-fn bootstrapped(draft: &Draft) -> Condition {
+/// Reason and message while a backup is being restored.
+fn restore(draft: &Draft, operation: Option<&Operation>) -> Option<(&'static str, String)> {
+    await_restore(draft.cluster()).then(|| match draft.problems.get(&ProblemKind::RestoreFailed) {
+        Some(why) => (ProblemKind::RestoreFailed.reason(), why.clone()),
+        None => ("Restoring", operation.map(describe).unwrap_or_default()),
+    })
+}
+
+fn bootstrapped(draft: &Draft, operation: Option<&Operation>) -> Condition {
     let says = |status, reason, message: String| condition("Bootstrapped", status, reason, message);
     match draft.problems.get(&ProblemKind::ConflictingIdentities) {
         Some(conflict) => says(Truth::False, "ConflictingIdentities", conflict.clone()),
         None if draft.cluster().identity.bootstrapped => says(Truth::True, "Done", String::new()),
-        None => says(Truth::False, "Bootstrapping", "the groups have not been created yet".into()),
+        None => match restore(draft, operation) {
+            Some((reason, message)) => says(Truth::False, reason, message),
+            None => says(Truth::False, "Bootstrapping", "the groups have not been created yet".into()),
+        },
     }
 }

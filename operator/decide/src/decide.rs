@@ -20,6 +20,8 @@ const OPERATIONS: &[Operation] = &[
 
     (maintain_nodes::run,                ALL,                              Always),
     (delete_retired_nodes::run,          ALL,                              Always),
+    (revive_groups::run,                 &[Leaderless, Normal],            Always),
+    (destroy_generations::run,           &[Leaderless, Normal],            Always),
     (advance_moves::run,                 ALL,                              Always),
 
     (adopt_nodes::run,                   ALL,                              Beside),
@@ -32,6 +34,7 @@ const OPERATIONS: &[Operation] = &[
     (scale_in::run,                      &[Bootstrap, Normal],             InTurn),
 
     (restart_broken_pods::run,           ALL,                              Beside),
+    (restore_groups::run,                &[Recovery, Bootstrap],           Beside),
     (find_groups::run,                   &[Recovery],                      Beside),
     (create_groups::run,                 &[Bootstrap, Leaderless, Normal], Beside),
     (await_leaders::run,                 &[Leaderless],                    Always),

@@ -4,6 +4,7 @@ use crate::invariant::Violation;
 use crate::memory::{Memory, MoveReason};
 use crate::observed::{GroupId, NodeId, Seconds};
 use crate::rebalance::RebalanceStatus;
+use crate::recovery::RecoveryStatus;
 use crate::step::Step;
 use std::collections::BTreeMap;
 
@@ -30,6 +31,8 @@ pub struct Decision {
     pub groups: GroupCounts,
     /// The new status of every rebalance object.
     pub rebalances: BTreeMap<String, RebalanceStatus>,
+    /// The new status of the recoveries that have not completed before.
+    pub recoveries: BTreeMap<String, RecoveryStatus>,
     /// For the next call.
     pub memory: Memory,
 }
@@ -114,6 +117,8 @@ pub enum ProblemKind {
     NodesNeverServed,
     /// A lost node is not replaced.
     ReplacementHeld,
+    /// The backup of a new cluster cannot be restored.
+    RestoreFailed,
     /// A node does not hand its leaderships over before its restart, or does not recover after it.
     RolloutStalled,
     /// Nodes cannot be removed or drained.
@@ -132,6 +137,7 @@ impl ProblemKind {
             ProblemKind::DrainStalled => "DrainStalled",
             ProblemKind::NodesNeverServed => "NodesNeverServed",
             ProblemKind::ReplacementHeld => "ReplacementHeld",
+            ProblemKind::RestoreFailed => "RestoreFailed",
             ProblemKind::RolloutStalled => "RolloutStalled",
             ProblemKind::ScaleInBlocked => "ScaleInBlocked",
             ProblemKind::VolumeCannotGrow => "VolumeCannotGrow",

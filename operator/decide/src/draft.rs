@@ -8,6 +8,7 @@ use crate::observed::{Cluster, NodeId};
 use crate::ops::{Activity, OperationState};
 use crate::placement::Board;
 use crate::rebalance::RebalanceStatus;
+use crate::recovery::RecoveryStatus;
 use crate::step::Step;
 use std::collections::BTreeMap;
 
@@ -29,6 +30,8 @@ pub struct Draft<'a> {
     pub unbalanced: Option<u32>,
     /// New status of the rebalance objects.
     pub rebalances: BTreeMap<String, RebalanceStatus>,
+    /// The new status of the recoveries that have not completed before.
+    pub recoveries: BTreeMap<String, RecoveryStatus>,
     activity: Option<Activity>,
     is_busy: bool,
 }
@@ -49,6 +52,7 @@ impl<'a> Draft<'a> {
             problems: BTreeMap::new(),
             unbalanced: None,
             rebalances: BTreeMap::new(),
+            recoveries: BTreeMap::new(),
             activity: None,
             is_busy: false,
         }

@@ -30,7 +30,8 @@ pub fn next(recorded: Option<u64>, cluster: &Cluster) -> Result<u64, String> {
 
 /// Whether the node has ever been part of the cluster. If the status was lost, every node with a volume counts.
 fn has_served(node: &Node, is_memory_lost: bool) -> bool {
-    let is_gone = node.volume.as_ref().is_some_and(|volume| volume.retired || volume.lost);
+    let had_volume = node.object.as_ref().is_some_and(|object| object.recorded.volume.is_some());
+    let is_gone = node.volume.as_ref().map_or(had_volume, |volume| volume.retired || volume.lost);
     let has_joined = node.object.as_ref().is_some_and(|object| object.recorded.incarnation.is_some())
         || node.store.answer().is_some_and(|store| store.cluster_id.is_some());
     !is_gone && (has_joined || (is_memory_lost && node.volume.is_some()))

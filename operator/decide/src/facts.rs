@@ -188,7 +188,7 @@ impl<'a> Facts<'a> {
         self.hosted.get(&node).is_some_and(|groups| !groups.is_empty())
     }
 
-    /// Whether any node has a tombstone of this one. Then it was proven to be empty, and it never returns.
+    /// Whether any node has a tombstone of this one. Then it was proven empty or approved as lost, and it never returns.
     pub fn has_tombstone(&self, node: NodeId) -> bool {
         self.cluster
             .nodes

@@ -5,6 +5,7 @@ mod failures;
 mod groups;
 mod nodes;
 mod once;
+mod origins;
 
 use crate::observed::{Cluster, NodeId};
 use crate::step::Step;
@@ -14,7 +15,7 @@ use std::fmt;
 pub type Check = fn(&Cluster, &[Step], &Step) -> Result<(), Violation>;
 
 /// All checks, by number.
-pub const CHECKS: [(Invariant, Check); 16] = [
+pub const CHECKS: [(Invariant, Check); 18] = [
     (Invariant::I1, groups::one_change_at_a_time),
     (Invariant::I2, groups::majority_stays),
     (Invariant::I3, nodes::one_node_down),
@@ -31,6 +32,8 @@ pub const CHECKS: [(Invariant, Check); 16] = [
     (Invariant::I14, once::store_can_refuse),
     (Invariant::I15, once::nothing_while_deleting),
     (Invariant::I16, failures::failing_nodes_are_limited),
+    (Invariant::I17, origins::restored_whole),
+    (Invariant::I18, origins::revived_as_approved),
 ];
 
 /// Runs all checks.
@@ -41,7 +44,7 @@ pub fn check(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Viol
     CHECKS.iter().try_for_each(|(_, check)| check(cluster, before, step))
 }
 
-/// Whether any node has a tombstone of this one, which was proven to be empty before.
+/// Whether any node has a tombstone of this one, which was proven empty or approved as lost before.
 fn has_tombstone(cluster: &Cluster, node: NodeId) -> bool {
     let mut stores = cluster.nodes.values().filter_map(|other| other.store.answer());
     stores.any(|store| store.tombstones.contains(&node))
@@ -79,7 +82,7 @@ pub enum Invariant {
     I6,
     /// Unknown is not absent: nothing is taken away while most other nodes do not answer.
     I7,
-    /// Only a group's confirmed leader changes it; no change is forced.
+    /// Only a group's confirmed leader changes it; no change is forced, except under I18.
     I8,
     /// Every step names the object or configuration that it was decided on.
     I9,
@@ -97,6 +100,10 @@ pub enum Invariant {
     I15,
     /// The operator does not keep creating nodes that never serve.
     I16,
+    /// A cluster begins with all of its backup or not at all, and no backup is restored over other data.
+    I17,
+    /// A group is revived only as a user has approved, from its newest replica. The others stay until it serves.
+    I18,
 }
 
 impl fmt::Display for Invariant {

@@ -19,6 +19,7 @@ pub mod placement;
 pub mod policy;
 pub mod quantity;
 pub mod rebalance;
+pub mod recovery;
 pub mod step;
 
 mod conditions;

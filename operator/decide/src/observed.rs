@@ -3,13 +3,16 @@
 
 mod empty;
 mod loaded;
+mod origin;
 
 pub use loaded::{Clients, Loaded};
+pub use origin::{LogEnd, Origin, Restore};
 
 use crate::footprint::Footprint;
 use crate::memory::Memory;
 use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
+use crate::recovery::Recovery;
 use dtkv_client::admin::health;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +55,10 @@ pub struct Cluster {
     pub scheduling: Scheduling,
     /// The rebalance objects of this cluster, by name.
     pub rebalances: BTreeMap<String, Rebalance>,
+    /// Its recovery objects, by name.
+    pub recoveries: BTreeMap<String, Recovery>,
+    /// `None` unless the specification names a backup to begin with.
+    pub restore: Option<Restore>,
     /// Notes of this operator's earlier reconciles. Losing them costs time, never safety.
     pub memory: Memory,
     /// The time of the observation.
@@ -302,6 +309,8 @@ pub struct Store {
     pub memory_low: bool,
     /// States of replicas that it has replaced, and keeps until the user removes them.
     pub states_set_aside: u32,
+    /// A restore has recorded on it that all groups of the backup are in the cluster.
+    pub is_restored: bool,
     /// Other nodes whose addresses it knows.
     pub knows: BTreeSet<NodeId>,
     /// Removed nodes that it never talks to again.
@@ -317,6 +326,8 @@ pub struct Group {
     pub leader: Option<Leader>,
     /// The replica of each node that reports one. A node that answered and is not in here has none.
     pub replicas: BTreeMap<NodeId, Replica>,
+    /// Nodes that still have a replica of a generation that a revival has replaced, with that generation.
+    pub replaced: BTreeMap<NodeId, u64>,
 }
 
 impl Group {
@@ -423,8 +434,28 @@ pub struct Replica {
     pub is_unloaded: bool,
     /// Why its state may be wrong, if anything was found.
     pub doubt: Option<Doubt>,
+    /// The end of its log.
+    pub end: LogEnd,
+    /// How its generation began.
+    pub origin: Origin,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
+}
+
+impl Replica {
+    /// Whether it is as a restore leaves it: from a backup, and without other members.
+    pub fn is_seed(&self) -> bool {
+        matches!(self.origin, Origin::Backup(_))
+            && self.config.voters.len() <= 1
+            && self.config.learners.is_empty()
+    }
+
+    /// Whether its group could continue from it.
+    pub fn is_usable(&self) -> bool {
+        !self.config.voters.is_empty()
+            && self.failure.is_none()
+            && !matches!(self.doubt, Some(Doubt::Damaged(_)))
+    }
 }
 
 /// The result of a check of a replica's state.

@@ -32,6 +32,14 @@ pub enum Mistake {
     VolumesIgnored,
     /// The disruption budget allows evictions although groups are degraded.
     BudgetRegardless,
+    /// The groups of a restore are recorded although it has not ended.
+    HalfRestored,
+    /// A recovery begins although another proposal was approved.
+    AnyHashApproves,
+    /// A group is revived although another survivor has a longer log.
+    ShorterLogTaken,
+    /// The old replicas of a revived group stay.
+    GenerationKept,
 }
 
 pub use plot::has;

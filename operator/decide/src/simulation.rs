@@ -1,6 +1,7 @@
 //! A model of Kubernetes and of the store, in which the operator runs against random faults and changes of the
 //! specification. The model knows the true state, and judges the operator's steps by that, not by its observations.
 
+mod disasters;
 mod evictions;
 mod execute;
 mod faults;

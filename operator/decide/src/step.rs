@@ -2,6 +2,7 @@
 //! configuration; the executor adds the operator's epoch. Every step may be repeated.
 
 use crate::observed::{GroupId, LayoutRecord, NodeId};
+use crate::recovery::Source;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -33,6 +34,10 @@ pub enum Step {
 
     /// Clears the record of nodes that never served, because a newer one does.
     ForgetFailedNodes,
+    /// Creates the pod that restores the backup of a new cluster, and its rights.
+    StartRestore,
+    /// Deletes that pod and its rights.
+    EndRestore,
 
     /// Raises the next node id from `node` to `node + 1`, if the status has not changed since it was observed, and then
     /// creates the object.
@@ -214,6 +219,31 @@ pub enum Step {
         /// A committed configuration that does not name the node.
         removed_at: u64,
     },
+    /// Gives a node a tombstone of a lost one that may still be a member of groups (`TombstoneLost`).
+    TombstoneLost {
+        /// The node that is called.
+        node: NodeId,
+        /// The lost node.
+        dead: NodeId,
+    },
+    /// Makes a replica the only voter of a new generation of its group (`ReviveGroup`). It can lose acknowledged writes.
+    ReviveGroup {
+        /// The replica, whose node is called.
+        source: Source,
+        /// The node refuses while one of these responds.
+        lost: Vec<NodeId>,
+        /// The approved hash.
+        proposal: String,
+    },
+    /// Destroys a replica of a generation that a revival has replaced (`DestroyGeneration`).
+    DestroyGeneration {
+        /// The node that is called.
+        node: NodeId,
+        /// The group.
+        group: GroupId,
+        /// The node destroys no replica of another one.
+        generation: u64,
+    },
     /// Gives a node a tombstone of a removed one, so that it never talks to it again (`Tombstone`).
     Tombstone {
         /// The node that is called.
@@ -256,6 +286,8 @@ impl Step {
             | Step::RecordLayout(_)
             | Step::RecordGroups { .. }
             | Step::ForgetFailedNodes
+            | Step::StartRestore
+            | Step::EndRestore
             | Step::CreateNode { .. } => Subject::Cluster,
             Step::AdoptNode { node, .. }
             | Step::CreateVolume { node }
@@ -274,11 +306,14 @@ impl Step {
             | Step::AddNodes { node, .. }
             | Step::EvictLeaders { node, .. }
             | Step::SetDraining { node, .. }
+            | Step::TombstoneLost { node, .. }
             | Step::Tombstone { node, .. } => Subject::Node(*node),
             Step::Bootstrap { group, .. }
             | Step::AddLearner { group, .. }
             | Step::ChangeMembership { group, .. }
             | Step::TransferLeader { group, .. }
+            | Step::ReviveGroup { source: Source { group, .. }, .. }
+            | Step::DestroyGeneration { group, .. }
             | Step::DestroyReplica { group, .. } => Subject::Group(*group),
         }
     }
@@ -291,6 +326,8 @@ impl Step {
             Step::RecordLayout(_) => "RecordLayout",
             Step::RecordGroups { .. } => "RecordGroups",
             Step::ForgetFailedNodes => "ForgetFailedNodes",
+            Step::StartRestore => "StartRestore",
+            Step::EndRestore => "EndRestore",
             Step::CreateNode { .. } => "CreateNode",
             Step::AdoptNode { .. } => "AdoptNode",
             Step::CreateVolume { .. } => "CreateVolume",
@@ -314,7 +351,10 @@ impl Step {
             Step::EvictLeaders { .. } => "EvictLeaders",
             Step::SetDraining { .. } => "SetDraining",
             Step::DestroyReplica { .. } => "DestroyReplica",
+            Step::ReviveGroup { .. } => "ReviveGroup",
+            Step::DestroyGeneration { .. } => "DestroyGeneration",
             Step::Tombstone { .. } => "Tombstone",
+            Step::TombstoneLost { .. } => "TombstoneLost",
         }
     }
 }

@@ -130,7 +130,7 @@ fn check_owner<K: Resource<DynamicType = ()>>(live: &K, objects: &Objects) -> Re
 }
 
 /// The uid of the controller that an object belongs to.
-pub(super) fn controller<K: Resource>(object: &K) -> Option<&str> {
+pub(crate) fn controller<K: Resource>(object: &K) -> Option<&str> {
     let owners = object.meta().owner_references.iter().flatten();
     owners.filter(|owner| owner.controller == Some(true)).map(|owner| owner.uid.as_str()).next()
 }

@@ -197,7 +197,12 @@ impl<'a> Blueprint<'a> {
     }
 
     fn config(&self) -> String {
-        config(&self.cluster.spec.settings, self.cluster.spec.external.is_some(), self.is_ipv6)
+        let (spec, mut settings) = (&self.cluster.spec, self.cluster.spec.settings.clone());
+        // It is not part of the revision: it is there from the first pod on, and has no effect after the restore.
+        if spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {
+            settings.insert("node.awaits_restore".to_owned(), "true".to_owned());
+        }
+        config(&settings, spec.external.is_some(), self.is_ipv6)
     }
 
     fn owners(&self) -> Option<Vec<OwnerReference>> {

@@ -12,6 +12,7 @@ use super::build::Blueprint;
 use super::objects::Objects;
 use super::{identity, never_served};
 use crate::api::Namespaced;
+use crate::backup::restore;
 use crate::context::Context;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, DtKvNode, names};
@@ -154,6 +155,8 @@ impl<'a> Executor<'a> {
                 };
                 identity::change(self.api, cluster, forget).await
             }
+            Step::StartRestore => self.in_charge(restore::start(self.api, self.context, cluster)).await,
+            Step::EndRestore => restore::end(self.api, cluster).await,
             Step::CreateNode { node, zone, replaces } => {
                 let handed_out = identity::change(self.api, cluster, |kept| kept.hand_out(*node)).await;
                 match handed_out {

@@ -7,8 +7,8 @@ use super::build::pod::USER;
 use super::external::External;
 use crate::api::{Kind, Namespaced};
 use crate::failure::Failure;
-use dtkv_crds::{DtKvCluster, DtKvNode, DtKvRebalance, names};
-use dtkv_operator_decide::observed::NodeId;
+use dtkv_crds::{DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
+use dtkv_operator_decide::observed::{NodeId, Restore};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::core::DeserializeGuard;
@@ -32,6 +32,10 @@ pub struct Objects {
     pub service: Option<Service>,
     /// The rebalances of the cluster, by name.
     pub rebalances: BTreeMap<String, DtKvRebalance>,
+    /// Its recoveries.
+    pub recoveries: Vec<DtKvUnsafeRecovery>,
+    /// The pod that restores its backup, if it waits for one.
+    pub restore: Option<Restore>,
     /// Access for clients outside the Kubernetes cluster.
     pub external: External,
 }
@@ -45,12 +49,14 @@ impl Objects {
         let name = cluster.name_any();
         let labels = format!("{}={name}", names::LABEL_CLUSTER);
         let service = names::client_service(&name);
-        let (nodes, pods, volumes, rebalances, service) = tokio::try_join!(
+        let (nodes, pods, volumes, rebalances, service, recoveries, restore) = tokio::try_join!(
             api.list::<DeserializeGuard<DtKvNode>>(&labels),
             api.list::<Pod>(&labels),
             api.list::<PersistentVolumeClaim>(&labels),
             api.list::<DeserializeGuard<DtKvRebalance>>(""),
             api.get::<Service>(&service),
+            super::recoveries::list(api, &name),
+            crate::backup::restore::read(api, &cluster),
         )?;
         let nodes = nodes_of(&name, nodes)?;
         let mut objects = Objects {
@@ -59,6 +65,8 @@ impl Objects {
             pods: by_id(pods, |id| names::node(&name, id)),
             volumes: by_id(volumes, |id| names::volume(&name, id)),
             rebalances: of_cluster(&name, rebalances),
+            recoveries,
+            restore,
             service,
             cluster,
         };

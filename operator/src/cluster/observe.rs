@@ -8,7 +8,7 @@ mod volume;
 
 use super::build::Blueprint;
 use super::objects::Objects;
-use super::{convert, identity, never_served};
+use super::{convert, identity, never_served, recoveries};
 use crate::context::{Context, Remembered};
 use crate::machines::Machines;
 use crate::store;
@@ -37,6 +37,11 @@ pub async fn observe(
     let volumes = volume::volumes(context, objects).await;
     let (zones, scheduling) = schedulable_zones::survey(context, objects, &policy, &volumes).await;
     let identity = identity::recorded(&objects.cluster);
+    let cluster_id = identity.cluster_id.clone().unwrap_or_default();
+    let recoveries = objects
+        .recoveries
+        .iter()
+        .map(|it| (it.name_any(), recoveries::observe(it, &cluster_id, &answers.replicas)));
     Cluster {
         name: objects.cluster.name_any(),
         deleting: objects.cluster.metadata.deletion_timestamp.is_some(),
@@ -51,6 +56,8 @@ pub async fn observe(
             .iter()
             .map(|(name, object)| (name.clone(), convert::rebalance(object)))
             .collect(),
+        recoveries: recoveries.collect(),
+        restore: objects.restore.clone(),
         memory: remembered.memory.clone(),
         now: seconds_now(),
         policy,

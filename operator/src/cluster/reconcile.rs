@@ -113,8 +113,9 @@ impl Reconcile<'_> {
             return Ok(self.gone());
         }
         self.context.attend(&live.uid().unwrap_or_default(), self.namespace, self.name);
-        match self.look(live.clone()).await {
-            Ok(assessment) => self.act(assessment).await,
+        // These futures hold many copies of the cluster, too much for the stack of an unoptimized build.
+        match Box::pin(self.look(live.clone())).await {
+            Ok(assessment) => Box::pin(self.act(assessment)).await,
             Err(failure) => {
                 self.unseen(&live, &failure).await;
                 Err(failure)

@@ -73,6 +73,10 @@ pub async fn write_all(
         let live = object.status.as_ref().map(|status| without(status, &[]));
         outcome = outcome.and(write::<DtKvRebalance>(api, name, live, &status).await);
     }
+    for object in &objects.recoveries {
+        let Some(status) = decision.recoveries.get(&object.name_any()) else { continue };
+        outcome = outcome.and(super::recoveries::write(api, object, status).await);
+    }
     outcome
 }
 

@@ -156,6 +156,7 @@ async fn work(
     };
     let mut controllers = JoinSet::new();
     for scope in scopes {
+        controllers.spawn(crate::backup::controllers::run(context.clone(), scope.clone(), stop.clone()));
         controllers.spawn(controller::run(context.clone(), scope, concurrency, stop.clone()));
     }
     let all = async { while controllers.join_next().await.is_some() {} };

@@ -44,6 +44,8 @@ spec:
         - podSelector:
             matchLabels:
               dtkv-client: "true"
+        - podSelector:
+            matchLabels: {app.kubernetes.io/component: backup, dtkv.dev/cluster: orders}
     - ports:
         - {port: 9333, protocol: TCP}
       from:

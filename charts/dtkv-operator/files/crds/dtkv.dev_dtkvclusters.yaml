@@ -81,6 +81,155 @@ spec:
                     - Enforce
                     type: string
                 type: object
+              bootstrap:
+                description: >-
+                  The first data of a new cluster; without it, the cluster begins empty. It has
+                  no effect on volumes that already have data. It cannot be added or changed later,
+                  and can be removed after the restore. Requires version 0.20.0.
+                properties:
+                  backup:
+                    description: >-
+                      A backup of all groups. groups.count must be at least their number; further
+                      groups begin empty.
+                    properties:
+                      copy:
+                        default: false
+                        description: >-
+                          Makes a copy, as for staging, that refuses the running clients of the original
+                          cluster. Otherwise the new cluster replaces the original and accepts them.
+                        type: boolean
+                      from:
+                        description: "Where the backups are: the same as spec.to of the DtKvBackup or DtKvBackupSchedule."
+                        properties:
+                          allowHttp:
+                            default: false
+                            description: Allows an endpoint without TLS.
+                            type: boolean
+                          credentialsSecretName:
+                            description: >-
+                              Secret whose keys become environment variables, like AWS_ACCESS_KEY_ID and
+                              AWS_SECRET_ACCESS_KEY. The operator never reads it.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          endpoint:
+                            description: URL of the server, for stores that are compatible with S3.
+                            maxLength: 512
+                            type: string
+                          instanceCredentials:
+                            default: false
+                            description: Lets the pod ask the cloud's metadata service for credentials.
+                            type: boolean
+                          keySecretName:
+                            description: "Secret whose entry \"key\" encrypts the backups: 32 bytes, also as hex or base64. Keep a copy outside the Kubernetes cluster: without it, the backups are lost."
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          podMetadata:
+                            description: Labels and annotations of the pod.
+                            properties:
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                description: >-
+                                  Annotations. The prefixes dtkv.dev/ and app.kubernetes.io/ are reserved for the
+                                  operator.
+                                maxProperties: 32
+                                type: object
+                              labels:
+                                additionalProperties:
+                                  type: string
+                                description: >-
+                                  Labels. The prefixes dtkv.dev/ and app.kubernetes.io/ are reserved for the
+                                  operator.
+                                maxProperties: 32
+                                type: object
+                            type: object
+                          region:
+                            description: Region of the bucket.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                          resources:
+                            description: >-
+                              CPU and memory of the pod. By default it requests 100m and 256Mi, and may use
+                              512Mi.
+                            properties:
+                              claims:
+                                description: |-
+                                  Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                                  This is an alpha field and requires enabling the DynamicResourceAllocation feature gate.
+
+                                  This field is immutable. It can only be set for containers.
+                                items:
+                                  description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                                  properties:
+                                    name:
+                                      description: >-
+                                        Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                        where this field is used. It makes that resource available inside a container.
+                                      type: string
+                                    request:
+                                      description: >-
+                                        Request is the name chosen for a request in the referenced claim. If empty,
+                                        everything from the claim is made available, otherwise only the result of this
+                                        request.
+                                      type: string
+                                  required:
+                                  - name
+                                  type: object
+                                type: array
+                              limits:
+                                additionalProperties:
+                                  description: An amount, like 500m, 2 or 4Gi.
+                                  x-kubernetes-int-or-string: true
+                                description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                                type: object
+                              requests:
+                                additionalProperties:
+                                  description: An amount, like 500m, 2 or 4Gi.
+                                  x-kubernetes-int-or-string: true
+                                description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                                type: object
+                            type: object
+                          serviceAccountName:
+                            description: ServiceAccount of the pod, for a workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          url:
+                            description: >-
+                              Bucket and folder, like s3://bucket/dtkv; also gs:// and az://. Each cluster id
+                              gets a folder below it.
+                            maxLength: 512
+                            type: string
+                        required:
+                        - url
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            url must be like s3://bucket/folder, gs://bucket/folder or
+                            az://container/folder, without credentials
+                          rule: self.url.matches('^(s3|gs|az)://[^/@?#][^@?#]*$')
+                        - message: "endpoint must be an https:// URL without credentials; http:// requires allowHttp: true"
+                          rule: "!has(self.endpoint) || (self.endpoint.matches('^https?://[^@?#]+$') && (self.allowHttp || self.endpoint.startsWith('https')))"
+                      id:
+                        description: "Which backup: latest, CLUSTER_ID/latest, or CLUSTER_ID/BACKUP_ID as in status.id of a DtKvBackup."
+                        maxLength: 256
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.bootstrap.backup.id must be latest, CLUSTER_ID/latest or
+                            CLUSTER_ID/BACKUP_ID
+                          rule: self.matches('^(latest|[-_0-9A-Za-z]+/[-0-9A-Za-z]+)$')
+                    required:
+                    - from
+                    - id
+                    type: object
+                required:
+                - backup
+                type: object
               external:
                 description: >-
                   Access for clients outside the Kubernetes cluster. Without it, they cannot
@@ -1933,6 +2082,10 @@ spec:
           rule: "!has(oldSelf.status) || !has(oldSelf.status.groupsMade) || (has(self.status) && has(self.status.groupsMade) && self.status.groupsMade >= oldSelf.status.groupsMade)"
         - message: status.layout cannot be changed until its groups exist
           rule: "!has(oldSelf.status) || !has(oldSelf.status.layout) || (has(self.status) && (has(self.status.layout) ? self.status.layout == oldSelf.status.layout : has(self.status.groupsMade) && self.status.groupsMade >= oldSelf.status.layout.last))"
+        - message: >-
+            spec.bootstrap cannot be added or changed, and can be removed only after the
+            restore; create a new cluster
+          rule: "has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : (!has(oldSelf.spec.bootstrap) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt)))"
         - fieldPath: .spec.groups.count
           message: "spec.groups.count can only grow: existing groups (status.groupsMade) cannot be removed"
           rule: >-

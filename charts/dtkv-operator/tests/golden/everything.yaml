@@ -1052,6 +1052,9 @@ rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
+    verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1069,7 +1072,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvclusters, dtkvrebalances]
+    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]
@@ -1109,21 +1112,22 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: dtkv-operator-0.20.0
 rules:
+  # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters]
-    verbs: [get, list, watch]
+    resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvrebalances]
+    resources: [dtkvbackupschedules, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+    resources: [dtkvaccesses/status, dtkvbackups/status, dtkvbackupschedules/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status, dtkvunsaferecoveries/status]
     verbs: [patch]
   # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
+    resources: [dtkvaccesses/finalizers, dtkvbackups/finalizers, dtkvbackupschedules/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -1168,21 +1172,22 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: dtkv-operator-0.20.0
 rules:
+  # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters]
-    verbs: [get, list, watch]
+    resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvrebalances]
+    resources: [dtkvbackupschedules, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+    resources: [dtkvaccesses/status, dtkvbackups/status, dtkvbackupschedules/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status, dtkvunsaferecoveries/status]
     verbs: [patch]
   # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
+    resources: [dtkvaccesses/finalizers, dtkvbackups/finalizers, dtkvbackupschedules/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -1713,3 +1718,26 @@ spec:
           annotations:
             summary: The audit log of {{ $labels.pod }} is incomplete
             description: Its disk is full or slow, or rules audit more single writes than the limit allows.
+    - name: dtkv-backups
+      rules:
+        - alert: DtkvBackupOld
+          expr: max by (namespace, schedule) (dtkv_operator_backup_overdue_timestamp_seconds > 0) < time()
+          for: 30m
+          labels: {severity: critical}
+          annotations:
+            summary: The schedule {{ $labels.namespace }}/{{ $labels.schedule }} has missed two backups
+            description: A restore would lose all writes since the last one. kubectl get dtkvbs,dtkvb shows the reason.
+        - alert: DtkvRestoreTestFailed
+          expr: max by (namespace, schedule) (dtkv_operator_restore_test_failed) == 1
+          labels: {severity: warning}
+          annotations:
+            summary: A backup of the schedule {{ $labels.namespace }}/{{ $labels.schedule }} could not be restored
+            description: status.lastRestoreTestError of the DtKvBackupSchedule has the reason. The next backup is tested again.
+        - alert: DtkvBackupNeverRestored
+          expr: >-
+            max by (namespace, schedule) (dtkv_operator_restore_test_last_success_timestamp_seconds == 0
+            and time() - dtkv_operator_backup_schedule_created_timestamp_seconds > 30 * 86400)
+          labels: {severity: warning}
+          annotations:
+            summary: No backup of the schedule {{ $labels.namespace }}/{{ $labels.schedule }} was restored in 30 days
+            description: Only a restore proves a backup. Set spec.restoreTest of the DtKvBackupSchedule.

@@ -107,6 +107,9 @@ rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
+    verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -124,7 +127,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvclusters, dtkvrebalances]
+    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]
@@ -164,21 +167,22 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: dtkv-operator-0.20.0
 rules:
+  # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvclusters]
-    verbs: [get, list, watch]
+    resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvrebalances]
+    resources: [dtkvbackupschedules, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status]
+    resources: [dtkvaccesses/status, dtkvbackups/status, dtkvbackupschedules/status, dtkvclusters/status, dtkvnodes/status, dtkvrebalances/status, dtkvunsaferecoveries/status]
     verbs: [patch]
   # Required to set owner references if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
+    resources: [dtkvaccesses/finalizers, dtkvbackups/finalizers, dtkvbackupschedules/finalizers, dtkvclusters/finalizers, dtkvnodes/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]

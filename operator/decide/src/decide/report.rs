@@ -27,6 +27,7 @@ pub fn conclude(mut draft: Draft) -> Decision {
         refused: draft.refused,
         events: draft.events,
         rebalances: draft.rebalances,
+        recoveries: draft.recoveries,
         memory: draft.memory,
     }
 }

@@ -162,6 +162,10 @@ pub fn spec_is_not_written(_: &Cluster, _: &[Step], step: &Step) -> Result<(), V
         | Step::RecordLayout(_)
         | Step::RecordGroups { .. }
         | Step::ForgetFailedNodes
+        | Step::StartRestore
+        | Step::EndRestore
+        | Step::ReviveGroup { .. }
+        | Step::DestroyGeneration { .. }
         | Step::CreateNode { .. }
         | Step::AdoptNode { .. }
         | Step::CreateVolume { .. }
@@ -185,6 +189,7 @@ pub fn spec_is_not_written(_: &Cluster, _: &[Step], step: &Step) -> Result<(), V
         | Step::EvictLeaders { .. }
         | Step::SetDraining { .. }
         | Step::DestroyReplica { .. }
+        | Step::TombstoneLost { .. }
         | Step::Tombstone { .. } => Ok(()),
     }
 }

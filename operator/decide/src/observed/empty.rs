@@ -32,6 +32,8 @@ impl Cluster {
             zones: BTreeSet::new(),
             scheduling: Default::default(),
             rebalances: BTreeMap::new(),
+            recoveries: BTreeMap::new(),
+            restore: None,
             memory: crate::memory::Memory::default(),
             now: 1,
         }

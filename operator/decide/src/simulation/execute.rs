@@ -2,7 +2,7 @@
 
 use super::store::StepResult;
 use super::world::World;
-use crate::observed::{Binding, NodeId, NodeObject, Pod, Process, Volume};
+use crate::observed::{Binding, NodeId, NodeObject, Pod, Process, Restore, Volume};
 use crate::step::{PodDeletion, Step, Subject};
 use std::collections::BTreeSet;
 
@@ -34,10 +34,18 @@ impl World {
             | Step::EvictLeaders { node, .. }
             | Step::SetDraining { node, .. }
             | Step::DestroyReplica { node, .. }
+            | Step::DestroyGeneration { node, .. }
+            | Step::TombstoneLost { node, .. }
             | Step::Tombstone { node, .. } => self.call(*node, epoch, step),
             Step::AddLearner { leader, .. }
             | Step::ChangeMembership { leader, .. }
             | Step::TransferLeader { leader, .. } => self.call(*leader, epoch, step),
+            Step::ReviveGroup { source, .. } => self.call(source.node, epoch, step),
+            Step::StartRestore | Step::EndRestore => {
+                let pod = if *step == Step::StartRestore { Restore::Running(None) } else { Restore::Idle };
+                self.backup.iter_mut().for_each(|backup| backup.pod = pod.clone());
+                Ok(())
+            }
             Step::CreateNode { node, zone, replaces } => self.create_node(*node, zone.clone(), *replaces),
             Step::AdoptNode { node, zone } => self.adopt(*node, zone.clone()),
             Step::DeletePod { node, uid, why } => self.delete_pod(*node, uid, *why),

@@ -45,6 +45,9 @@ impl Operator {
                 object.status = status.clone();
             }
         }
+        for (name, status) in &decision.recoveries {
+            world.recoveries.get_mut(name).unwrap().status = status.clone();
+        }
         for step in &decision.steps {
             if let Step::CreateNode { node, .. } = step {
                 world.judge_new_node(*node);

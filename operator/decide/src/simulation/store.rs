@@ -152,6 +152,11 @@ impl World {
                 Ok(())
             }
             Step::DestroyReplica { group, removed_at, .. } => self.destroy(*group, node, *removed_at),
+            Step::ReviveGroup { source, .. } => self.revive(*source),
+            Step::DestroyGeneration { group, generation, .. } => {
+                self.destroy_generation(node, *group, *generation)
+            }
+            Step::TombstoneLost { dead, .. } => self.tombstone_lost(node, *dead),
             Step::Tombstone { dead, .. } => self.tombstone(node, *dead),
             _ => refuse("not a call"),
         }
@@ -198,6 +203,8 @@ impl World {
         }
         disk.replicas.entry(group).or_insert(DiskReplica { matched: 1, ..DiskReplica::default() });
         self.history.bootstrapped(group, members);
+        let is_new = self.backup.as_ref().is_none_or(|backup| group > backup.groups);
+        self.history.claim(is_new, || format!("group {group} is empty although the backup has it"));
         let bytes = self.dice(64) << 20;
         let truth = self.groups.entry(group).or_default();
         if truth.config.voters.is_empty() && node == begins {
@@ -226,6 +233,7 @@ impl World {
         if !self.lives(learner) {
             return refuse("the learner does not answer its leader");
         }
+        let revivals = self.groups[&group].revivals;
         let Some(disk) = self.disk_mut(learner) else { return refuse("no disk") };
         if disk.draining || disk.cluster_id.is_none() {
             return refuse("takes no replica");
@@ -233,7 +241,10 @@ impl World {
         if disk.destroyed.get(&group).is_some_and(|index| config.index < *index) {
             return refuse("destroyed later than that");
         }
-        disk.replicas.entry(group).or_default();
+        let new = DiskReplica { revivals, ..DiskReplica::default() };
+        if disk.replicas.entry(group).or_insert(new).revivals != revivals {
+            return refuse("has another generation");
+        }
         if self.dice(20) == 0 {
             return refuse("timed out before the change");
         }

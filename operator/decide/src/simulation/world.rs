@@ -2,11 +2,12 @@
 
 use crate::memory::Memory;
 use crate::observed::{
-    Cluster, Config, Doubt, Group, GroupId, Identity, Leader, Node, NodeId, NodeObject, Peer, Pod, Process,
-    Reach, Replica, Seconds, Store, Volume,
+    Cluster, Config, Doubt, Group, GroupId, Identity, Leader, Node, NodeId, NodeObject, Origin, Peer, Pod,
+    Process, Reach, Replica, Seconds, Store, Volume,
 };
 use crate::policy::{Policy, RebalancePolicy, RecoveryPolicy, UpgradePolicy, ZoneRule};
 use crate::rebalance::Rebalance;
+use crate::recovery::Recovery;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A pod is ready this long after its creation.
@@ -25,6 +26,7 @@ pub struct Disk {
     /// Bytes that are free once the disk is compacted.
     pub garbage: u64,
     pub states_set_aside: u32,
+    pub is_restored: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +34,9 @@ pub struct DiskReplica {
     pub config: Config,
     pub matched: u64,
     pub doubt: Option<Doubt>,
+    /// How often its group had been revived when it was created.
+    pub revivals: u64,
+    pub origin: Origin,
 }
 
 /// The true state of a group.
@@ -40,6 +45,7 @@ pub struct Truth {
     pub config: Config,
     pub leader: Option<NodeId>,
     pub commit: u64,
+    pub revivals: u64,
     pub bytes: u64,
 }
 
@@ -58,6 +64,8 @@ pub struct World {
     pub groups: BTreeMap<GroupId, Truth>,
     pub evicting: BTreeMap<NodeId, Seconds>,
     pub rebalances: BTreeMap<String, Rebalance>,
+    pub recoveries: BTreeMap<String, Recovery>,
+    pub backup: Option<super::disasters::Backup>,
     pub budget: super::evictions::Budget,
     /// Nodes that the operator cannot reach.
     pub unreachable: BTreeMap<NodeId, Seconds>,
@@ -100,6 +108,8 @@ impl World {
             groups: BTreeMap::new(),
             evicting: BTreeMap::new(),
             rebalances: BTreeMap::new(),
+            recoveries: BTreeMap::new(),
+            backup: None,
             budget: super::evictions::Budget::default(),
             unreachable: BTreeMap::new(),
             cut: BTreeMap::new(),
@@ -193,6 +203,7 @@ impl World {
         for node in nodes {
             self.run_pod(node);
         }
+        self.run_restore();
         self.run_groups();
         self.note_success();
         self.history.pods_came_back(&self.pods);
@@ -242,12 +253,14 @@ impl World {
             zones: self.zones.clone(),
             scheduling: self.scheduling(),
             rebalances: self.rebalances.clone(),
+            recoveries: self.observe_recoveries(),
+            restore: self.backup.as_ref().map(|backup| backup.pod.clone()),
             memory: memory.clone(),
             now: self.now,
         })
     }
 
-    fn answering(&self) -> impl Iterator<Item = (NodeId, &Disk)> {
+    pub fn answering(&self) -> impl Iterator<Item = (NodeId, &Disk)> {
         let nodes = self.pods.keys().copied().filter(|node| self.answers(*node));
         nodes.filter_map(|node| Some((node, self.disk(node)?)))
     }
@@ -274,6 +287,7 @@ impl World {
                 footprint: Default::default(),
                 memory_low: self.is_full(id),
                 states_set_aside: disk.states_set_aside,
+                is_restored: disk.is_restored,
                 knows: disk.knows.clone(),
                 tombstones: disk.tombstones.clone(),
                 loaded: Box::default(),
@@ -293,14 +307,28 @@ impl World {
             let replica = disk.replicas.get(&id)?;
             let leader = self.groups.get(&id).and_then(|group| group.leader);
             let (config, doubt) = (replica.config.clone(), replica.doubt.clone());
+            let (end, origin) = (replica.end(), replica.origin.clone());
             let is_unloaded = self.is_unloaded(node, id);
             let failure = is_unloaded.then(|| "it does not fit".to_owned());
             Some((
                 node,
-                Replica { config, leader, ready: !is_unloaded, failure, is_unloaded, doubt, bytes: 0 },
+                Replica {
+                    config,
+                    leader,
+                    ready: !is_unloaded,
+                    failure,
+                    is_unloaded,
+                    doubt,
+                    bytes: 0,
+                    end,
+                    origin,
+                },
             ))
         };
-        Group { leader: self.observe_leader(id), replicas: self.answering().filter_map(replica).collect() }
+        let replicas = self.answering().filter_map(replica).collect();
+        let mut group = Group { leader: self.observe_leader(id), replicas, ..Group::default() };
+        group.set_replaced_apart();
+        group
     }
 
     fn observe_leader(&self, id: GroupId) -> Option<Leader> {

@@ -16,7 +16,7 @@ const REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
 
 impl Blueprint<'_> {
     /// The user's node selector, restricted to Linux.
-    pub(super) fn node_selector(&self) -> BTreeMap<String, String> {
+    pub(crate) fn node_selector(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::from([(LINUX.0.to_owned(), LINUX.1.to_owned())]);
         all.extend(self.cluster.spec.placement.node_selector.clone());
         all

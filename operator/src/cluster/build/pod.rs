@@ -229,7 +229,7 @@ fn probe(path: &str, period_seconds: i32, failures: i32) -> Probe {
     }
 }
 
-fn pod_security(are_users_assigned: bool) -> PodSecurityContext {
+pub(crate) fn pod_security(are_users_assigned: bool) -> PodSecurityContext {
     let user = (!are_users_assigned).then_some(USER);
     PodSecurityContext {
         run_as_non_root: Some(true),
@@ -242,7 +242,7 @@ fn pod_security(are_users_assigned: bool) -> PodSecurityContext {
     }
 }
 
-fn container_security() -> SecurityContext {
+pub(crate) fn container_security() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),

@@ -4,7 +4,7 @@ use super::Executor;
 use crate::cluster::identity::Kept;
 use crate::failure::Failure;
 use dtkv_client::admin::NodeAdmin;
-use dtkv_client::v1::NodeAddress;
+use dtkv_client::v1::{NodeAddress, ReviveGroupRequest};
 use dtkv_crds::{DtKvCluster, names};
 use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::step::Step;
@@ -65,6 +65,26 @@ impl Executor<'_> {
             Step::DestroyReplica { group, removed_at, .. } => {
                 stores.count("DestroyReplica", node.destroy_replica(*group, *removed_at)).await.map(drop)
             }
+            Step::ReviveGroup { source, lost, proposal } => {
+                let request = ReviveGroupRequest {
+                    group_id: source.group,
+                    cluster_id: id(),
+                    lost_nodes: lost.clone(),
+                    generation: source.end.generation,
+                    last_term: source.end.term,
+                    last_index: source.end.index,
+                    proposal: proposal.clone(),
+                    ..ReviveGroupRequest::default()
+                };
+                stores.count("ReviveGroup", node.revive_group(request)).await.map(drop)
+            }
+            Step::DestroyGeneration { group, generation, .. } => stores
+                .count("DestroyGeneration", node.destroy_generation(&id(), *group, *generation))
+                .await
+                .map(drop),
+            Step::TombstoneLost { dead, .. } => {
+                stores.count("TombstoneLost", node.tombstone_lost(*dead)).await
+            }
             Step::Tombstone { dead, .. } => stores.count("Tombstone", node.tombstone(*dead)).await,
             _ => Ok(()),
         }
@@ -88,7 +108,10 @@ fn called(step: &Step) -> Option<NodeId> {
         | Step::EvictLeaders { node, .. }
         | Step::SetDraining { node, .. }
         | Step::DestroyReplica { node, .. }
+        | Step::DestroyGeneration { node, .. }
+        | Step::TombstoneLost { node, .. }
         | Step::Tombstone { node, .. } => Some(*node),
+        Step::ReviveGroup { source, .. } => Some(source.node),
         Step::AddLearner { leader, .. }
         | Step::ChangeMembership { leader, .. }
         | Step::TransferLeader { leader, .. } => Some(*leader),

@@ -27,6 +27,8 @@ fn objects(wanted: &Wanted, machines: &[(NodeId, Option<&str>)]) -> Objects {
             .expect("a pod")
     };
     Objects {
+        recoveries: Vec::new(),
+        restore: None,
         cluster: cluster(wanted),
         nodes: machines.iter().map(|(id, _)| (*id, node_object(*id))).collect(),
         pods: machines.iter().map(|(id, machine)| (*id, pod(machine))).collect(),

@@ -6,7 +6,8 @@ use dtkv_client::admin::NodeAdmin;
 use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrity, ListNodesResponse, Role};
 use dtkv_operator_decide::footprint::Footprint;
 use dtkv_operator_decide::observed::{
-    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, NodeId, Peer, Reach, Replica, Store,
+    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, LogEnd, NodeId, Origin, Peer, Reach,
+    Replica, Store,
 };
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ pub struct Answers {
     pub stores: BTreeMap<NodeId, Reach<Store>>,
     /// State of each group that has a replica on some node.
     pub groups: BTreeMap<GroupId, Group>,
+    /// All replicas, as their nodes report them.
+    pub replicas: Vec<GroupStatus>,
 }
 
 struct NodeAnswer {
@@ -46,7 +49,6 @@ pub async fn ask(
         nodes.iter().map(|(node, admin)| async { (*node, ask_node(stores, admin).await) }).collect();
     let heard: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
     let mut answers = Answers::default();
-    let mut claims: BTreeMap<GroupId, GroupStatus> = BTreeMap::new();
     let mut starved: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
     for (node, answer) in heard {
         let Some(answer) = answer else {
@@ -57,15 +59,13 @@ pub async fn ask(
             let group = answers.groups.entry(status.group_id).or_default();
             group.replicas.insert(node, replica(status));
             starved.extend(status.starved.then_some((status.group_id, node)));
-            let is_newer = claims.get(&status.group_id).is_none_or(|claim| claim.term < status.term);
-            if status.role() == Role::Leader && is_newer {
-                claims.insert(status.group_id, status.clone());
-            }
         }
         answers.stores.insert(node, Reach::Answered(store(&answer)));
+        answers.replicas.extend(answer.groups);
     }
+    answers.groups.values_mut().for_each(Group::set_replaced_apart);
     let nodes: BTreeMap<NodeId, NodeAdmin> = nodes.into_iter().collect();
-    for (group, mut leader) in leaders(stores, &nodes, claims, confirm).await {
+    for (group, mut leader) in leaders(stores, &nodes, claims(&answers), confirm).await {
         // The leader still hears the node of a starved voter, but cannot commit with it.
         for (_, peer) in leader.peers.iter_mut().filter(|(node, _)| starved.contains(&(group, **node))) {
             peer.contact_ms = u64::MAX;
@@ -73,6 +73,18 @@ pub async fn ask(
         answers.groups.entry(group).or_default().leader = Some(leader);
     }
     answers
+}
+
+/// The replica of each group that leads in the highest term. A replaced generation may have had higher ones.
+fn claims(answers: &Answers) -> BTreeMap<GroupId, GroupStatus> {
+    let mut claims: BTreeMap<GroupId, GroupStatus> = BTreeMap::new();
+    for status in answers.replicas.iter().filter(|status| status.role() == Role::Leader) {
+        let is_newer = claims.get(&status.group_id).is_none_or(|claim| claim.term < status.term);
+        if is_newer && !answers.groups[&status.group_id].replaced.contains_key(&status.node_id) {
+            claims.insert(status.group_id, status.clone());
+        }
+    }
+    claims
 }
 
 async fn ask_node(stores: &Stores, node: &NodeAdmin) -> Option<NodeAnswer> {
@@ -134,6 +146,7 @@ fn store(answer: &NodeAnswer) -> Store {
         },
         memory_low: identity.memory_low,
         states_set_aside: identity.states_set_aside,
+        is_restored: identity.backups.as_ref().is_some_and(|backups| backups.restored_at_ms != 0),
         knows: ids(others),
         tombstones: ids(dead),
         loaded: Box::new(loaded(identity)),
@@ -175,6 +188,15 @@ fn replica(status: &GroupStatus) -> Replica {
             .filter(|failure| !failure.is_empty())
             .or_else(|| status.gone_back.then(|| "its disk went back in time".to_owned())),
         is_unloaded: status.unloaded_bytes > 0 && !status.gone_back,
+        end: LogEnd { generation: status.generation, term: status.last_term, index: status.last_index },
+        origin: match &status.origin {
+            Some(origin) if origin.replaced_generation != 0 => Origin::Revival(origin.replaced_generation),
+            Some(origin) => origin
+                .backup
+                .rsplit_once('/')
+                .map_or(Origin::Empty, |(id, _group)| Origin::Backup(id.to_owned())),
+            None => Origin::Empty,
+        },
         doubt: match status.integrity() {
             Integrity::Unspecified | Integrity::Sound => None,
             Integrity::Damaged => Some(Doubt::Damaged(status.integrity_detail.clone())),

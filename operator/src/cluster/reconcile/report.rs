@@ -39,7 +39,10 @@ impl Reconcile<'_> {
             tracing::error!(cluster = self.name, ?step, ?violation, "an invariant prevented this step");
             metrics.refused(&format!("{:?}", violation.invariant));
         }
-        status::count(metrics, self.namespace, self.name, decision, wanted.spec_error.is_none());
+        // The cluster of a restore test is unavailable for most of its life, which must raise no alert.
+        if !objects.cluster.is_restore_test() {
+            status::count(metrics, self.namespace, self.name, decision, wanted.spec_error.is_none());
+        }
         let about = objects.cluster.object_ref(&());
         let events = &self.context.events;
         if let Some(spec_error) = &wanted.spec_error {

@@ -3,6 +3,7 @@
 use super::cert_manager::GROUP;
 use super::holder::is_free;
 use crate::api::Namespaced;
+use crate::cluster::specification::validate::is_at_least;
 use dtkv_crds::{AccessMode, DtKvCluster, DtKvClusterSpec, TlsMode, names};
 use kube::ResourceExt;
 
@@ -11,12 +12,7 @@ const SINCE: (u64, u64) = (0, 8);
 
 /// Whether neither the version nor the tag of the image names nodes without TLS.
 pub fn has_tls(spec: &DtKvClusterSpec) -> bool {
-    let minor = |version: &str| {
-        let mut parts = version.trim_start_matches('v').split(['.', '-']);
-        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-    };
-    let tag = spec.image.as_deref().and_then(|image| Some(image.split('@').next()?.rsplit_once(':')?.1));
-    tag.into_iter().chain([spec.version.as_str()]).filter_map(minor).all(|version| version >= SINCE)
+    is_at_least(spec, SINCE)
 }
 
 /// All mistakes that the specification itself shows.

@@ -1,5 +1,6 @@
 //! Checks of a specification that the schema and its rules cannot make, and its conversion to a policy.
 
+use crate::backup;
 use dtkv_crds::{
     DtKvCluster, DtKvClusterSpec, OnEvictionTimeout, ReplaceLostNodes, Retention, UpgradeStrategy,
 };
@@ -28,6 +29,10 @@ pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<Stri
     check_settings(&spec.settings, &mut spec_errors);
     check_resources(spec, &mut spec_errors);
     check_leaders(spec, &mut spec_errors);
+    if spec.bootstrap.is_some() && !is_at_least(spec, backup::SINCE) {
+        let (major, minor) = backup::SINCE;
+        spec_errors.push(format!("bootstrap requires version and image {major}.{minor}.0 or later"));
+    }
     let metadata = &spec.pod_template.metadata;
     check_keys("podTemplate.metadata.labels", &metadata.labels, true, &mut spec_errors);
     check_keys("podTemplate.metadata.annotations", &metadata.annotations, false, &mut spec_errors);
@@ -73,6 +78,16 @@ pub fn version(cluster: &DtKvCluster, repository: &str) -> Result<(), Vec<String
     Err(vec![format!(
         "version {wanted} cannot follow the running {running}: upgrade one minor version at a time, and never downgrade"
     )])
+}
+
+/// Whether neither the version nor the tag of the image names nodes before this major and minor version.
+pub fn is_at_least(spec: &DtKvClusterSpec, since: (u64, u64)) -> bool {
+    let minor = |version: &str| {
+        let mut parts = version.trim_start_matches('v').split(['.', '-']);
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    };
+    let tag = spec.image.as_deref().and_then(|image| Some(image.split('@').next()?.rsplit_once(':')?.1));
+    tag.into_iter().chain([spec.version.as_str()]).filter_map(minor).all(|version| version >= since)
 }
 
 /// The next major version is always allowed, because the last minor version of the current one is unknown.

@@ -62,7 +62,7 @@ fn cluster() -> Cluster {
         ..Identity::default()
     };
     cluster.nodes = (1..=3).map(|id| (id, node(id))).collect();
-    cluster.groups = [(1, Group { leader: Some(leader), replicas })].into();
+    cluster.groups = [(1, Group { leader: Some(leader), replicas, ..Group::default() })].into();
     cluster
 }
 

@@ -39,7 +39,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         return OperationState::blocked(
             Frozen,
             "all volumes are lost",
-            "a person to restore the volumes, or to create a new cluster",
+            "a person to restore the volumes, or to create a new cluster from a backup",
         );
     }
     OperationState::Idle

@@ -12,7 +12,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let quorumless: Vec<GroupId> = quorumless.map(|(id, _)| *id).collect();
     if !quorumless.is_empty() {
         let note = format!(
-            "groups {} have no quorum; the operator moves, removes and restarts nothing",
+            "groups {} have no quorum; the operator moves, removes and restarts nothing; if volumes are lost for \
+             good, see kubectl dtkv recovery --help",
             list(quorumless)
         );
         draft.warn("QuorumLost", note);

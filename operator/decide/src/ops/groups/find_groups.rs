@@ -4,7 +4,7 @@ use crate::decision::OperationKind::Bootstrap;
 use crate::draft::{Draft, nodes};
 use crate::observed::GroupId;
 use crate::ops::OperationState;
-use crate::ops::shared::groups::{is_layout_interrupted, last_reported, silent_nodes};
+use crate::ops::shared::groups::{await_restore, is_layout_interrupted, last_reported, silent_nodes};
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -14,7 +14,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let waiting_for = format!("an answer from {}", nodes(silent));
         return OperationState::waiting(Bootstrap, "find out which groups exist", waiting_for);
     }
-    if last == 0 || is_layout_interrupted(draft.facts) {
+    if last == 0 || await_restore(draft.cluster()) || is_layout_interrupted(draft.facts) {
         return OperationState::Idle;
     }
     draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups: last })

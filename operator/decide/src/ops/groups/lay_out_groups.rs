@@ -16,7 +16,10 @@ const LATE_NODES: Seconds = 120;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
-    if cluster.identity.layout.is_some() || cluster.policy.groups <= cluster.identity.groups {
+    if cluster.identity.layout.is_some()
+        || cluster.policy.groups <= cluster.identity.groups
+        || groups::await_restore(cluster)
+    {
         return OperationState::Idle;
     }
     let kind = groups::kind(cluster);
@@ -51,15 +54,8 @@ fn missing(draft: &Draft, ready: &[NodeId]) -> Option<String> {
         false if is_late || cluster.identity.bootstrapped => cluster.policy.replicas,
         false => cluster.policy.nodes,
     };
-    let is_enough = ready.len() as u32 >= wanted.max(1) && know_each_other(draft, ready);
+    let is_enough = ready.len() as u32 >= wanted.max(1) && groups::know_each_other(cluster, ready);
     (!is_enough).then(|| format!("{wanted} nodes that serve and know each other; there are {}", ready.len()))
-}
-
-fn know_each_other(draft: &Draft, ready: &[NodeId]) -> bool {
-    ready.iter().all(|id| {
-        let store = draft.cluster().nodes[id].store.answer();
-        store.is_some_and(|store| ready.iter().all(|other| other == id || store.knows.contains(other)))
-    })
 }
 
 fn lay_out(draft: &Draft, ready: &[NodeId]) -> Result<LayoutRecord, String> {

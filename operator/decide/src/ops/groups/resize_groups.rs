@@ -1,10 +1,11 @@
-//! Brings groups to the specified number of voters, one group and one voter at a time.
+//! Brings groups to the specified number of voters, one group and one voter at a time. Restored and revived groups begin
+//! with a single copy of their data, so as many of them grow at a time as replicas may move.
 
 use crate::decision::OperationKind::Resize;
 use crate::draft::Draft;
 use crate::facts::Health;
 use crate::memory::MoveReason;
-use crate::observed::GroupId;
+use crate::observed::{GroupId, Origin};
 use crate::ops::OperationState;
 use crate::ops::shared::members::replace;
 use crate::ops::shared::moves::{self, Budget, must_go};
@@ -30,7 +31,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
 }
 
 fn grow(draft: &mut Draft, id: GroupId) -> bool {
-    let mut budget = Budget::of(draft, 1);
+    let mut replicas = draft.facts.groups[&id].group.into_iter().flat_map(|group| group.replicas.values());
+    let is_urgent = replicas.any(|replica| replica.origin != Origin::Empty);
+    let mut budget = Budget::of(draft, if is_urgent { draft.cluster().policy.rebalance.moves } else { 1 });
     let refused = |to| budget.is_full(to) || draft.memory.back_off.contains_key(&(id, to));
     let target = draft.board().best_target(id, None, refused);
     target.is_some_and(|add| moves::begin(draft, &mut budget, id, add, None, MoveReason::Resize))

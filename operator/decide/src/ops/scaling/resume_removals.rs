@@ -1,5 +1,5 @@
-//! Resumes the removal of a node whose object was deleted in the meantime and created again. The node has a
-//! tombstone, so it was empty and cannot return.
+//! Resumes the removal of a node that has a tombstone and so cannot return: its object was deleted in the meantime and
+//! created again, or a recovery has given it up.
 
 use crate::decision::OperationKind::Drain;
 use crate::draft::Draft;

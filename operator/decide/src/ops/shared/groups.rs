@@ -2,7 +2,7 @@
 
 use crate::decision::OperationKind;
 use crate::facts::Facts;
-use crate::observed::{Cluster, Group, GroupId, NodeId, Store};
+use crate::observed::{Cluster, Group, GroupId, NodeId, Replica, Store};
 
 /// The kind of all operations that create groups.
 pub fn kind(cluster: &Cluster) -> OperationKind {
@@ -45,4 +45,20 @@ pub fn is_layout_interrupted(facts: &Facts) -> bool {
     let stores: Vec<&Store> = cluster.nodes.values().filter_map(|node| node.store.answer()).collect();
     let is_young = stores.iter().all(|store| store.tombstones.is_empty() && store.knows.iter().all(joined));
     are_unrecorded(facts) && is_young && !(1..=last_reported(cluster)).all(began)
+}
+
+/// Whether the first groups are to come from a backup, so that none may be created empty or recorded as found.
+pub fn await_restore(cluster: &Cluster) -> bool {
+    let mut replicas = cluster.groups.values().flat_map(|group| group.replicas.values());
+    !cluster.identity.bootstrapped
+        && (cluster.restore.is_some() || last_reported(cluster) > 0)
+        && replicas.all(Replica::is_seed)
+}
+
+/// Whether each of these nodes has the addresses of all the others.
+pub fn know_each_other(cluster: &Cluster, ready: &[NodeId]) -> bool {
+    ready.iter().all(|id| {
+        let store = cluster.nodes[id].store.answer();
+        store.is_some_and(|store| ready.iter().all(|other| other == id || store.knows.contains(other)))
+    })
 }

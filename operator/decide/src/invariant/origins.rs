@@ -1,0 +1,72 @@
+//! Checks of steps that decide which data a group begins or continues with.
+
+use super::{Invariant, Violation, ensure, has_tombstone};
+use crate::observed::{Cluster, NodeId, Origin, Replica};
+use crate::recovery::{Phase, Recovery};
+use crate::step::Step;
+
+/// I17.
+pub fn restored_whole(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
+    let says = |holds, why: &str| ensure(holds, Invariant::I17, || format!("{step}: {why}"));
+    let is_awaited = || {
+        let mut replicas = cluster.groups.values().flat_map(|group| group.replicas.values());
+        cluster.restore.is_some() && !cluster.identity.bootstrapped && replicas.all(Replica::is_seed)
+    };
+    match step {
+        Step::StartRestore => says(is_awaited(), "the cluster has other data"),
+        Step::RecordLayout(_) => says(!is_awaited(), "empty groups would take the place of the backup"),
+        Step::RecordGroups { .. } if is_awaited() => {
+            let mut stores = cluster.nodes.values().filter_map(|node| node.store.answer());
+            says(stores.any(|store| store.is_restored), "the restore has not ended")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// I18.
+pub fn revived_as_approved(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
+    let says = |holds, why: &str| ensure(holds, Invariant::I18, || format!("{step}: {why}"));
+    let mut approved = cluster.recoveries.values().filter(|Recovery { approved, status, .. }| {
+        status.phase == Phase::Running && approved.as_ref() == Some(&status.proposal.hash)
+    });
+    match step {
+        Step::ReviveGroup { source, lost, proposal } => {
+            let names_it = |it: &Recovery| {
+                it.status.proposal.hash == *proposal && it.status.proposal.has(source) && it.lost == *lost
+            };
+            says(approved.any(names_it), "no user has approved it")?;
+            says(
+                before.iter().all(|other| other.subject() != step.subject()),
+                "a second change of the group",
+            )?;
+            let Some(group) = cluster.groups.get(&source.group) else {
+                return says(false, "it has no replica");
+            };
+            says(group.leader.is_none(), "it has a leader")?;
+            says(!lost.iter().any(|node| group.replicas.contains_key(node)), "a lost node answers")?;
+            let answers = |node| cluster.nodes.get(node).is_some_and(|node| node.store.answer().is_some());
+            let is_gone = |node: &NodeId| has_tombstone(cluster, *node);
+            let mut voters = group.config().into_iter().flat_map(|config| &config.voters);
+            says(voters.all(|node| answers(node) || is_gone(node)), "a silent voter may have newer data")?;
+            let end = source.end;
+            let is_no_newer = |it: &Replica| {
+                it.end.generation == end.generation && (it.end.term, it.end.index) <= (end.term, end.index)
+            };
+            says(
+                group.replicas.values().filter(|it| it.is_usable()).all(is_no_newer),
+                "a replica has newer data",
+            )
+        }
+        Step::TombstoneLost { dead, .. } => {
+            says(approved.any(|it| it.lost.contains(dead)), "no user has approved it")?;
+            let store = cluster.nodes.get(dead).and_then(|node| node.store.answer());
+            says(store.is_none_or(|store| store.replicas == 0), "the lost node answers")
+        }
+        Step::DestroyGeneration { group, generation, .. } => {
+            let serving = cluster.groups.get(group).filter(|group| group.leader.is_some());
+            let mut replicas = serving.into_iter().flat_map(|group| group.replicas.values());
+            says(replicas.any(|it| it.origin == Origin::Revival(*generation)), "no successor serves")
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,46 @@
+//! Where the data of groups comes from, if they did not begin empty.
+
+use super::Group;
+
+/// The last entry of a replica's log. Only those of the same generation can be compared.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogEnd {
+    /// Every restore and revival begins a new one. Nodes before 0.20.0 report 0.
+    pub generation: u64,
+    /// The term of the entry.
+    pub term: u64,
+    /// Its index.
+    pub index: u64,
+}
+
+/// How a generation of a group began.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// Without data.
+    #[default]
+    Empty,
+    /// From this backup.
+    Backup(String),
+    /// From a replica of this generation, which it replaces.
+    Revival(u64),
+}
+
+/// The pod that restores the backup of a new cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Restore {
+    /// There is none, or it will not run again.
+    Idle,
+    /// It runs, or waits for this.
+    Running(Option<String>),
+    /// It has failed for this reason, and tries again after a pause.
+    Failing(String),
+}
+
+impl Group {
+    /// Moves the replicas of replaced generations out of `replicas`, so that nothing counts on them.
+    pub fn set_replaced_apart(&mut self) {
+        let origins: Vec<Origin> = self.replicas.values().map(|replica| replica.origin.clone()).collect();
+        let old = self.replicas.extract_if(.., |_, it| origins.contains(&Origin::Revival(it.end.generation)));
+        self.replaced.extend(old.map(|(node, replica)| (node, replica.end.generation)));
+    }
+}

@@ -1,0 +1,96 @@
+//! Gives a new cluster the groups of a backup. A pod restores each of them on one node, and finally marks the nodes.
+//! Then the groups are recorded, and `resize_groups` adds their other voters.
+
+use crate::decision::OperationKind::Bootstrap;
+use crate::decision::ProblemKind;
+use crate::draft::{Draft, list, nodes};
+use crate::observed::{Group, NodeId, Origin, Restore, Store};
+use crate::ops::OperationState;
+use crate::ops::shared::groups::{await_restore, know_each_other, last_reported, silent_nodes};
+use crate::planted::{Mistake, has};
+use crate::step::Step;
+use std::collections::BTreeSet;
+
+const STEP: &str = "restore the backup";
+
+pub fn run(draft: &mut Draft) -> OperationState {
+    let (facts, cluster) = (draft.facts, draft.cluster());
+    if !await_restore(cluster) {
+        if cluster.restore.is_some() {
+            draft.warn("BackupIgnored", "the volumes already have data, so spec.bootstrap has no effect");
+        }
+        return OperationState::Idle;
+    }
+    // Any node that has joined may have the only replica of a group.
+    let stores: Vec<&Store> = cluster.nodes.values().filter_map(|node| node.store.answer()).collect();
+    let mut known: BTreeSet<NodeId> = stores.iter().flat_map(|store| store.knows.clone()).collect();
+    known.extend(silent_nodes(facts));
+    known.retain(|id| !facts.has_tombstone(*id) && !facts.nodes.get(id).is_some_and(|node| node.joined));
+    let is_lost =
+        |id: &&NodeId| facts.nodes.get(id).map_or(!cluster.nodes.contains_key(id), |node| node.lost);
+    if let Some(id) = known.iter().find(is_lost) {
+        return fail(
+            draft,
+            format!("node {id} has lost its volume; restore into a new cluster with new volumes"),
+        );
+    }
+    if !known.is_empty() {
+        return OperationState::blocked(Bootstrap, STEP, format!("an answer from {}", nodes(known)));
+    }
+    let is_marked = stores.iter().any(|store| store.is_restored);
+    match &cluster.restore {
+        Some(Restore::Running(obstacle)) => {
+            OperationState::waiting(Bootstrap, progress(draft), obstacle.clone().unwrap_or_default())
+        }
+        _ if is_marked || has(Mistake::HalfRestored) && last_reported(cluster) > 0 => record(draft),
+        Some(Restore::Idle) => start(draft),
+        Some(Restore::Failing(why)) => fail(draft, why.clone()),
+        None => fail(
+            draft,
+            "the volumes have a part of a backup; create the cluster again with spec.bootstrap".into(),
+        ),
+    }
+}
+
+fn start(draft: &mut Draft) -> OperationState {
+    let serving = draft.facts.nodes.iter().filter(|(_, node)| node.serving && !node.offline);
+    let ready: Vec<NodeId> = serving.map(|(id, _)| *id).collect();
+    // No node is added once a group exists.
+    let wanted = if last_reported(draft.cluster()) == 0 { draft.cluster().policy.nodes } else { 1 };
+    if ready.len() < wanted as usize || !know_each_other(draft.cluster(), &ready) {
+        let waiting_for = format!("{wanted} nodes that serve and know each other; there are {}", ready.len());
+        return OperationState::blocked(Bootstrap, STEP, waiting_for);
+    }
+    draft.begin(Bootstrap, progress(draft), Step::StartRestore)
+}
+
+fn progress(draft: &Draft) -> String {
+    let done = draft.cluster().groups.values().filter(|group| !group.replicas.is_empty()).count();
+    format!("{STEP}: {done} of {} groups", draft.cluster().policy.groups)
+}
+
+fn record(draft: &mut Draft) -> OperationState {
+    let cluster = draft.cluster();
+    let last = last_reported(cluster).max(1);
+    // Two pods at once could have restored a group on two nodes.
+    let is_there = |group: &Group| group.leader.is_some() && group.replicas.len() == 1;
+    let missing = list((1..=last).filter(|id| !cluster.groups.get(id).is_some_and(is_there)));
+    if !missing.is_empty() {
+        return OperationState::waiting(
+            Bootstrap,
+            STEP,
+            format!("one replica with a leader of groups {missing}"),
+        );
+    }
+    if let Some(Origin::Backup(backup)) = cluster.groups[&last].replicas.values().map(|it| &it.origin).next()
+    {
+        draft.announce("Restored", format!("groups 1 to {last} were restored from the backup {backup}"));
+    }
+    draft.take(Step::EndRestore);
+    draft.begin(Bootstrap, "record the restored groups", Step::RecordGroups { groups: last })
+}
+
+fn fail(draft: &mut Draft, why: String) -> OperationState {
+    draft.raise(ProblemKind::RestoreFailed, why.clone());
+    OperationState::blocked(Bootstrap, STEP, format!("a person to resolve this: {why}"))
+}

@@ -1,0 +1,91 @@
+//! A cluster begins with all of its backup, or not at all.
+
+use super::{Backup, turmoil};
+use crate::observed::Restore;
+use crate::planted::{Mistake, plant};
+use crate::simulation::*;
+
+fn restoring(seed: u64, damaged: Option<u32>) -> (World, Operator) {
+    let mut world = World::new(policy(3, 7, 3), 0, seed);
+    world.backup = Some(Backup { groups: 5, damaged, pod: Restore::Idle });
+    (world, Operator::new())
+}
+
+fn assert_fails(world: &mut World, operator: &mut Operator, groups: usize, why: &str) {
+    assert!(events(world, operator, 80).contains(&"RestoreFailed"));
+    let said = message(&operator.decide(world), "Bootstrapped");
+    assert!(said.contains(why), "{said}");
+    assert_eq!((world.groups.len(), world.identity.bootstrapped), (groups, false));
+}
+
+#[test]
+fn a_restore_outlives_pods_operators_and_its_own_object() {
+    for seed in 0..dtkv_checker::seeds::at_least(20) {
+        let (mut world, mut operator) = restoring(seed.into(), None);
+        for event in turmoil(&mut world) {
+            live_through(&mut world, &mut operator, &[event]);
+            match world.dice(30) {
+                0 if !world.identity.bootstrapped => {
+                    live_through(&mut world, &mut operator, &[Event::Recreate])
+                }
+                1..=3 => world.backup.as_mut().unwrap().pod = Restore::Idle,
+                _ => {}
+            }
+        }
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+    }
+}
+
+#[test]
+fn no_empty_group_takes_the_place_of_a_damaged_one() {
+    for damaged in [1, 4] {
+        let (mut world, mut operator) = restoring(1, Some(damaged));
+        assert_fails(&mut world, &mut operator, damaged as usize - 1, "damaged");
+    }
+}
+
+#[test]
+fn half_a_backup_is_not_adopted_by_a_cluster_that_names_none() {
+    let (mut world, mut operator) = restoring(1, Some(4));
+    live_through(&mut world, &mut operator, &[Event::Wait(40), Event::Recreate]);
+    world.backup = None;
+    assert_fails(&mut world, &mut operator, 3, "a part of a backup");
+}
+
+#[test]
+fn the_last_group_is_missed_if_its_volume_is_lost_after_the_restore() {
+    let (mut world, mut operator) = restoring(1, None);
+    while !world.disks.values().any(|disk| disk.is_restored) {
+        events(&mut world, &mut operator, 1);
+    }
+    world.volumes.get_mut(&world.groups[&5].leader.unwrap()).unwrap().lost = true;
+    assert_fails(&mut world, &mut operator, 5, "has lost its volume");
+}
+
+#[test]
+fn volumes_with_data_are_not_restored_over() {
+    let (mut world, mut operator) = settled(policy(3, 7, 3));
+    live_through(&mut world, &mut operator, &[Event::Recreate]);
+    world.backup = restoring(1, None).0.backup;
+    assert!(events(&mut world, &mut operator, 40).contains(&"BackupIgnored"));
+    assert_wanted(&world, &mut operator);
+    assert!(world.disks.values().all(|disk| !disk.is_restored));
+}
+
+#[test]
+#[should_panic(expected = "I17")]
+fn finds_half_a_restore() {
+    plant(Some(Mistake::HalfRestored));
+    no_empty_group_takes_the_place_of_a_damaged_one();
+}
+
+#[test]
+fn restored_groups_grow_side_by_side() {
+    let (mut world, mut operator) = restoring(1, None);
+    let moves = |_| {
+        world.tick(3);
+        operator.reconcile(&mut world, usize::MAX).moves.len()
+    };
+    assert_eq!((0..60).map(moves).max(), Some(2));
+}

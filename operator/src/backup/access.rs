@@ -1,0 +1,66 @@
+//! The rights of the pods. They are ordinary `DtKvAccess` objects, which users can see and the audit log names.
+
+use super::{created, owns};
+use crate::api::Namespaced;
+use crate::failure::Failure;
+use dtkv_crds::{DtKvAccess, DtKvCluster, TlsStage, condition, names};
+use jiff::{SignedDuration, Timestamp};
+use kube::{Resource, ResourceExt};
+use serde_json::{Value, json};
+
+/// After this time, a node that has not loaded the rules is down. It must not prevent a backup.
+const LOADING: SignedDuration = SignedDuration::from_mins(2);
+
+/// What a pod is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Backup,
+    Restore,
+}
+
+impl Purpose {
+    /// Name of the object and of its Secret.
+    pub fn access(self, cluster: &DtKvCluster) -> String {
+        format!("{}-dtkv-{}", cluster.name_any(), if self == Purpose::Backup { "backup" } else { "restore" })
+    }
+
+    fn spec(self, cluster: &DtKvCluster) -> Value {
+        let mut allow = vec![json!({"verbs": ["read"], "prefix": ""})];
+        allow.extend((self == Purpose::Restore).then(|| json!({"verbs": ["operate"]})));
+        let who = [json!({"certificate": {"secretName": self.access(cluster)}})];
+        json!({"clusterRef": {"name": cluster.name_any()}, "who": who, "allow": allow})
+    }
+}
+
+/// Whether all nodes accept TLS. Before that, they all accept plaintext.
+pub fn has_tls(cluster: &DtKvCluster) -> bool {
+    cluster.tls_stage() >= TlsStage::Peers
+}
+
+/// Creates the object, and fails with `Waiting` until it is in force.
+pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) -> Result<(), Failure> {
+    if !has_tls(cluster) {
+        return Ok(());
+    }
+    let name = purpose.access(cluster);
+    let waiting = |why: &str| Err(Failure::Waiting(format!("DtKvAccess {name}: {why}")));
+    let Some(live) = api.get::<DtKvAccess>(&name).await? else {
+        let (labels, owner) = (names::cluster_labels(&cluster.name_any()), cluster.controller_owner_ref(&()));
+        let object = json!({
+            "apiVersion": DtKvAccess::api_version(&()),
+            "kind": DtKvAccess::kind(&()),
+            "metadata": {"name": name, "labels": labels, "ownerReferences": [owner]},
+            "spec": purpose.spec(cluster),
+        });
+        api.create_from::<DtKvAccess>(&object).await?;
+        return waiting("not loaded yet");
+    };
+    if !owns(cluster, &live) {
+        return Err(Failure::Foreign(format!("the operator needs the name of DtKvAccess {name}; delete it")));
+    }
+    let is_late = Timestamp::now() >= created(&live) + LOADING;
+    match live.status.as_ref().and_then(|status| condition::get(&status.conditions, condition::READY)) {
+        Some(ready) if ready.status == "True" || is_late => Ok(()),
+        ready => waiting(ready.map_or("not loaded yet", |ready| &ready.message)),
+    }
+}

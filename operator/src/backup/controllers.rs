@@ -1,0 +1,88 @@
+//! The controllers of `DtKvBackup` and `DtKvBackupSchedule`. They are apart from that of clusters, so that a backup
+//! reports a missing cluster, and no repair waits for a backup.
+
+use super::{run, schedule};
+use crate::api::{Kind, Namespaced};
+use crate::context::Context;
+use crate::controller::{Constant, api, is_served};
+use crate::failure::Failure;
+use dtkv_crds::{DtKvBackup, DtKvBackupSchedule};
+use futures::StreamExt;
+use kube::core::DeserializeGuard;
+use kube::runtime::controller::{Action, Error};
+use kube::runtime::reflector::ObjectRef;
+use kube::runtime::{Config, Controller, watcher};
+use kube::{Resource, ResourceExt};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Interval between reconciles while a backup or a test has not ended.
+pub(super) const BUSY: Duration = Duration::from_secs(2);
+/// Pause after a failure, and between checks for kinds that older definitions or roles lack.
+const RETRY: Duration = Duration::from_secs(15);
+
+/// Reconciles the objects of a namespace, or of all if it is `None`, until `stop`.
+pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: CancellationToken) {
+    let namespace = namespace.as_deref();
+    let backups = control::<DtKvBackup, _>(&context, namespace, &stop, run::reconcile, |_| {});
+    let forget = |gone: ObjectRef<_>| {
+        context.metrics.schedules.forget(&gone.namespace.unwrap_or_default(), &gone.name)
+    };
+    tokio::join!(
+        backups,
+        control::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget)
+    );
+}
+
+/// Reconciles one object at a time, as read from the API server and not from the watch. So two backups of a cluster
+/// never begin together.
+async fn control<
+    K: Kind + Send + Sync + 'static,
+    F: Future<Output = Result<Action, Failure>> + Send + 'static,
+>(
+    context: &Arc<Context>,
+    namespace: Option<&str>,
+    stop: &CancellationToken,
+    reconcile: fn(Namespaced, Arc<Context>, K) -> F,
+    forget: impl Fn(ObjectRef<kube::api::DynamicObject>),
+) {
+    let objects = api::<DeserializeGuard<K>>(&context.client, namespace);
+    while !is_served(&objects).await {
+        if stop.run_until_cancelled(tokio::time::sleep(RETRY)).await.is_none() {
+            return;
+        }
+    }
+    let afresh = move |seen: Arc<DeserializeGuard<K>>, context: Arc<Context>| async move {
+        let namespace = seen.namespace().unwrap_or_default();
+        let api = Namespaced::new(context.client.clone(), &namespace, context.metrics.clone());
+        let outcome =
+            match api.get::<K>(&seen.name_any()).await?.filter(|it| it.meta().deletion_timestamp.is_none()) {
+                Some(live) => reconcile(api, context.clone(), live).await,
+                // The next turn reports that it is gone.
+                None => Ok(Action::requeue(RETRY)),
+            };
+        if let Err(failure) = &outcome {
+            context.events.publish(&seen.object_ref(&()), true, "StepFailed", &failure.to_string()).await;
+        }
+        outcome
+    };
+    let after_failure = |seen: Arc<DeserializeGuard<K>>, failure: &Failure, context: Arc<Context>| {
+        let (name, namespace) = (seen.name_any(), seen.namespace());
+        tracing::warn!(kind = %K::kind(&()), name, namespace, %failure, "the reconcile failed");
+        context.metrics.failed(failure.reason());
+        Action::requeue(RETRY)
+    };
+    Controller::new(objects, watcher::Config::default())
+        .with_config(Config::default().concurrency(1))
+        .trigger_backoff(Constant)
+        .graceful_shutdown_on(stop.clone().cancelled_owned())
+        .run(afresh, after_failure, context.clone())
+        .for_each(|outcome| {
+            if let Err(Error::ObjectNotFound(gone)) = outcome {
+                forget(*gone);
+            }
+            std::future::ready(())
+        })
+        .await;
+}

@@ -1,0 +1,93 @@
+//! What has become of a pod that runs `dtkv backup`. Pure.
+
+use super::pod::CONTAINER;
+use crate::cluster::problems::pod::of_pod;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use serde_json::Value;
+
+/// Attempts after which a failure that may pass is reported like one that will not.
+pub const ATTEMPTS: u32 = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Its process has not started, perhaps because of this.
+    Starting(Option<String>),
+    Running,
+    /// With the result as JSON.
+    Succeeded(String),
+    /// It is final if another attempt would fail too.
+    Failed {
+        why: String,
+        is_final: bool,
+    },
+    /// It was deleted or evicted.
+    Gone(String),
+}
+
+impl Outcome {
+    /// The container decides, because an injected sidecar keeps the pod running.
+    pub fn of(pod: Option<&Pod>, now: Timestamp) -> Outcome {
+        let deleted = || Outcome::Gone("its pod was deleted".to_owned());
+        let Some(pod) = pod else { return deleted() };
+        let status = pod.status.clone().unwrap_or_default();
+        let ours = status.container_statuses.into_iter().flatten().find(|it| it.name == CONTAINER);
+        let ContainerStatus { state, last_state, restart_count, .. } = ours.unwrap_or_default();
+        let (state, last) = (state.unwrap_or_default(), last_state.unwrap_or_default());
+        match state.terminated.or(last.terminated).filter(|_| state.running.is_none()) {
+            Some(end) if end.exit_code == 0 => Outcome::Succeeded(end.message.unwrap_or_default()),
+            _ if pod.metadata.deletion_timestamp.is_some() => deleted(),
+            end if status.phase.as_deref() == Some("Failed")
+                && (end.is_none() || status.reason.is_some()) =>
+            {
+                Outcome::Gone(format!("Kubernetes has ended its pod: {}", status.message.unwrap_or_default()))
+            }
+            Some(end) => {
+                let is_final = matches!(end.exit_code, 1 | 2) || restart_count.unsigned_abs() + 1 >= ATTEMPTS;
+                Outcome::Failed { why: why(&end), is_final }
+            }
+            None if state.running.is_some() => Outcome::Running,
+            None => Outcome::Starting(of_pod(pod, None, now).map(|problem| problem.message)),
+        }
+    }
+}
+
+fn why(end: &ContainerStateTerminated) -> String {
+    let message = end.message.as_deref().unwrap_or_default();
+    match serde_json::from_str::<Value>(message).unwrap_or_default()["error"].as_str() {
+        Some(error) => error.to_owned(),
+        None => {
+            let (reason, last) =
+                (end.reason.as_deref().unwrap_or_default(), message.lines().last().unwrap_or_default());
+            format!("its process exited with code {} ({reason}): {last}", end.exit_code)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn of(mut status: Value, mut container: Value) -> Outcome {
+        container["name"] = json!(CONTAINER);
+        status["containerStatuses"] = json!([container]);
+        Outcome::of(
+            Some(&serde_json::from_value(json!({"status": status})).expect("a pod")),
+            Timestamp::UNIX_EPOCH,
+        )
+    }
+
+    #[test]
+    fn exit_codes_and_restarts_decide_whether_a_failure_is_final() {
+        let ended = |code| json!({"terminated": {"exitCode": code, "message": r#"{"error": "no"}"#}});
+        let failed = |is_final| Outcome::Failed { why: "no".to_owned(), is_final };
+        assert_eq!(of(json!({"phase": "Failed"}), json!({"state": ended(1)})), failed(true));
+        assert_eq!(of(json!({"phase": "Failed"}), json!({"state": ended(3)})), failed(false));
+        assert_eq!(of(json!({}), json!({"lastState": ended(3), "restartCount": 3})), failed(true));
+        assert_eq!(of(json!({}), json!({"lastState": ended(1), "state": {"running": {}}})), Outcome::Running);
+        assert!(matches!(of(json!({"phase": "Running"}), json!({"state": ended(0)})), Outcome::Succeeded(_)));
+        let evicted = json!({"phase": "Failed", "reason": "Evicted"});
+        assert!(matches!(of(evicted, json!({"state": ended(137)})), Outcome::Gone(_)));
+    }
+}

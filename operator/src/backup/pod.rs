@@ -1,0 +1,192 @@
+//! Builds the pods that run `dtkv backup`. Pure.
+
+use super::access::{Purpose, has_tls};
+use crate::cluster::build::Blueprint;
+use crate::cluster::build::pod::{container_security, pod_security};
+use dtkv_crds::{BackupLocation, BackupSource, DtKvBackup, DtKvCluster, names};
+use kube::{Resource, ResourceExt};
+use serde_json::{Value, json};
+use std::fmt::Display;
+
+pub const CONTAINER: &str = "backup";
+const CREDENTIALS: &str = "/var/run/secrets/dtkv";
+const KEY: &str = "/var/run/secrets/dtkv-backup";
+/// A pod that hangs would hold up all later backups.
+const BACKUP_SECONDS_MAX: u32 = 12 * 3_600;
+
+/// The input for the pods of one cluster.
+pub struct Pods<'a> {
+    pub cluster: &'a DtKvCluster,
+    pub node_image: &'a str,
+    pub are_users_assigned: bool,
+}
+
+/// A name that no pod of a deleted owner with the same name has, whose result would be mistaken.
+pub fn name(owner: &impl Resource, part: &str) -> String {
+    format!("{}-{:.5}-{part}", owner.name_any(), owner.uid().unwrap_or_default())
+}
+
+impl Pods<'_> {
+    /// One attempt of a backup.
+    pub fn backup(&self, name: &str, backup: &DtKvBackup) -> Value {
+        let (spec, keep) = (&backup.spec, backup.spec.keep.unwrap_or_default());
+        let ids: Vec<String> = spec.groups.iter().map(u32::to_string).collect();
+        let groups = match ids.is_empty() {
+            // A group whose nodes are all down must fail the backup, not be missing from it.
+            true => {
+                option("expect-groups", self.cluster.status.as_ref().and_then(|status| status.groups_made))
+            }
+            false => option("groups", Some(ids.join(","))),
+        };
+        let options = [
+            groups,
+            option("rate", spec.rate.as_ref()),
+            option("keep-last", keep.last),
+            option("keep-days", keep.days),
+        ];
+        let mut pod =
+            self.pod(name, backup, Purpose::Backup, &spec.to, arguments("create", &spec.to.url, options));
+        pod["spec"]["restartPolicy"] = json!("Never");
+        pod["spec"]["activeDeadlineSeconds"] = json!(BACKUP_SECONDS_MAX);
+        pod
+    }
+
+    /// The restore of a new cluster. The kubelet repeats it, so it continues once a bucket or a Secret is repaired.
+    pub fn restore(&self, source: &BackupSource) -> Value {
+        let url = format!("{}/{}", source.from.url.trim_end_matches('/'), source.id);
+        let count = option("group-count", Some(self.cluster.spec.groups.count));
+        let arguments =
+            arguments("restore", &url, [flag("seeds-only", true), flag("copy", source.copy), count]);
+        let mut pod =
+            self.pod(&name(self.cluster, "restore"), self.cluster, Purpose::Restore, &source.from, arguments);
+        pod["spec"]["restartPolicy"] = json!("OnFailure");
+        pod
+    }
+
+    fn pod(
+        &self,
+        name: &str,
+        owner: &impl Resource<DynamicType = ()>,
+        purpose: Purpose,
+        location: &BackupLocation,
+        mut arguments: Vec<String>,
+    ) -> Value {
+        let (cluster, spec) = (self.cluster, &self.cluster.spec);
+        arguments.extend(options_of(location));
+        let mut metadata = location.pod_metadata.clone().unwrap_or_default();
+        metadata.labels.extend(names::backup_labels(&cluster.name_any()));
+        let secrets = [
+            has_tls(cluster).then(|| secret("dtkv", CREDENTIALS, &purpose.access(cluster))),
+            location.key_secret_name.as_ref().map(|name| secret("key", KEY, name)),
+        ];
+        let (volumes, mounts): (Vec<Value>, Vec<Value>) = secrets.into_iter().flatten().unzip();
+        let usual = json!({"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": "512Mi"}});
+        let container = json!({
+            "name": CONTAINER,
+            "image": spec.image(self.node_image),
+            "imagePullPolicy": spec.image_pull_policy.as_str(),
+            "command": ["/usr/bin/dtkv", "backup"],
+            "args": arguments,
+            "env": [{"name": "DTKV_ENDPOINTS", "value": self.endpoint()}],
+            "envFrom": location.credentials_secret_name.as_ref().map(|name| [json!({"secretRef": {"name": name}})]),
+            "resources": location.resources.as_ref().map_or(usual, |own| json!(own)),
+            "volumeMounts": mounts,
+            "securityContext": container_security(),
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        });
+        json!({
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {
+                "name": name,
+                "labels": metadata.labels,
+                "annotations": metadata.annotations,
+                "ownerReferences": [owner.controller_owner_ref(&())],
+            },
+            "spec": {
+                "containers": [container],
+                "volumes": volumes,
+                "serviceAccountName": location.service_account_name,
+                "automountServiceAccountToken": false,
+                "enableServiceLinks": false,
+                "imagePullSecrets": spec.image_pull_secrets,
+                "nodeSelector": Blueprint::new(cluster, self.node_image).node_selector(),
+                "affinity": {"nodeAffinity": spec.placement.affinity.as_ref().map(|it| &it.node_affinity)},
+                "tolerations": spec.placement.tolerations,
+                "securityContext": pod_security(self.are_users_assigned),
+                // It may be killed at any moment.
+                "terminationGracePeriodSeconds": 1,
+            },
+        })
+    }
+
+    fn endpoint(&self) -> String {
+        let scheme = if has_tls(self.cluster) { "https" } else { "http" };
+        let service = names::client_service(&self.cluster.name_any());
+        format!(
+            "{scheme}://{service}.{}.svc:{}",
+            self.cluster.namespace().unwrap_or_default(),
+            names::PORT_CLIENT
+        )
+    }
+}
+
+fn options_of(location: &BackupLocation) -> impl Iterator<Item = String> {
+    let all = [
+        option("endpoint", location.endpoint.as_ref()),
+        option("region", location.region.as_ref()),
+        flag("allow-http", location.allow_http),
+        flag("instance-credentials", location.instance_credentials),
+        option("key-file", location.key_secret_name.as_ref().map(|_| format!("{KEY}/key"))),
+        option("result-file", Some("/dev/termination-log")),
+    ];
+    // Kubernetes would replace $(NAME) by a value from the Secret.
+    all.into_iter().flatten().map(|option| option.replace('$', "$$"))
+}
+
+fn arguments(verb: &str, url: &str, options: impl IntoIterator<Item = Option<String>>) -> Vec<String> {
+    [verb.to_owned(), url.replace('$', "$$")].into_iter().chain(options.into_iter().flatten()).collect()
+}
+
+fn option(name: &str, value: Option<impl Display>) -> Option<String> {
+    value.map(|value| format!("--{name}={value}"))
+}
+
+fn flag(name: &str, is_set: bool) -> Option<String> {
+    is_set.then(|| format!("--{name}"))
+}
+
+/// A volume and its mount.
+fn secret(volume: &str, path: &str, name: &str) -> (Value, Value) {
+    (
+        json!({"name": volume, "secret": {"secretName": name}}),
+        json!({"name": volume, "mountPath": path, "readOnly": true}),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_crds::DtKvClusterSpec;
+
+    #[test]
+    fn a_backup_expects_all_groups_and_gets_no_more_than_its_object_names() {
+        let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.20.0"));
+        cluster.status.get_or_insert_default().groups_made = Some(16);
+        let mut backup = DtKvBackup::new("now", Default::default());
+        backup.spec.to.url = "s3://b/$(AWS_SECRET_ACCESS_KEY)".to_owned();
+        let labels = &mut backup.spec.to.pod_metadata.get_or_insert_default().labels;
+        labels.extend(names::node_selector("other"));
+        let pod = Pods { cluster: &cluster, node_image: "node", are_users_assigned: false }
+            .backup("now-1", &backup);
+        let expected = [
+            "create",
+            "s3://b/$$(AWS_SECRET_ACCESS_KEY)",
+            "--expect-groups=16",
+            "--result-file=/dev/termination-log",
+        ];
+        assert_eq!(pod["spec"]["containers"][0]["args"], json!(expected));
+        assert_eq!(pod["metadata"]["labels"], json!(names::backup_labels("orders")));
+        assert_eq!(pod["spec"]["volumes"], json!([]));
+    }
+}

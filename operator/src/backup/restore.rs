@@ -1,0 +1,78 @@
+//! The pod that restores the backup of a new cluster. The decisions of the cluster start and end it.
+
+use super::access::{self, Purpose};
+use super::outcome::Outcome;
+use super::owns;
+use super::pod::{self, Pods};
+use crate::api::Namespaced;
+use crate::context::Context;
+use crate::failure::Failure;
+use dtkv_crds::{DtKvAccess, DtKvCluster};
+use dtkv_operator_decide::observed::Restore;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+/// Reads the state of the pod; `None` if the cluster names no backup, or has its groups.
+///
+/// # Errors
+/// When the API server refuses or does not answer.
+pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Restore>, Failure> {
+    if cluster.spec.bootstrap.is_none()
+        || cluster.status.as_ref().is_some_and(|it| it.bootstrapped_at.is_some())
+    {
+        return Ok(None);
+    }
+    let name = pod::name(cluster, "restore");
+    let Some(pod) = api.get::<Pod>(&name).await? else { return Ok(Some(Restore::Idle)) };
+    let has_ended = pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Failed"));
+    Ok(Some(match Outcome::of(Some(&pod), Timestamp::now()) {
+        Outcome::Running => Restore::Running(None),
+        Outcome::Succeeded(_) | Outcome::Gone(_) => Restore::Idle,
+        _ if has_ended || is_outdated(&pod, cluster) => Restore::Idle,
+        Outcome::Starting(why) => Restore::Running(why.map(|why| format!("pod {name}: {why}"))),
+        Outcome::Failed { why, is_final: false } => Restore::Running(Some(format!("another attempt: {why}"))),
+        Outcome::Failed { why, is_final: true } => Restore::Failing(why),
+    }))
+}
+
+/// Annotation on the pod with the generation of the cluster that it was made for.
+const GENERATION: &str = "dtkv.dev/generation";
+
+/// A new specification may resolve a failure, by more groups or a later version.
+fn is_outdated(pod: &Pod, cluster: &DtKvCluster) -> bool {
+    pod.annotations().get(GENERATION).and_then(|text| text.parse().ok()) != cluster.metadata.generation
+}
+
+/// Creates the pod. It always has the same name, so an earlier one has to be gone first.
+///
+/// # Errors
+/// `Waiting` until its rights are in force.
+pub async fn start(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -> Result<(), Failure> {
+    let Some(bootstrap) = &cluster.spec.bootstrap else { return Ok(()) };
+    access::grant(api, cluster, Purpose::Restore).await?;
+    let are_users_assigned = context.pod_users.lock().are_assigned(false);
+    let mut pod =
+        Pods { cluster, node_image: &context.node_image, are_users_assigned }.restore(&bootstrap.backup);
+    pod["metadata"]["annotations"][GENERATION] =
+        cluster.metadata.generation.unwrap_or_default().to_string().into();
+    if api.create_from::<Pod>(&pod).await?.is_some() {
+        return Ok(());
+    }
+    let name = pod::name(cluster, "restore");
+    api.delete::<Pod>(&name, None).await?;
+    Err(Failure::Waiting(format!("the earlier pod {name} is being deleted")))
+}
+
+/// Deletes the pod, and withdraws its right to operate the cluster.
+///
+/// # Errors
+/// When the API server refuses or does not answer.
+pub async fn end(api: &Namespaced, cluster: &DtKvCluster) -> Result<(), Failure> {
+    api.delete::<Pod>(&pod::name(cluster, "restore"), None).await?;
+    let name = Purpose::Restore.access(cluster);
+    match api.get::<DtKvAccess>(&name).await?.filter(|access| owns(cluster, access)) {
+        Some(access) => api.delete::<DtKvAccess>(&name, access.uid().as_deref()).await,
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,86 @@
+//! One reconcile of a `DtKvBackup`. A pod is created before the status names it, and its name follows from the status,
+//! so an operator that dies between the two leaves no second pod.
+
+mod progress;
+
+use super::access::{self, Purpose};
+use super::controllers::BUSY;
+use super::outcome::Outcome;
+use super::pod::{self, Pods};
+use crate::api::Namespaced;
+use crate::context::Context;
+use crate::failure::Failure;
+use dtkv_crds::{BackupPhase, DtKvBackup, DtKvCluster, names};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::runtime::controller::Action;
+use kube::{Resource, ResourceExt};
+use std::sync::Arc;
+
+pub async fn reconcile(
+    api: Namespaced,
+    context: Arc<Context>,
+    backup: DtKvBackup,
+) -> Result<Action, Failure> {
+    if backup.has_ended() {
+        return Ok(Action::await_change());
+    }
+    let (now, mut status) = (super::now(), backup.status.clone().unwrap_or_default());
+    let mut useless_pod = None;
+    if let Some(name) = status.pod.clone().filter(|_| backup.phase() == BackupPhase::Running) {
+        let outcome = Outcome::of(api.get::<Pod>(&name).await?.as_ref(), now);
+        // A pod that has failed stays for its log.
+        useless_pod = Some(name).filter(|_| !matches!(outcome, Outcome::Failed { .. }));
+        progress::follow(&mut status, outcome, now);
+    } else if progress::has_paused(&status, context.grace_limit, now) {
+        let name = pod::name(&backup, &format!("try{}", status.attempts.unwrap_or_default() + 1));
+        match begin(&api, &context, &backup, &name, now).await {
+            Ok(created) => progress::begun(&mut status, name, created),
+            Err(failure) => {
+                progress::held_up(&mut status, super::created(&backup), &failure.to_string(), now)
+            }
+        }
+    }
+    if backup.status.as_ref() == Some(&status) {
+        return Ok(Action::requeue(BUSY));
+    }
+    let version = backup.resource_version();
+    let written: DtKvBackup =
+        api.apply_status(&backup.name_any(), names::MANAGER_STATUS, version.as_deref(), &status).await?;
+    if written.has_ended() {
+        let (reason, note) = (format!("Backup{:?}", written.phase()), status.message.unwrap_or_default());
+        context
+            .events
+            .publish(&backup.object_ref(&()), written.phase() == BackupPhase::Failed, &reason, &note)
+            .await;
+    }
+    if let Some(name) = useless_pod.filter(|_| written.phase() != BackupPhase::Running) {
+        api.delete::<Pod>(&name, None).await?;
+    }
+    Ok(Action::requeue(BUSY))
+}
+
+/// Creates the pod unless it exists, and returns when it was created.
+async fn begin(
+    api: &Namespaced,
+    context: &Context,
+    backup: &DtKvBackup,
+    name: &str,
+    now: Timestamp,
+) -> Result<Timestamp, Failure> {
+    if let Some(pod) = api.get::<Pod>(name).await? {
+        return Ok(super::created(&pod));
+    }
+    let of = &backup.spec.cluster_ref.name;
+    let missing = || Failure::Waiting(format!("there is no DtKvCluster {of}"));
+    let cluster = &api.get::<DtKvCluster>(of).await?.ok_or_else(missing)?;
+    if let Some(why) = progress::obstacle(backup, cluster, &super::of_cluster(api, of).await?, now) {
+        return Err(Failure::Waiting(why));
+    }
+    access::grant(api, cluster, Purpose::Backup).await?;
+    let are_users_assigned = context.pod_users.lock().are_assigned(false);
+    let pods = Pods { cluster, node_image: &context.node_image, are_users_assigned };
+    api.create_from::<Pod>(&pods.backup(name, backup)).await?;
+    context.failpoints.pass("after", "StartBackup");
+    Ok(now)
+}

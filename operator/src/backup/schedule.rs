@@ -1,0 +1,79 @@
+//! One reconcile of a `DtKvBackupSchedule`.
+
+mod plan;
+
+use super::controllers::BUSY;
+use super::cron::Cron;
+use super::{created, owns, restore_test};
+use crate::api::Namespaced;
+use crate::context::Context;
+use crate::failure::Failure;
+use dtkv_crds::{
+    DtKvBackup, DtKvBackupSchedule, DtKvBackupScheduleStatus, RestoreTestResult, names, shortened,
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use kube::runtime::controller::Action;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time between two reconciles.
+const IDLE: Duration = Duration::from_secs(60);
+
+pub async fn reconcile(
+    api: Namespaced,
+    context: Arc<Context>,
+    schedule: DtKvBackupSchedule,
+) -> Result<Action, Failure> {
+    let (spec, now) = (&schedule.spec, super::now());
+    let cron = Cron::parse(&spec.schedule, spec.time_zone.as_deref());
+    let mut status = schedule.status.clone().unwrap_or_default();
+    // First, so that alerts also fire while every reconcile fails.
+    measure(&context, &schedule, &status, cron.as_ref().ok());
+    let mut backups = super::of_cluster(&api, &spec.cluster_ref.name).await?;
+    backups.retain(|backup| owns(&schedule, backup));
+    plan::count(&mut status, &backups);
+    // A test that cannot run must not stop the backups.
+    let tested = restore_test::advance(&api, &context, &schedule, &mut status, &backups, now).await;
+    let next = |status: &_| plan::next(&schedule, status, cron.as_ref().ok()?);
+    if let Some(planned) = next(&status).filter(|planned| *planned <= now && status.active.is_none()) {
+        let backup = plan::backup(&schedule, &status, planned);
+        // If it exists, an operator has died here, and it is this very run.
+        api.create(&backup).await?;
+        context.failpoints.pass("after", "ScheduleBackup");
+        (status.active, status.last_scheduled_at) = (backup.metadata.name, Some(Time(now)));
+    }
+    (status.next_at, status.observed_generation) = (next(&status).map(Time), schedule.metadata.generation);
+    let untested = tested.err().map(|failure| format!("restore test: {failure}"));
+    status.message = cron.err().or(plan::trouble(&backups)).or(untested).map(shortened);
+    if schedule.status.as_ref() != Some(&status) {
+        let (name, version) = (schedule.name_any(), schedule.resource_version());
+        api.apply_status::<DtKvBackupSchedule>(&name, names::MANAGER_STATUS, version.as_deref(), &status)
+            .await?;
+    }
+    for old in plan::expired(spec.keep, &backups, now).into_iter().filter(|_| status.testing.is_none()) {
+        api.delete::<DtKvBackup>(&old.name_any(), old.uid().as_deref()).await?;
+    }
+    let rest = status.next_at.map_or(IDLE, |next| next.0.duration_since(now).unsigned_abs().min(IDLE));
+    Ok(Action::requeue(if status.active.is_some() || status.testing.is_some() { BUSY } else { rest }))
+}
+
+fn measure(
+    context: &Context,
+    schedule: &DtKvBackupSchedule,
+    status: &DtKvBackupScheduleStatus,
+    cron: Option<&Cron>,
+) {
+    let seconds = |time: &Option<Time>| time.as_ref().map_or(0, |time| time.0.as_second());
+    let values = crate::metrics::schedules::Values {
+        created: created(schedule).as_second(),
+        last_success: seconds(&status.last_success_at),
+        overdue: plan::overdue(schedule, status, cron).map_or(0, Timestamp::as_second),
+        restored: seconds(&status.restored_at),
+        has_failed_test: schedule.spec.restore_test.is_some()
+            && status.last_restore_test == Some(RestoreTestResult::Failed),
+    };
+    let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
+    context.metrics.schedules.set(&namespace, &name, &values);
+}

@@ -1,0 +1,148 @@
+//! Which backups a schedule creates and forgets. Pure. Lists of backups are its own, the oldest first.
+
+use crate::backup::cron::Cron;
+use crate::backup::{NOT_PRUNED, created};
+use dtkv_crds::{
+    BackupPhase, DtKvBackup, DtKvBackupSchedule, DtKvBackupScheduleStatus as Status, Keep, names,
+};
+use jiff::Timestamp;
+use kube::{Resource, ResourceExt};
+
+/// Most objects of completed backups. The bucket may have more.
+const COMPLETED_MAX: usize = 50;
+/// Most objects of failed ones.
+const FAILED_MAX: usize = 3;
+
+/// Counts the active backup once it has ended.
+pub fn count(status: &mut Status, backups: &[DtKvBackup]) {
+    match backups.iter().find(|backup| backup.metadata.name == status.active) {
+        Some(active) if !active.has_ended() => return,
+        Some(active) if active.phase() == BackupPhase::Completed => {
+            status.last_success_at = active.status.as_ref().and_then(|it| it.ended_at.clone());
+            status.failures_in_row = Some(0);
+        }
+        Some(_) => *status.failures_in_row.get_or_insert(0) += 1,
+        None => {}
+    }
+    status.active = None;
+}
+
+/// The first planned time without a backup. The very first is at once, so that wrong credentials show while the user
+/// still watches.
+pub fn next(schedule: &DtKvBackupSchedule, status: &Status, cron: &Cron) -> Option<Timestamp> {
+    let next = status.last_scheduled_at.as_ref().map_or(Some(created(schedule)), |last| cron.after(last.0));
+    next.filter(|_| !schedule.spec.suspended)
+}
+
+/// The second planned time after the last success. An invalid schedule is overdue at once.
+pub fn overdue(schedule: &DtKvBackupSchedule, status: &Status, cron: Option<&Cron>) -> Option<Timestamp> {
+    let last = status.last_success_at.as_ref().map_or(created(schedule), |last| last.0);
+    (!schedule.spec.suspended).then(|| cron.and_then(|cron| cron.after(cron.after(last)?)).unwrap_or(last))
+}
+
+/// The backup for a planned time.
+pub fn backup(schedule: &DtKvBackupSchedule, status: &Status, planned: Timestamp) -> DtKvBackup {
+    let name = format!("{}-{}", schedule.name_any(), planned.strftime("%Y%m%d-%H%M%S"));
+    let (mut backup, from) = (DtKvBackup::new(&name, Default::default()), schedule.spec.clone());
+    backup.metadata.labels = Some(names::cluster_labels(&from.cluster_ref.name));
+    backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
+    (backup.spec.cluster_ref, backup.spec.to, backup.spec.rate) = (from.cluster_ref, from.to, from.rate);
+    // It could remove the backup that is being tested.
+    backup.spec.keep = from.keep.filter(|_| status.testing.is_none());
+    backup
+}
+
+/// Why the latest backup has failed, waits, or has not pruned.
+pub fn trouble(backups: &[DtKvBackup]) -> Option<String> {
+    let latest = backups.last()?;
+    let message = latest.status.as_ref()?.message.as_ref()?;
+    let is_trouble =
+        matches!(latest.phase(), BackupPhase::Failed | BackupPhase::Pending) || message.contains(NOT_PRUNED);
+    is_trouble.then(|| format!("{}: {message}", latest.name_any()))
+}
+
+/// The objects to delete: those whose data the rules do not keep, and those that are too many.
+pub fn expired(keep: Option<Keep>, backups: &[DtKvBackup], now: Timestamp) -> Vec<&DtKvBackup> {
+    let newest_first = |phase| backups.iter().rev().filter(move |backup| backup.phase() == phase);
+    let is_kept = |rank: usize, backup: &DtKvBackup| {
+        let is_young = |days: u32| now.duration_since(created(backup)).as_hours() < 24 * i64::from(days);
+        rank < COMPLETED_MAX
+            && keep.is_none_or(|it| rank < it.last.unwrap_or(1) as usize || it.days.is_some_and(is_young))
+    };
+    let completed = newest_first(BackupPhase::Completed).enumerate().filter(|(rank, it)| !is_kept(*rank, it));
+    completed.map(|(_, backup)| backup).chain(newest_first(BackupPhase::Failed).skip(FAILED_MAX)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::tests::at;
+    use BackupPhase::{Completed, Failed, Running};
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use serde_json::json;
+
+    const DAY: i64 = 86_400;
+
+    /// One backup a day, named by that day.
+    fn daily(phases: &[BackupPhase]) -> Vec<DtKvBackup> {
+        let one = |(day, phase): (i64, &BackupPhase)| {
+            let mut backup = DtKvBackup::new(&day.to_string(), Default::default());
+            backup.metadata.creation_timestamp = Some(Time(at(day * DAY)));
+            let status = backup.status.get_or_insert_default();
+            (status.phase, status.ended_at) = (Some(*phase), Some(Time(at(day * DAY + 9))));
+            backup
+        };
+        (0..).zip(phases).map(one).collect()
+    }
+
+    #[test]
+    fn one_backup_makes_up_for_all_missed_times() {
+        let cron = Cron::parse("@daily", None).expect("valid");
+        let (mut schedule, mut status) =
+            (DtKvBackupSchedule::new("nightly", Default::default()), Status::default());
+        for (planned, now) in [(0, 5), (DAY, 380 * DAY + 5), (381 * DAY, 381 * DAY), (382 * DAY, 0)] {
+            assert_eq!(next(&schedule, &status, &cron), Some(at(planned)));
+            status.last_scheduled_at = Some(Time(at(now)));
+        }
+        assert_eq!(backup(&schedule, &status, at(DAY)).name_any(), "nightly-19700102-000000");
+        assert_eq!(
+            [Some(&cron), None].map(|it| overdue(&schedule, &status, it)),
+            [Some(at(2 * DAY)), Some(at(0))]
+        );
+        schedule.spec.suspended = true;
+        assert_eq!((next(&schedule, &status, &cron), overdue(&schedule, &status, None)), (None, None));
+    }
+
+    #[test]
+    fn each_backup_is_counted_once() {
+        let (backups, mut status) = (daily(&[Failed, Failed, Completed, Running]), Status::default());
+        for (name, failures) in [("0", 1), ("1", 2), ("deleted", 2), ("2", 0), ("3", 0)] {
+            status.active = Some(name.to_owned());
+            count(&mut status, &backups);
+            count(&mut status, &backups);
+            assert_eq!((status.failures_in_row, status.active.is_some()), (Some(failures), name == "3"));
+        }
+        assert_eq!(status.last_success_at, Some(Time(at(2 * DAY + 9))));
+    }
+
+    #[test]
+    fn failures_displace_no_completed_backup() {
+        let backups = daily(&[Completed, Completed, Completed, Failed, Failed, Failed, Failed, Running]);
+        let gone = |keep| {
+            let keep = serde_json::from_value(keep).expect("rules");
+            expired(keep, &backups, at(7 * DAY)).into_iter().map(ResourceExt::name_any).collect::<String>()
+        };
+        let rules = [json!(null), json!({"last": 2}), json!({"days": 1}), json!({"last": 1, "days": 7})];
+        assert_eq!(rules.map(gone), ["3", "03", "103", "03"]);
+    }
+
+    #[test]
+    fn nothing_is_pruned_during_a_restore_test() {
+        let (mut schedule, mut status) =
+            (DtKvBackupSchedule::new("nightly", Default::default()), Status::default());
+        schedule.spec.keep.get_or_insert_default().last = Some(1);
+        assert_eq!(backup(&schedule, &status, at(0)).spec.keep, schedule.spec.keep);
+        status.testing = Some("earlier".to_owned());
+        assert_eq!(backup(&schedule, &status, at(0)).spec.keep, None);
+    }
+}

@@ -1,0 +1,97 @@
+//! Reads the `DtKvUnsafeRecovery` objects of a cluster for the decisions, and writes their status.
+
+use crate::api::Namespaced;
+use crate::failure::{Failure, is_not_found};
+use dtkv_client::v1::GroupStatus;
+use dtkv_crds::{
+    DtKvUnsafeRecovery, DtKvUnsafeRecoveryStatus, GroupRevival, RecoveryPhase, names, shortened,
+};
+use dtkv_operator_decide::observed::LogEnd;
+use dtkv_operator_decide::recovery::{Phase, Proposal, Recovery, RecoveryStatus, Revival, Source};
+use kube::ResourceExt;
+use kube::core::DeserializeGuard;
+
+/// The objects of a cluster. There are none with older definitions or an older role.
+///
+/// # Errors
+/// When the API server fails.
+pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvUnsafeRecovery>, Failure> {
+    let all = match api.list::<DeserializeGuard<DtKvUnsafeRecovery>>("").await {
+        Err(Failure::Api { error, .. }) if is_not_found(&error) => Vec::new(),
+        Err(failure) if failure.is_denial() => Vec::new(),
+        all => all?,
+    };
+    let readable = all.into_iter().filter_map(|guard| guard.0.ok());
+    Ok(readable
+        .filter(|it| it.spec.cluster_ref.name == cluster && it.metadata.deletion_timestamp.is_none())
+        .collect())
+}
+
+/// An object, with the proposal for the replicas that the nodes have just reported.
+pub fn observe(object: &DtKvUnsafeRecovery, cluster_id: &str, replicas: &[GroupStatus]) -> Recovery {
+    let status = object.status.clone().unwrap_or_default();
+    let revival = |it: GroupRevival| {
+        let generation = it.generation.parse().unwrap_or_default();
+        let end = LogEnd { generation, term: it.last_term, index: it.last_index };
+        Revival {
+            source: Source { group: it.group, node: it.node, end },
+            given_up: it.given_up,
+            is_done: it.revived,
+        }
+    };
+    let stored = status.proposal.unwrap_or_default();
+    let status = RecoveryStatus {
+        phase: match status.phase {
+            None | Some(RecoveryPhase::Pending) => Phase::Pending,
+            Some(RecoveryPhase::ProposalReady) => Phase::ProposalReady,
+            Some(RecoveryPhase::Running) => Phase::Running,
+            Some(RecoveryPhase::Completed) => Phase::Completed,
+        },
+        proposal: Proposal { hash: stored.hash, revivals: stored.groups.into_iter().map(revival).collect() },
+        message: status.message.unwrap_or_default(),
+    };
+    let time = |ms| super::convert::time(ms / 1_000).map(|time| time.0.to_string()).unwrap_or_default();
+    let (lost, approved) = (object.spec.lost_nodes.clone(), object.spec.approved_proposal.clone());
+    Recovery { current: Proposal::new(cluster_id, &lost, replicas, time), lost, approved, status }
+}
+
+/// Writes a status that has changed, unless the object has: the user may have withdrawn the approval.
+///
+/// # Errors
+/// When the API server refuses or does not answer.
+pub async fn write(
+    api: &Namespaced,
+    object: &DtKvUnsafeRecovery,
+    decided: &RecoveryStatus,
+) -> Result<(), Failure> {
+    let mut status = DtKvUnsafeRecoveryStatus::default();
+    status.observed_generation = object.metadata.generation;
+    status.message = Some(shortened(&decided.message));
+    status.phase = Some(match decided.phase {
+        Phase::Pending => RecoveryPhase::Pending,
+        Phase::ProposalReady => RecoveryPhase::ProposalReady,
+        Phase::Running => RecoveryPhase::Running,
+        Phase::Completed => RecoveryPhase::Completed,
+    });
+    if decided.phase != Phase::Pending {
+        let proposal = status.proposal.get_or_insert_default();
+        proposal.hash.clone_from(&decided.proposal.hash);
+        proposal.groups = decided.proposal.revivals.iter().map(group).collect();
+    }
+    if object.status.as_ref() != Some(&status) {
+        let (name, version) = (object.name_any(), object.resource_version());
+        api.apply_status::<DtKvUnsafeRecovery>(&name, names::MANAGER_STATUS, version.as_deref(), &status)
+            .await?;
+    }
+    Ok(())
+}
+
+fn group(Revival { source, given_up, is_done }: &Revival) -> GroupRevival {
+    let mut group = GroupRevival::default();
+    // A generation has 64 bits, and the numbers of Kubernetes are signed.
+    (group.group, group.node, group.generation) =
+        (source.group, source.node, source.end.generation.to_string());
+    (group.last_term, group.last_index) = (source.end.term, source.end.index);
+    (group.given_up, group.revived) = (given_up.clone(), *is_done);
+    group
+}
