@@ -1,11 +1,13 @@
 //! The grammar of the command line. The help texts are the manual, so every command has examples.
 
+mod backup;
 mod cluster;
 mod nodes;
 mod rebalance;
 mod values;
 mod volumes;
 
+pub use backup::{BackupArgs, BackupCommand, RecoveryCommand};
 pub use cluster::{ClusterArg, ClusterOption, NodeArg, Scope};
 pub use dtkv_cli::report::Layout;
 pub use dtkv_client::text::parse_duration;
@@ -39,6 +41,7 @@ Examples:
   kubectl dtkv groups --unhealthy
   kubectl dtkv drain orders-3
   kubectl dtkv restart orders --wait
+  kubectl dtkv backup create --wait
   kubectl dtkv volumes
   kubectl dtkv connect orders -- dtkv ls
   kubectl dtkv console orders
@@ -187,6 +190,12 @@ Examples:
     /// Propose, show, approve and stop plans for moving replicas and leaders
     #[command(subcommand)]
     Rebalance(RebalanceCommand),
+    /// Create, list and show backups
+    #[command(subcommand)]
+    Backup(BackupCommand),
+    /// Revive groups that have lost their quorum for good; this can lose data
+    #[command(subcommand)]
+    Recovery(RecoveryCommand),
     /// Restart all nodes of a cluster, one at a time
     #[command(after_help = "\
 Sets the annotation kubectl.kubernetes.io/restartedAt in spec.podTemplate, as kubectl rollout

@@ -1,9 +1,9 @@
 //! `connect`: forwards ports of this machine to the nodes of a cluster.
 
-use crate::credentials;
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output;
+use crate::store::credentials;
 use crate::store::{Tunnels, tunnels};
 use dtkv_credentials::Files;
 use std::process::ExitStatus;

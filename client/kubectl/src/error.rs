@@ -22,6 +22,9 @@ fn from_server(status: &kube::core::Status) -> CommandError {
             .then("Renew the credentials in your kubeconfig, or use another --context."),
         403 => CommandError::refused(format!("you do not have permission: {message}"))
             .then("Ask for a role with this permission in the namespace."),
+        409 if status.reason == "AlreadyExists" => {
+            CommandError::refused(message).then("Choose another name.")
+        }
         409 => CommandError::refused(format!("the object was changed at the same time: {message}"))
             .then("Nothing was changed. Try again."),
         400 | 422 => CommandError::refused(format!("the API server refused the request: {message}")),

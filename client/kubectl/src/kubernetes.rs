@@ -8,9 +8,10 @@ use dtkv_client::input::{self, Unreadable};
 use dtkv_crds::{DtKvCluster, DtKvNode, names};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, Resource};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fmt::Debug;
@@ -134,6 +135,8 @@ impl Kubernetes {
     }
 
     fn choose(&self, name: Option<&str>, mut known: Vec<DtKvCluster>) -> Result<DtKvCluster, CommandError> {
+        // A command without a name must not fail, or choose a copy, while a restore test runs.
+        known.retain(|cluster| name.is_some() || !cluster.is_restore_test());
         let here = &self.namespace;
         let names: Vec<String> = known.iter().filter_map(|known| known.metadata.name.clone()).collect();
         let at = match name {
@@ -173,6 +176,33 @@ impl Kubernetes {
         let mut nodes = nodes.items;
         nodes.sort_by_key(|node| node.spec.node_id);
         Ok(Objects { cluster, nodes, pods: pods.items })
+    }
+
+    /// The object with this name.
+    pub async fn get<K>(&self, name: &str) -> Result<K, CommandError>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
+    {
+        self.api::<K>().get_opt(name).await.map_err(from_api)?.ok_or_else(|| {
+            CommandError::usage(format!(
+                "there is no {} {name} in the namespace {}",
+                K::kind(&()),
+                self.namespace
+            ))
+            .then(format!("To list all: kubectl get {}", K::plural(&())))
+        })
+    }
+
+    pub async fn create<K>(&self, object: &K) -> Result<K, CommandError>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Clone
+            + DeserializeOwned
+            + Debug
+            + Serialize,
+    {
+        let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        self.api::<K>().create(&how, object).await.map_err(from_api)
     }
 
     /// Changes some fields of an object.

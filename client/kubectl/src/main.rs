@@ -1,13 +1,12 @@
 //! `kubectl dtkv`: shows and administers DtKV clusters on Kubernetes, through their objects and the store.
 
 mod args;
+mod backup;
 mod bundle;
 mod connect;
 mod console;
-mod credentials;
 mod drain;
 mod error;
-mod everywhere;
 mod groups;
 mod kubernetes;
 mod moving;
@@ -15,6 +14,7 @@ mod nodes;
 mod output;
 mod paused;
 mod rebalance;
+mod recovery;
 mod restart;
 mod rotate_ca;
 mod run;

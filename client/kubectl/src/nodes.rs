@@ -2,10 +2,10 @@
 
 use crate::args::{Global, Scope};
 use crate::error::{CommandError, Exit};
-use crate::everywhere;
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Report};
 use crate::status;
+use crate::status::everywhere;
 use crate::view::{NodeRow, node_rows};
 use dtkv_client::text::{age, size, table};
 use jiff::Timestamp;

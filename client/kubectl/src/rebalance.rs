@@ -4,12 +4,12 @@ mod page;
 
 use crate::args::{ClusterOption, Global, Mode, NodeName, RebalanceCommand};
 use crate::error::{CommandError, Exit, from_api};
-use crate::kubernetes::{Kubernetes, MANAGER, cluster_of};
+use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
 use dtkv_crds::{
     Approval, ClusterRef, DtKvRebalance, DtKvRebalanceSpec, Proposal, RebalanceKind, RebalancePhase,
 };
-use kube::api::{ListParams, ObjectMeta, PostParams};
+use kube::api::{ListParams, ObjectMeta};
 use page::{ListPage, ProposalPage};
 use serde_json::json;
 use std::time::Duration;
@@ -88,8 +88,7 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
         stopped: false,
     };
     let object = DtKvRebalance { metadata, spec, status: None };
-    let how = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-    let made = kubernetes.api().create(&how, &object).await.map_err(from_api)?;
+    let made = kubernetes.create(&object).await?;
     let name = made.metadata.name.unwrap_or_default();
     if wanted.wait {
         let object = proposed(kubernetes, &name).await?;

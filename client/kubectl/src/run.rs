@@ -4,8 +4,8 @@ use crate::args::{Cli, Command, Global};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::{
-    bundle, connect, console, drain, groups, moving, nodes, output, paused, rebalance, restart, rotate_ca,
-    status, transfer, volumes,
+    backup, bundle, connect, console, drain, groups, moving, nodes, output, paused, rebalance, recovery,
+    restart, rotate_ca, status, transfer, volumes,
 };
 use clap::{CommandFactory, Parser};
 
@@ -55,6 +55,8 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
             transfer::run(kubernetes, global, group, &to, pin, cluster.name.as_deref()).await
         }
         Command::Rebalance(command) => rebalance::run(kubernetes, global, command).await,
+        Command::Backup(command) => backup::run(kubernetes, global, command).await,
+        Command::Recovery(command) => recovery::run(kubernetes, global, command).await,
         Command::Restart(args) => restart::run(kubernetes, global, args).await,
         Command::RotateCa(cluster) => rotate_ca::run(kubernetes, global, cluster.name.as_deref()).await,
         Command::Volumes(args) => volumes::run(kubernetes, global, args).await,

@@ -1,8 +1,9 @@
 //! `status`: shows the state of a cluster.
 
+pub mod everywhere;
+
 use crate::args::{Global, Layout, Scope};
 use crate::error::{CommandError, Exit};
-use crate::everywhere;
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::nodes::nodes_table;
 use crate::output::{self, Report, render};
@@ -98,6 +99,9 @@ impl Report for StatusPage<'_> {
     fn text(&self) -> String {
         let view = self.0;
         let mut text = headline(view) + &operation(view.operation.as_ref());
+        if let Some(backups) = &view.backups {
+            text += &format!("backups: {}\n", backups.text);
+        }
         if !view.conditions.is_empty() {
             let header = ["CONDITION", "STATUS", "FOR", "REASON", "MESSAGE"];
             text += &format!("\n{}", table(&header, &[2], view.conditions.iter().map(condition)));

@@ -1,12 +1,13 @@
 //! Connects to the store of a cluster, through the API server or directly.
 
+pub mod credentials;
+
 use crate::args::Global;
-use crate::credentials;
 use crate::error::CommandError;
 use crate::kubernetes::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_client::admin::health::{self, Finding, Reports};
-use dtkv_client::admin::{Admin, GroupView, GroupsReport, NodeInfo, NodeView};
+use dtkv_client::admin::{Admin, BackupsView, GroupView, GroupsReport, NodeInfo, NodeView};
 use dtkv_client::{Client, Error};
 use dtkv_crds::names;
 use dtkv_credentials::Credentials;
@@ -34,6 +35,8 @@ pub struct Answers {
     pub groups: Vec<GroupView>,
     /// What is wrong with them.
     pub findings: Vec<Finding>,
+    /// What the nodes know about backups; `None` if none answered.
+    pub backups: Option<BackupsView>,
     /// If no node answered, the reason.
     pub silence: Option<String>,
 }
@@ -42,7 +45,10 @@ impl Answers {
     pub fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Answers {
         // Without a time: the operator knows when certificates are due, and reports that in a condition.
         let health = health::assess(&Reports::new(&nodes, &report));
+        let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+        let identities: Vec<_> = nodes.iter().filter_map(|node| node.identity.as_ref().ok()).collect();
         Answers {
+            backups: (!identities.is_empty()).then(|| BackupsView::new(identities, now_ms)),
             nodes: nodes
                 .into_iter()
                 .map(|node| (node.address.node_id, NodeView::new(node, &health)))

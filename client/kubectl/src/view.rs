@@ -14,6 +14,7 @@ pub use pod::statuses as pod_containers;
 
 use crate::kubernetes::Objects;
 use crate::store::Answers;
+use dtkv_client::admin::BackupsView;
 use dtkv_client::admin::health::Finding;
 use dtkv_crds::condition::Condition;
 use dtkv_crds::{Move, Operation};
@@ -39,6 +40,7 @@ pub struct ClusterView {
     /// Groups with warnings.
     pub unhealthy: Vec<GroupRow>,
     pub moves: Vec<MoveView>,
+    pub backups: Option<BackupsView>,
     /// What is wrong with the store. The warnings also cover Kubernetes.
     pub findings: Vec<Finding>,
     /// Empty if nothing needs attention.
@@ -99,6 +101,7 @@ impl ClusterView {
             nodes,
             unhealthy: groups.into_iter().filter(|group| !group.warnings.is_empty()).collect(),
             moves: status.moves.into_iter().map(|one| MoveView::of(one, now)).collect(),
+            backups: answers.backups.clone(),
             findings: answers.findings.clone(),
             warnings: Vec::new(),
         };
@@ -146,6 +149,6 @@ impl MoveView {
 }
 
 /// Time since `since`. Times in the future count as now, because the clocks of machines differ.
-fn age_ms(since: &Time, now: Timestamp) -> u64 {
+pub fn age_ms(since: &Time, now: Timestamp) -> u64 {
     u64::try_from(now.as_millisecond() - since.0.as_millisecond()).unwrap_or(0)
 }

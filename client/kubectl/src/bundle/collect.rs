@@ -11,7 +11,10 @@ use crate::output::Report;
 use crate::status::StatusPage;
 use crate::store::Store;
 use crate::view::{ClusterView, pod_containers};
-use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, names};
+use dtkv_crds::{
+    DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery,
+    names,
+};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -91,6 +94,9 @@ impl<'a> Collector<'a> {
         self.add_list("nodes", kubernetes.api::<DtKvNode>(), &ours, anything).await?;
         self.add_list("rebalances", kubernetes.api::<DtKvRebalance>(), &all, refers_to_it).await?;
         self.add_list("accesses", kubernetes.api::<DtKvAccess>(), &all, refers_to_it).await?;
+        self.add_list("backups", kubernetes.api::<DtKvBackup>(), &all, refers_to_it).await?;
+        self.add_list("schedules", kubernetes.api::<DtKvBackupSchedule>(), &all, refers_to_it).await?;
+        self.add_list("recoveries", kubernetes.api::<DtKvUnsafeRecovery>(), &all, refers_to_it).await?;
         self.add_list("pods", kubernetes.api::<Pod>(), &ours, anything).await?;
         self.add_list("volume-claims", kubernetes.api::<PersistentVolumeClaim>(), &ours, anything).await?;
         self.add_list("services", kubernetes.api::<Service>(), &ours, anything).await?;

@@ -18,6 +18,7 @@ fn status_of_a_cluster_shows_everything_of_interest() {
 orders in shop: 2 of 3 nodes ready, 0 of 2 groups healthy, 4.0 KiB in 20 keys, version 0.4.1, updating to 0.4.2, PAUSED
 operation: Drain, for 2 m 10 s: group 1 from n3 to n1
 waiting for: n3 to answer
+backups: no backup
 
 CONDITION  STATUS       FOR  REASON               MESSAGE
 Available  True    2 h 00 m  AllGroupsHaveQuorum  2 of 2

@@ -1,0 +1,167 @@
+//! `backup`: creates and shows `DtKvBackup` objects.
+
+use crate::args::{BackupArgs, BackupCommand, Global};
+use crate::error::{CommandError, Exit, from_api};
+use crate::kubernetes::Kubernetes;
+use crate::output::{self, Confirmation};
+use crate::view::age_ms;
+use dtkv_client::text::{age, pairs, table};
+use dtkv_crds::{BackupPhase, DtKvBackup, DtKvBackupSchedule, DtKvBackupSpec};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use kube::api::{ListParams, LogParams, ObjectMeta};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub async fn run(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    command: BackupCommand,
+) -> Result<Exit, CommandError> {
+    let report = match command {
+        BackupCommand::Create(args) => create(kubernetes, args).await?,
+        BackupCommand::Ls => {
+            list(kubernetes.api().list(&ListParams::default()).await.map_err(from_api)?.items)
+        }
+        BackupCommand::Show { name } => page(kubernetes, &kubernetes.get(&name).await?).await,
+    };
+    output::print(&report, global.output)?;
+    Ok(Exit::Done)
+}
+
+async fn create(kubernetes: &Kubernetes, args: BackupArgs) -> Result<Confirmation, CommandError> {
+    let cluster = kubernetes.cluster(args.cluster.name.as_deref()).await?.name_any();
+    let schedules = kubernetes.api().list(&ListParams::default()).await.map_err(from_api)?.items;
+    let spec = specification(&cluster, schedules, &args)?;
+    let generate_name = args.name.is_none().then(|| format!("{cluster}-"));
+    let metadata = ObjectMeta { name: args.name, generate_name, ..ObjectMeta::default() };
+    let mut backup = kubernetes.create(&DtKvBackup { metadata, spec, status: None }).await?;
+    let (name, mut shown) = (backup.name_any(), String::new());
+    while args.wait && !backup.has_ended() {
+        let line = progress(kubernetes, &backup).await;
+        if line != shown {
+            eprintln!("{name}: {line}");
+            shown = line;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        backup = kubernetes.get(&name).await?;
+    }
+    match backup.phase() {
+        BackupPhase::Failed => Err(CommandError::failed(format!("{name} has failed: {}", message(&backup)))),
+        _ => Ok(page(kubernetes, &backup).await),
+    }
+}
+
+/// The place of the schedule, with the changes of the options. Such a backup removes no other.
+fn specification(
+    cluster: &str,
+    mut schedules: Vec<DtKvBackupSchedule>,
+    args: &BackupArgs,
+) -> Result<DtKvBackupSpec, CommandError> {
+    schedules.retain(|it| {
+        it.spec.cluster_ref.name == cluster && (args.schedule.is_none() || args.schedule == it.metadata.name)
+    });
+    let usage =
+        |text: String| Err(CommandError::usage(text).then("To list the schedules: kubectl get dtkvbs"));
+    let mut spec = DtKvBackupSpec::default();
+    match (&schedules[..], &args.schedule) {
+        ([only], _) => (spec.to, spec.rate) = (only.spec.to.clone(), only.spec.rate.clone()),
+        ([], Some(name)) => return usage(format!("{cluster} has no schedule {name}")),
+        ([], None) if args.to.is_some() => {}
+        ([], None) => return usage(format!("{cluster} has no schedule; name a bucket with --to")),
+        _ => return usage(format!("{cluster} has several schedules; name one with --schedule")),
+    }
+    spec.cluster_ref.name = cluster.to_owned();
+    spec.to.url = args.to.clone().unwrap_or(spec.to.url);
+    spec.to.endpoint = args.endpoint.clone().or(spec.to.endpoint);
+    spec.to.credentials_secret_name = args.credentials_secret.clone().or(spec.to.credentials_secret_name);
+    spec.to.key_secret_name = args.key_secret.clone().or(spec.to.key_secret_name);
+    Ok(spec)
+}
+
+fn message(backup: &DtKvBackup) -> String {
+    backup.status.as_ref().and_then(|it| it.message.clone()).unwrap_or("waiting for the operator".to_owned())
+}
+
+/// The last line of its running pod, whose log the operator may not read, or else its message.
+async fn progress(kubernetes: &Kubernetes, backup: &DtKvBackup) -> String {
+    let last =
+        LogParams { container: Some("backup".to_owned()), tail_lines: Some(1), ..LogParams::default() };
+    if let Some(pod) = backup.status.as_ref().and_then(|status| status.pod.as_ref())
+        && backup.phase() == BackupPhase::Running
+        && let Ok(line) = kubernetes.api::<Pod>().logs(pod, &last).await
+        && !line.is_empty()
+    {
+        return line.trim_end().to_owned();
+    }
+    message(backup)
+}
+
+fn ago(time: Option<Time>) -> String {
+    time.map_or("never".to_owned(), |time| format!("{} ago", age(age_ms(&time, Timestamp::now()))))
+}
+
+fn plain(backup: &DtKvBackup) -> Value {
+    json!({ "name": backup.metadata.name, "spec": backup.spec, "status": backup.status })
+}
+
+async fn page(kubernetes: &Kubernetes, backup: &DtKvBackup) -> Confirmation {
+    let (spec, status) = (&backup.spec, backup.status.clone().unwrap_or_default());
+    let mut rows = vec![
+        ("backup", format!("{} of {}", backup.name_any(), spec.cluster_ref.name)),
+        ("phase", format!("{:?}: {}", backup.phase(), progress(kubernetes, backup).await)),
+        ("url", spec.to.url.clone()),
+        ("key", spec.to.key_secret_name.as_ref().map_or("none".to_owned(), |name| format!("Secret {name}"))),
+    ];
+    if let Some(id) = status.id {
+        rows.extend([("id", id), ("began", ago(status.started_at)), ("restored", ago(status.restored_at))]);
+    }
+    Confirmation::new(pairs(&rows).trim_end().to_owned(), plain(backup))
+}
+
+fn list(mut backups: Vec<DtKvBackup>) -> Confirmation {
+    backups.sort_by_key(ResourceExt::creation_timestamp);
+    let row = |it: &DtKvBackup| {
+        let (cluster, phase) = (it.spec.cluster_ref.name.clone(), format!("{:?}", it.phase()));
+        let restored = ago(it.status.as_ref().and_then(|status| status.restored_at.clone()));
+        [it.name_any(), cluster, phase, ago(it.creation_timestamp()), restored, message(it)]
+    };
+    let text = match backups.is_empty() {
+        true => "no backups; to make one: kubectl dtkv backup create".to_owned(),
+        false => table(
+            &["NAME", "CLUSTER", "PHASE", "CREATED", "RESTORED", "MESSAGE"],
+            &[],
+            backups.iter().map(row),
+        ),
+    };
+    Confirmation::new(text.trim_end().to_owned(), backups.iter().map(plain).collect::<Value>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_takes_the_place_of_its_own_schedule_and_prunes_nothing() {
+        let schedule = |name: &str, cluster: &str| {
+            let to = json!({"url": "s3://a", "keySecretName": name});
+            let spec =
+                json!({"clusterRef": {"name": cluster}, "schedule": "@daily", "to": to, "keep": {"last": 1}});
+            DtKvBackupSchedule::new(name, serde_json::from_value(spec).expect("a schedule"))
+        };
+        let all = || vec![schedule("a", "orders"), schedule("b", "users"), schedule("c", "users")];
+        let elsewhere = BackupArgs { to: Some("s3://b".to_owned()), ..BackupArgs::default() };
+        let spec = specification("orders", all(), &elsewhere).expect("one schedule");
+        assert_eq!(
+            (&*spec.to.url, spec.to.key_secret_name.as_deref(), spec.keep),
+            ("s3://b", Some("a"), None)
+        );
+        assert!(specification("users", all(), &elsewhere).is_err());
+        assert!(specification("other", all(), &elsewhere).is_ok());
+        assert!(specification("other", all(), &BackupArgs::default()).is_err());
+    }
+}
