@@ -14,6 +14,7 @@
 //! The network of the cluster is isolated from that of the machine. Programs reach it through the port of the API
 //! server (`kubectl exec`, `port-forward` and `logs`), or by entering the network of a node ([`Kubernetes::inside`]).
 
+mod bucket;
 mod certificates;
 mod cgroup;
 mod cleanup;
@@ -36,6 +37,7 @@ mod shared;
 mod supervisor;
 pub mod tools;
 
+pub use bucket::Bucket;
 pub use component::Component;
 pub use guard::run as run_guard;
 pub use init::run as run_init;

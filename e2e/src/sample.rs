@@ -2,11 +2,13 @@
 //! nodes fail. It prints which writes were acknowledged, so that tests can check afterwards that the store has them.
 
 mod grpc;
+mod holder;
 mod record;
 mod verify;
 mod writer;
 
 pub use grpc::{Caller, Plain};
+pub use holder::hold;
 pub use record::{Line, Record, now_ms};
 pub use verify::{Verdict, verify};
 pub use writer::{Options, write};

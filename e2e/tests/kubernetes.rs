@@ -16,6 +16,7 @@ mod kubernetes {
     mod impatient;
     mod languages;
     mod operator_day_two;
+    mod operator_disasters;
     mod operator_external;
     mod operator_faults;
     mod operator_labels;

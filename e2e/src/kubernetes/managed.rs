@@ -23,8 +23,15 @@ pub const LONG: Duration = Duration::from_secs(300);
 pub const RELEASE: &str = "dtkv-operator";
 
 /// Names of the custom resource definitions.
-pub const DEFINITIONS: [&str; 4] =
-    ["dtkvaccesses.dtkv.dev", "dtkvclusters.dtkv.dev", "dtkvnodes.dtkv.dev", "dtkvrebalances.dtkv.dev"];
+pub const DEFINITIONS: [&str; 7] = [
+    "dtkvaccesses.dtkv.dev",
+    "dtkvbackups.dtkv.dev",
+    "dtkvbackupschedules.dtkv.dev",
+    "dtkvclusters.dtkv.dev",
+    "dtkvnodes.dtkv.dev",
+    "dtkvrebalances.dtkv.dev",
+    "dtkvunsaferecoveries.dtkv.dev",
+];
 
 /// Name of the first writer's pod.
 pub const WRITER: &str = "writer";
@@ -200,13 +207,23 @@ impl Managed {
     /// # Errors
     /// When it does not start, or no writes are acknowledged.
     pub async fn start_writer_with(&self, credentials: &[Value]) -> Result<()> {
-        let image = self.namespace.cluster().image(Kind::Sample).await?;
         let groups = self.object().await?.spec.groups.count.to_string();
+        self.start_sample(self.writer, &["write", "--groups", &groups], credentials).await?;
+        self.more_writes(5).await
+    }
+
+    /// Creates a pod that runs a command of `dtkv-sample`.
+    ///
+    /// # Errors
+    /// When the API server refuses.
+    pub async fn start_sample(&self, name: &str, command: &[&str], credentials: &[Value]) -> Result<()> {
+        let image = self.namespace.cluster().image(Kind::Sample).await?;
+        let arguments = [command, &["--name", name]].concat();
         let endpoint = format!("{}:{}", names::client_service(&self.name), names::PORT_CLIENT);
         let mut pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": self.writer },
+            "metadata": { "name": name },
             "spec": {
                 "automountServiceAccountToken": false,
                 "securityContext": {
@@ -217,7 +234,7 @@ impl Managed {
                     "name": WRITER,
                     "image": image,
                     "imagePullPolicy": "IfNotPresent",
-                    "args": ["write", "--groups", groups, "--name", self.writer],
+                    "args": arguments,
                     "env": [{ "name": "DTKV_ENDPOINTS", "value": endpoint }],
                     "securityContext": {
                         "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
@@ -233,7 +250,7 @@ impl Managed {
         }
         let pod: Pod = serde_json::from_value(pod)?;
         self.namespace.api::<Pod>().create(&PostParams::default(), &pod).await?;
-        self.more_writes(5).await
+        Ok(())
     }
 
     /// The results that the writer has reported so far.
@@ -301,10 +318,17 @@ impl Managed {
     /// # Errors
     /// When one is missing.
     pub async fn verify_writes_of(&self, writer: &str) -> Result<()> {
-        let log = self.namespace.pod_log(writer, false).await?;
-        let total = Record::parse(&log)?.total();
+        self.verify_log(writer, &self.namespace.pod_log(writer, false).await?).await
+    }
+
+    /// Like [`Managed::verify`], for the writes in this output of a writer.
+    ///
+    /// # Errors
+    /// When one is missing.
+    pub async fn verify_log(&self, writer: &str, log: &str) -> Result<()> {
+        let total = Record::parse(log)?.total();
         let command = ["exec", "-i", self.writer, "--", "dtkv-sample", "verify", "--name", writer];
-        let verdict = self.namespace.run("kubectl", &command, &log).await?.success()?;
+        let verdict = self.namespace.run("kubectl", &command, log).await?.success()?;
         ensure!(verdict.contains("\"missing\":{}"), "{verdict}");
         println!("{total} acknowledged writes, none missing");
         Ok(())

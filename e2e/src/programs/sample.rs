@@ -53,6 +53,11 @@ enum Command {
         #[arg(long, default_value_t = 200)]
         pause_ms: u64,
     },
+    /// Hold a lock in group 1, write under it, and print the fencing tokens that a watch delivers
+    Hold {
+        #[command(flatten)]
+        run: Run,
+    },
     /// Read the output of `write` from standard input, and check that every acknowledged write exists
     Verify {
         #[command(flatten)]
@@ -110,6 +115,7 @@ pub async fn main() -> Result<()> {
             }
             Ok(())
         }
+        Command::Hold { run } => sample::hold(&run.client()?.group(1), &run.name).await,
         Command::Verify { run } => verify(&run).await,
     }
 }

@@ -57,14 +57,14 @@ const LIFE: Duration = Duration::from_secs(120);
 const SIGABRT: i32 = 6;
 
 /// An operator that runs as a process outside Kubernetes.
-struct Process {
+pub struct Process {
     process: Child,
     log: PathBuf,
 }
 
 impl Process {
     /// Starts an operator that crashes when it reaches the boundary `die_at`.
-    fn start(managed: &Managed, lease: &str, name: &str, die_at: &str) -> Result<Process> {
+    pub fn start(managed: &Managed, lease: &str, name: &str, die_at: &str) -> Result<Process> {
         let cluster = managed.namespace.cluster();
         let program = dtkv_e2e::cluster::host::program("dtkv-operator")?;
         let mut command = Command::from(cluster.inside(1, &program.display().to_string())?);
@@ -82,6 +82,14 @@ impl Process {
             .stderr(log)
             .kill_on_drop(true);
         Ok(Process { process: command.spawn().context("start dtkv-operator")?, log: path })
+    }
+
+    /// Waits until it has reached its boundary.
+    pub async fn crash(mut self) -> Result<()> {
+        let log = self.log.display().to_string();
+        let status = tokio::time::timeout(LIFE, self.process.wait()).await.context(log.clone())??;
+        ensure!(self.output()?.contains("aborting here"), "the operator exited with {status}: {log}");
+        Ok(())
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {

@@ -14,7 +14,7 @@ use tokio::process::Command;
 const SECURE: &str = "secure";
 
 /// The source of `ca.crt` for a projected volume.
-fn trust(managed: &Managed) -> Value {
+pub fn trust(managed: &Managed) -> Value {
     json!({"configMap": {"name": names::trust(managed.name())}})
 }
 
@@ -38,20 +38,20 @@ fn plugin_command(managed: &Managed, line: &str) -> Result<Command> {
 }
 
 /// Runs that command, and returns what it prints.
-async fn plugin(managed: &Managed, line: &str) -> Result<String> {
+pub async fn plugin(managed: &Managed, line: &str) -> Result<String> {
     let output = tokio::time::timeout(LONG, plugin_command(managed, line)?.output()).await??;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
     Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Runs `dtkv` in a pod.
-async fn dtkv(managed: &Managed, pod: &str, line: &str) -> Result<String> {
+pub async fn dtkv(managed: &Managed, pod: &str, line: &str) -> Result<String> {
     let words: Vec<&str> = ["dtkv"].into_iter().chain(line.split(' ')).collect();
     managed.namespace.exec(pod, &words).await
 }
 
 /// Checks that a command has failed for this reason.
-fn refused(outcome: Result<String>, why: &str) -> Result<()> {
+pub fn refused(outcome: Result<String>, why: &str) -> Result<()> {
     ensure!(
         outcome.as_ref().is_err_and(|error| format!("{error:#}").contains(why)),
         "not {why:?}: {outcome:?}"
