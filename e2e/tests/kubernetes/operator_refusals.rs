@@ -66,7 +66,15 @@ async fn invalid_specifications_are_rejected_with_an_explanation() -> Result<()>
 }
 
 /// Test cases of the package `crds`. A real API server must give the same results.
-const CASES: [&str; 4] = ["access.yaml", "cluster.yaml", "node.yaml", "rebalance.yaml"];
+const CASES: [&str; 7] = [
+    "access.yaml",
+    "backup.yaml",
+    "cluster.yaml",
+    "node.yaml",
+    "rebalance.yaml",
+    "recovery.yaml",
+    "schedule.yaml",
+];
 
 #[derive(Deserialize)]
 struct Cases {

@@ -51,7 +51,7 @@ async fn hand_definitions_to_kubectl(managed: &Managed) -> Result<()> {
     for definition in dtkv_crds::definitions()? {
         let path = workspace("crds").join(&definition.file);
         let text = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
-        let older = text.replace("description: Whether", "description: Formerly whether");
+        let older = text.replace("description: The ", "description: Formerly the ");
         ensure!(older != text, "{}: nothing to make older", path.display());
         let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
         managed.namespace.run("kubectl", &apply, &older).await?.success()?;
@@ -86,7 +86,7 @@ async fn definitions_of_kubectl_are_taken_over(managed: &Managed) -> Result<()> 
     let install = async |options: &[&str]| managed.helm("install", options).await;
     taken_over_only_with(install, &["--take-ownership", "--force-conflicts"]).await?;
     let node = kubectl_definitions(managed, &["get"], &["-o", "yaml"]).await?;
-    ensure!(!node.contains("description: Formerly whether"), "a definition is still the older one");
+    ensure!(!node.contains("description: Formerly the"), "a definition is still the older one");
     Ok(())
 }
 
