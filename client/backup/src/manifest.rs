@@ -12,7 +12,7 @@ pub const FORMAT: u32 = 1;
 pub(crate) const FILE: &str = "manifest.json";
 /// Written last and deleted first. A folder without it is no backup.
 pub(crate) const COMPLETE_FILE: &str = "complete";
-/// Enough for a terabyte of records.
+/// Enough for 500 GB of records.
 pub(crate) const BYTES_MAX: usize = 64 << 20;
 
 /// The description of a backup. It contains no keys and no values, and is never encrypted.

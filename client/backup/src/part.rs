@@ -13,7 +13,7 @@ const SALT_BYTES: usize = 32;
 const LEVEL: i32 = 1;
 
 /// A part ends once its records have this size ...
-pub const RECORDS_BYTES: usize = 4 << 20;
+pub const RECORDS_BYTES: usize = 2 << 20;
 /// ... and no reader accepts more than this, compressed or not.
 pub const BYTES_MAX: usize = 32 << 20;
 

@@ -27,7 +27,7 @@ pub struct Options {
     pub groups: BTreeMap<u32, u32>,
     /// The nodes that get replicas. Empty: all that are not draining.
     pub nodes: BTreeSet<u64>,
-    /// The nodes that need not answer.
+    /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
     /// Voters of each group. None: as many as it had, if there are enough nodes.
     pub replicas: Option<usize>,
@@ -91,6 +91,11 @@ pub async fn restore(
     let (nodes, existing) = survey(admin, &options.lost).await?;
     let tasks = plan(backup, options, &nodes, &existing)?;
 
+    if !options.lost.is_empty() {
+        // Otherwise they could come back, and serve the same groups. An operator leaves this decision to people too.
+        let epoch = nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0);
+        admin.clone().with_epoch(epoch).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+    }
     progress.begin("restoring", tasks.len());
     let seeds: Vec<_> = tasks.iter().map(|task| seed(client, admin, backup, task, progress)).collect();
     stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
@@ -173,7 +178,10 @@ fn plan<'a>(
             )));
         }
         let voters = found.map_or(&[][..], |group| &group.voters);
-        let lacking = options.replicas.unwrap_or(source.voters as usize).max(1).saturating_sub(voters.len());
+        // An operator refuses changes of members by others, and adds the voters itself.
+        let replicas =
+            if nodes.iter().any(|node| node.operator_epoch > 0) { Some(1) } else { options.replicas };
+        let lacking = replicas.unwrap_or(source.voters as usize).max(1).saturating_sub(voters.len());
         // By the id alone, so that a second run meets the first one at the same node.
         let in_turn = takers
             .iter()

@@ -36,7 +36,12 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
     }
     let file = File::load(cli.global.config.as_deref(), home().as_deref())?;
     let settings = Settings::resolve(&cli.global, file);
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if matches!(cli.command, Command::Backup(_)) {
+        // The allocator keeps freed parts for each thread that has had one.
+        runtime.worker_threads(1).max_blocking_threads(3);
+    }
+    let runtime = runtime.enable_all().build()?;
     match cli.command {
         Command::Shell => shell::run(&runtime, settings),
         Command::Cert(command) => cert::run(command, settings.layout),

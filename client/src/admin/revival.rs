@@ -2,7 +2,7 @@
 //! [`Proposal`] by its hash first.
 //!
 //! 1. [`propose`] chooses a survivor for each such group.
-//! 2. [`NodeAdmin::tombstone_lost`] on every node keeps the lost ones from serving the old data if they come back.
+//! 2. [`Admin::remove_lost`] keeps the lost nodes from serving the old data if they come back.
 //! 3. [`NodeAdmin::revive_group`] makes that replica the only voter of a new generation.
 //! 4. [`NodeAdmin::destroy_generation`] removes the other old replicas.
 //! 5. The group gets its other voters as usual.
@@ -290,6 +290,41 @@ impl Admin {
             .unusable
             .extend(groups.iter().filter(|id| !replicas.iter().any(|status| status.group_id == **id)));
         Ok(proposal)
+    }
+
+    /// Gives these nodes their tombstones on all others. That cannot be undone, so it first asks all whether they still
+    /// reach one of them.
+    ///
+    /// # Errors
+    /// `Precondition` if one does. Every other node must answer.
+    pub async fn remove_lost(&self, lost_nodes: &[u64]) -> Result<(), Error> {
+        let (nodes, mut missing) = (self.nodes().await?, Vec::new());
+        for node in
+            nodes.into_iter().filter(|node| !node.tombstone && !lost_nodes.contains(&node.address.node_id))
+        {
+            let identity = node.identity?;
+            if identity.cluster_id.is_empty() {
+                continue;
+            }
+            let (id, known) = (identity.node_id, self.node(identity.node_id).list_nodes().await?.nodes);
+            for &lost in lost_nodes {
+                match known
+                    .iter()
+                    .find(|it| it.address.as_ref().is_some_and(|address| address.node_id == lost))
+                {
+                    Some(status) if status.tombstone => {}
+                    Some(status) if status.connected => {
+                        let message = format!("n{id} reaches n{lost}, so that is not lost");
+                        return Err(Error::did_not_happen(Reason::Precondition, message));
+                    }
+                    _ => missing.push((id, lost)),
+                }
+            }
+        }
+        for (id, lost) in missing {
+            self.node(id).tombstone_lost(lost).await?;
+        }
+        Ok(())
     }
 
     /// Carries out steps 3 and 4. Each revived group then has one voter; see [`Admin::add_voters`].

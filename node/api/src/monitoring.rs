@@ -19,8 +19,7 @@ pub(crate) fn statuses(store: &Store) -> Vec<v1::GroupStatus> {
         node_id,
         role: v1::Role::Shutdown.into(),
         failure,
-        generation: store.stored_generation(id),
-        ..Default::default()
+        ..store.stored_status(id)
     });
     let mut all: Vec<_> = store.groups().iter().map(|group| group.status_now()).chain(failed).collect();
     all.sort_by_key(|status| status.group_id);

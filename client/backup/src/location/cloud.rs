@@ -198,9 +198,12 @@ pub(super) fn check_no_secret(url: &str) -> Result<()> {
     }
 }
 
-/// Drops what may contain a token: the queries of URLs, and what follows the message in an answer of a server.
+/// Drops what may contain a token: the queries of URLs, and all but the code and the message in an answer of a server.
 pub(super) fn without_secrets(error: &str) -> String {
-    let error = error.split_inclusive("</Message>").next().unwrap_or_default();
+    let element = |name: &str| error.split_once(&format!("<{name}>"))?.1.split('<').next();
+    if let Some(code) = element("Code") {
+        return format!("{code}: {}", element("Message").unwrap_or_default());
+    }
     let words = error.split_whitespace().map(|word| match word.split_once('?') {
         Some((url, _)) if url.contains("://") => url,
         _ => word,

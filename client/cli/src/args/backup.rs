@@ -161,7 +161,7 @@ pub struct RestoreArgs {
     /// Place replicas only on these nodes
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub nodes: Vec<u64>,
-    /// Nodes whose data is gone for good; all others must answer
+    /// Remove these nodes for good, because their data is gone; all others must answer
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub lost: Vec<u64>,
     /// Number of voters of each group; default: as many as it had, or all nodes if there are fewer

@@ -88,7 +88,8 @@ impl Group {
             log_bytes: self.0.log.log_bytes(),
             tree_bytes,
             tree_nodes,
-            changed_at_ms,
+            // A replica that has restarted without a quorum has not applied its log.
+            changed_at_ms: changed_at_ms.max(self.0.log.written_at_ms()),
             generation: self.generation(),
             origin: self.0.origin.as_deref().cloned(),
             history_bytes: self.0.replica.hub().history_bytes(),

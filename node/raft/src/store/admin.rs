@@ -283,9 +283,12 @@ impl Store {
             })
             .collect();
         self.learn_nodes(&nodes).await?;
-        if !create.restored_from.is_empty() && self.restored_from().is_empty() {
-            self.record_restore(v1::RecordRestoreRequest { at_ms: 0, restored_from: create.restored_from })
-                .await?;
+        if create.restored_at_ms > 0 && self.backups().restored_at_ms == 0 {
+            self.record_restore(v1::RecordRestoreRequest {
+                at_ms: create.restored_at_ms,
+                restored_from: create.restored_from,
+            })
+            .await?;
         }
         match records::descriptor(&self.0.engine, id).map_err(io_failure)? {
             Some(existing) if existing.generation == generation => Ok(()),
@@ -359,6 +362,7 @@ impl Store {
             nodes: nodes.collect(),
             layout_hash: descriptor.layout_hash,
             restored_from: self.restored_from(),
+            restored_at_ms: self.backups().restored_at_ms,
         };
         let message = peer::Message {
             group_id: group.id().0,

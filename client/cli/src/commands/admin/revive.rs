@@ -81,9 +81,7 @@ async fn check_approval(admin: &Admin, proposal: &Proposal, approved: &str) -> R
 async fn carry_out(admin: &Admin, proposal: &Proposal, lines: &mut Vec<String>) -> Result<(), CommandError> {
     let (lost, mut left) = (&proposal.lost_nodes, admin.nodes().await?);
     left.retain(|node| belongs(node) && !lost.contains(&node.address.node_id));
-    for (node, id) in left.iter().flat_map(|node| lost.iter().map(move |id| (node, *id))) {
-        admin.node(node.address.node_id).tombstone_lost(id).await?;
-    }
+    admin.remove_lost(lost).await?;
     lines.push(format!("Removed for good: {}.", nodes(lost)));
     admin.revive(proposal).await?;
     left.retain(|node| node.identity.as_ref().is_ok_and(|identity| !identity.draining));

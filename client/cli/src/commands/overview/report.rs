@@ -243,6 +243,7 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
             ..group_of(healthy())
         };
         let overview = Overview {
+            backups: Default::default(),
             cluster_id: "c-1".into(),
             nodes: Vec::new(),
             groups: (1..=300).map(of).collect(),

@@ -248,6 +248,11 @@ impl LogStore {
         self.0.log.read().vote.is_some()
     }
 
+    /// The wall clock in the last entry with operations; 0 if unknown.
+    pub fn written_at_ms(&self) -> u64 {
+        self.0.log.read().window.written_at_ms
+    }
+
     /// Id of the last entry.
     pub fn last_id(&self) -> Option<LogId> {
         self.0.log.read().window.last()

@@ -104,8 +104,13 @@ impl Store {
         Ok(v1::DestroyGroupResponse { destroyed: true })
     }
 
-    /// The generation of a replica, even if it cannot be opened; 0 if unknown.
-    pub fn stored_generation(&self, id: GroupId) -> u64 {
-        records::descriptor(&self.0.engine, id).ok().flatten().map_or(0, |found| found.generation)
+    /// What the descriptor says about a replica that cannot be opened.
+    pub fn stored_status(&self, id: GroupId) -> v1::GroupStatus {
+        let found = records::descriptor(&self.0.engine, id).ok().flatten().unwrap_or_default();
+        v1::GroupStatus {
+            generation: found.generation,
+            origin: super::origin::of(&found.layout_hash),
+            ..Default::default()
+        }
     }
 }

@@ -127,7 +127,7 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
     cluster.revive(1).await;
     eventually("n1 reports its log", || async { request(&cluster).last_term > 0 }).await;
     let right = request(&cluster);
-    assert!(cluster.status(1, 1).applied_index < right.last_index);
+    assert!(cluster.status(1, 1).applied_index < right.last_index && cluster.status(1, 1).changed_at_ms > 0);
     let moved = v1::ReviveGroupRequest { last_index: right.last_index - 1, ..right.clone() };
     assert!(refusal(&cluster, moved).await.contains("does not end at"));
     assert!(

@@ -23,6 +23,8 @@ pub(super) struct Window {
     evicted_bytes: usize,
     entry_bytes: usize,
     truncations: u64,
+    /// The wall clock in the last entry with operations; 0 if unknown.
+    pub(super) written_at_ms: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -114,12 +116,18 @@ impl Window {
         if self.last().is_none() {
             self.first = entry.0.index();
         }
+        if let openraft::EntryPayload::Normal(commands) = &entry.0.payload
+            && !commands.compares
+        {
+            self.written_at_ms = commands.time_ms;
+        }
         self.entry_bytes += entry.1;
         self.entries.push_back(entry);
     }
 
     /// Removes the entries from `from` on.
     pub(super) fn truncate(&mut self, from: u64) {
+        self.written_at_ms = 0;
         let keep = |first: u64, count: usize| (from.saturating_sub(first) as usize).min(count);
         let in_memory = keep(self.first_in_memory(), self.entries.len());
         let on_disk = keep(self.first_index(), self.evicted.len());
