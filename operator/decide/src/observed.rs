@@ -313,6 +313,8 @@ pub struct Store {
     pub is_restored: bool,
     /// Other nodes whose addresses it knows.
     pub knows: BTreeSet<NodeId>,
+    /// Those of them that it is connected to.
+    pub reaches: BTreeSet<NodeId>,
     /// Removed nodes that it never talks to again.
     pub tombstones: BTreeSet<NodeId>,
     /// Its certificates and access rules.

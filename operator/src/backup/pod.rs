@@ -12,7 +12,7 @@ pub const CONTAINER: &str = "backup";
 const CREDENTIALS: &str = "/var/run/secrets/dtkv";
 const KEY: &str = "/var/run/secrets/dtkv-backup";
 /// A pod that hangs would hold up all later backups.
-const BACKUP_SECONDS_MAX: u32 = 12 * 3_600;
+pub const BACKUP_SECONDS_MAX: u32 = 12 * 3_600;
 
 /// The input for the pods of one cluster.
 pub struct Pods<'a> {

@@ -61,7 +61,9 @@ pub async fn start(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -
     }
     let name = pod::name(cluster, "restore");
     api.delete::<Pod>(&name, None).await?;
-    Err(Failure::Waiting(format!("the earlier pod {name} is being deleted")))
+    Err(Failure::Waiting(format!(
+        "the earlier pod {name} is being deleted; if its machine is dead, delete it with --force"
+    )))
 }
 
 /// Deletes the pod, and withdraws its right to operate the cluster.

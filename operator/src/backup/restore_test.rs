@@ -60,6 +60,9 @@ async fn begin(api: &Namespaced, test: &DtKvCluster) -> Result<(), Failure> {
     let name = test.name_any();
     // The test would adopt the retained volumes of a user's cluster, pass with their data, and delete them.
     let volumes = api.list::<PersistentVolumeClaim>(&format!("{}={name}", names::LABEL_CLUSTER)).await?;
+    if volumes.iter().any(|volume| volume.metadata.deletion_timestamp.is_some()) {
+        return Err(Failure::Waiting("the volume of an earlier test is being deleted".to_owned()));
+    }
     if volumes.is_empty() && api.create(test).await?.is_some() {
         return Ok(());
     }

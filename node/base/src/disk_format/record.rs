@@ -107,7 +107,14 @@ mod tests {
     fn node_records_have_golden_bytes_and_come_back() {
         let (cluster_id, incarnation) = ("c".to_owned(), "i".to_owned());
         check(
-            storage::Identity { cluster_id, node_id: 1, incarnation, operator_epoch: 300, draining: true },
+            storage::Identity {
+                cluster_id,
+                node_id: 1,
+                incarnation,
+                operator_epoch: 300,
+                draining: true,
+                backups: None,
+            },
             "010a016310011a016920ac022801",
         );
         let (peer_address, client_address, incarnation) = ("p".to_owned(), "c".to_owned(), "i".to_owned());

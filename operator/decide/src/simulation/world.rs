@@ -288,6 +288,7 @@ impl World {
                 memory_low: self.is_full(id),
                 states_set_aside: disk.states_set_aside,
                 is_restored: disk.is_restored,
+                reaches: Default::default(),
                 knows: disk.knows.clone(),
                 tombstones: disk.tombstones.clone(),
                 loaded: Box::default(),

@@ -72,6 +72,10 @@ pub fn verdict(test: Option<&DtKvCluster>, now: Timestamp) -> Option<Result<(), 
     let ready = condition::get(&status.conditions, condition::READY);
     let (reason, message) = ready.map_or(("", ""), |ready| (&ready.reason, &ready.message));
     match reason {
+        // The API server has dropped the field, so the cluster begins empty.
+        _ if test.spec.bootstrap.is_none() => {
+            Some(Err("the definition of DtKvCluster is too old; apply that of this release".to_owned()))
+        }
         _ if status.bootstrapped_at.is_some() => Some(Ok(())),
         "RestoreFailed" | "InvalidSpecification" => Some(Err(message.to_owned())),
         _ => (now >= created(test) + DURATION_MAX)
@@ -141,6 +145,8 @@ mod tests {
         assert_eq!(verdict(Some(&test), at(1)), Some(Err("damaged".to_owned())));
         test.status.get_or_insert_default().bootstrapped_at = Some(Time(at(1)));
         assert_eq!(verdict(Some(&test), at(1)), Some(Ok(())));
+        test.spec.bootstrap = None;
+        assert!(matches!(verdict(Some(&test), at(1)), Some(Err(_))));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! When a backup begins, and how its status follows its pod. Pure.
 
 use crate::backup::outcome::{ATTEMPTS, Outcome};
+use crate::backup::pod::BACKUP_SECONDS_MAX;
 use crate::backup::{NOT_PRUNED, SINCE, created};
 use crate::cluster::specification::validate::is_at_least;
 use dtkv_client::text::{count, size};
@@ -76,13 +77,18 @@ pub fn begun(status: &mut DtKvBackupStatus, pod: String, at: Timestamp) {
 
 pub fn follow(status: &mut DtKvBackupStatus, outcome: Outcome, now: Timestamp) {
     let attempts = status.attempts.unwrap_or_default();
-    let is_late = status.started_at.as_ref().is_some_and(|started| now >= started.0 + STARTING_MAX);
+    let has_taken = |time| status.started_at.as_ref().is_some_and(|started| now >= started.0 + time);
+    let is_late = has_taken(STARTING_MAX);
     match outcome {
         Outcome::Starting(None) if !is_late => {}
         Outcome::Starting(why) => {
             let text =
                 format!("its pod does not start: {}", why.as_deref().unwrap_or("Kubernetes gives no reason"));
             if is_late { end(status, Failed, &text, now) } else { set(status, Running, &text) }
+        }
+        // The kubelet ends it too, unless its machine is dead.
+        Outcome::Running if has_taken(SignedDuration::from_secs(BACKUP_SECONDS_MAX.into())) => {
+            end(status, Failed, "its pod has not ended in time; check its machine, or raise the rate", now);
         }
         Outcome::Running => set(status, Running, "its pod runs"),
         Outcome::Succeeded(result) => match serde_json::from_str::<Created>(&result) {
@@ -154,6 +160,7 @@ mod tests {
 
     #[test]
     fn nothing_waits_for_ever() {
+        assert_eq!(after(Outcome::Running, 1, 12 * 3_600).phase, Some(Failed));
         assert_eq!(
             [899, 900].map(|s| after(Outcome::Starting(None), 1, s).phase),
             [Some(Running), Some(Failed)]

@@ -147,6 +147,7 @@ fn store(answer: &NodeAnswer) -> Store {
         memory_low: identity.memory_low,
         states_set_aside: identity.states_set_aside,
         is_restored: identity.backups.as_ref().is_some_and(|backups| backups.restored_at_ms != 0),
+        reaches: ids(others.iter().copied().filter(|(status, _)| status.connected).collect()),
         knows: ids(others),
         tombstones: ids(dead),
         loaded: Box::new(loaded(identity)),

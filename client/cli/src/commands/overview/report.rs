@@ -187,6 +187,7 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
         let page = StatusPage { overview: &overview, all_groups: false };
         let wanted = "\
 cluster c-1: 1 of 2 nodes up, 1 of 1 group with a leader, 9 keys
+no backup
 
 NODE  STATE  CLIENTS        PEERS          REPLICAS  LEADERS  DURABILITY  UPTIME    VERSION
 n1    up     10.0.0.1:9332  10.0.0.1:9331         8        3  fsync       2 h 01 m  0.1.0

@@ -103,7 +103,6 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
     cluster.bootstrap(1, &[1, 2, 3]).await;
     cluster.lead(1).await;
     cluster.put(1, 1, "key", "in the log").await.unwrap();
-    cluster.wait_equal(1, &[1, 2, 3]).await;
     let request = |cluster: &Cluster| {
         let v1::GroupStatus { generation, last_term, last_index, .. } = cluster.status(1, 1);
         let (cluster_id, lost_nodes, proposal) = ("c".into(), vec![2, 3], "ab".into());

@@ -6,6 +6,7 @@ use crate::observed::GroupId;
 use crate::ops::OperationState;
 use crate::ops::shared::groups::{await_restore, is_layout_interrupted, last_reported, silent_nodes};
 use crate::step::Step;
+use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let silent = silent_nodes(draft.facts);
@@ -17,7 +18,17 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if last == 0 || await_restore(draft.cluster()) || is_layout_interrupted(draft.facts) {
         return OperationState::Idle;
     }
-    draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups: last })
+    // Groups that may have been lost with all their replicas must be missed, not created empty.
+    let groups = if may_have_lost_groups(draft) { last.max(draft.cluster().policy.groups) } else { last };
+    draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups })
+}
+
+fn may_have_lost_groups(draft: &Draft) -> bool {
+    let (facts, cluster) = (draft.facts, draft.cluster());
+    let known = cluster.nodes.values().filter_map(|node| node.store.answer()).flat_map(|store| &store.knows);
+    let gone =
+        known.filter(|id| !facts.has_tombstone(**id) && facts.nodes.get(id).is_none_or(|node| node.lost));
+    gone.collect::<BTreeSet<_>>().len() >= cluster.policy.replicas as usize
 }
 
 /// Whether silent nodes cannot have a later group for themselves: every group so far has a leader, and more voters than
@@ -30,6 +41,20 @@ fn is_last(draft: &Draft, last: GroupId, silent: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use crate::simulation::{Event, assert_wanted, events, live_through, policy, settle, settled};
+
+    #[test]
+    fn the_last_group_is_recorded_although_all_its_volumes_are_gone() {
+        let (mut world, mut operator) = settled(policy(5, 6, 3));
+        let holders: Vec<_> =
+            (1..=5).filter(|node| world.disk_mut(*node).unwrap().replicas.contains_key(&6)).collect();
+        for node in holders {
+            world.volumes.remove(&node);
+            world.pods.remove(&node);
+        }
+        live_through(&mut world, &mut operator, &[Event::Recreate]);
+        events(&mut world, &mut operator, 40);
+        assert_eq!((world.identity.groups, world.identity.bootstrapped), (6, true));
+    }
 
     #[test]
     fn one_silent_node_hides_no_groups() {

@@ -74,7 +74,13 @@ fn obstacle(facts: &Facts, lost: &[NodeId]) -> Option<String> {
     if let Some((id, _)) = replicas.find(|(_, it)| it.end.generation == 0 && it.failure.is_none()) {
         return Some(format!("node {id} is older than 0.20.0; raise spec.version, and delete its pod"));
     }
-    lost.iter().find_map(|id| why_not_lost(cluster, *id))
+    // One node's tombstone would end a node that only the others still reach.
+    let is_reached = |id: &NodeId| {
+        let mut stores = cluster.nodes.values().filter_map(|node| node.store.answer());
+        let by = stores.find(|store| store.reaches.contains(id))?.node_id;
+        Some(format!("node {by} reaches node {id}, so that is not lost"))
+    };
+    lost.iter().find_map(|id| why_not_lost(cluster, *id).or_else(|| is_reached(id)))
 }
 
 fn why_not_lost(cluster: &Cluster, id: NodeId) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Groups without a quorum continue only as a user has approved.
 
 use super::turmoil;
-use crate::observed::NodeId;
+use crate::observed::{NodeId, Reach};
 use crate::planted::{Mistake, plant};
 use crate::policy::{Policy, ReplaceRule};
 use crate::recovery::{Phase, Recovery};
@@ -139,4 +139,13 @@ fn finds_a_survivor_with_a_shorter_log() {
 fn finds_an_old_generation_that_is_kept() {
     plant(Some(Mistake::GenerationKept));
     an_approved_recovery_revives_exactly_the_groups_without_a_quorum();
+}
+
+#[test]
+fn a_node_that_another_one_reaches_is_not_lost() {
+    let (world, operator) = struck(policy(3, 2, 3), &[2, 3]);
+    let mut seen = world.observe(operator.epoch, &Default::default());
+    let Reach::Answered(store) = &mut seen.nodes.get_mut(&1).unwrap().store else { panic!() };
+    store.reaches.insert(3);
+    assert!(crate::decide::decide(&seen).recoveries["r"].message.contains("node 1 reaches node 3"));
 }
