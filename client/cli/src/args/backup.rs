@@ -142,7 +142,7 @@ pub struct CreateArgs {
     #[arg(long, value_name = "N")]
     pub expect_groups: Option<u32>,
     /// Bytes per second, before compression; 0: as fast as the nodes send
-    #[arg(long, default_value = "20MiB", value_name = "SIZE")]
+    #[arg(long, default_value = "10MiB", value_name = "SIZE")]
     pub rate: ByteSize,
     #[command(flatten)]
     pub keep: KeepArgs,
