@@ -1,4 +1,4 @@
-# All fields. Only version is required.
+# All fields but bootstrap, which is in restore.yaml. Only version is required.
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata:
