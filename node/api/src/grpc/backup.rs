@@ -116,8 +116,13 @@ impl Service {
     ) -> Result<Option<v1::RestoreGroupRequest>, Failure> {
         let next = self.0.stopping.run_until_cancelled(timeout(SILENCE_MAX, messages.message())).await;
         let next = next.ok_or_else(|| Failure::stopping("this node"))?.map_err(|_| silent())?;
-        next.map_err(|status| {
-            Failure::new(Reason::GroupNotReady, format!("the records did not arrive: {}", status.message()))
+        // A status with details is the gate's refusal for lack of memory, which is worth another attempt.
+        next.map_err(|status| match status.details().is_empty() {
+            true => self.unreadable(&status),
+            false => Failure::new(
+                Reason::GroupNotReady,
+                format!("the records did not arrive: {}", status.message()),
+            ),
         })
     }
 }
