@@ -13,6 +13,7 @@ newest backup of all groups.
 
 Credentials for object stores come from the environment, for example AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY. Without them, the error lists the variables.")]
+#[allow(rustdoc::bare_urls, reason = "the comments are the help")]
 pub struct BackupArgs {
     #[command(subcommand)]
     pub command: BackupCommand,
