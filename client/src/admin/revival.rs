@@ -7,7 +7,7 @@
 //! 4. [`NodeAdmin::destroy_generation`] removes the other old replicas.
 //! 5. The group gets its other voters as usual.
 
-use super::{Admin, NodeAdmin};
+use super::{Admin, NodeAdmin, NodeInfo};
 use crate::error::Error;
 use crate::v1::failure::Reason;
 use crate::v1::{self, GroupStatus, Integrity};
@@ -163,7 +163,11 @@ pub fn propose<'a>(
         let replaced: Vec<u64> =
             origins.map(|origin| origin.replaced_generation).filter(|old| *old != 0).collect();
         let old = replicas.extract_if(.., |status| replaced.contains(&status.generation));
-        proposal.replaced.extend(old.map(Survivor::from));
+        let old: Vec<Survivor> = old.map(Survivor::from).collect();
+        // They are the last copies if the revived replica cannot be opened.
+        if replicas.iter().any(|successor| can_vote(successor)) {
+            proposal.replaced.extend(old);
+        }
         if replicas.iter().any(|candidate| can_be_elected(candidate, &replicas)) {
             continue;
         }
@@ -206,6 +210,19 @@ fn can_be_elected(candidate: &GroupStatus, replicas: &[&GroupStatus]) -> bool {
     };
     let is_won = |voters: &[u64]| voters.iter().filter(votes).count() > voters.len() / 2;
     is_won(&candidate.voters) && (candidate.outgoing_voters.is_empty() || is_won(&candidate.outgoing_voters))
+}
+
+fn check_lost(nodes: &[NodeInfo], lost_nodes: &[u64]) -> Result<(), Error> {
+    let has_data = |node: &NodeInfo| node.identity.as_ref().is_ok_and(|it| !it.cluster_id.is_empty());
+    for id in lost_nodes {
+        let why = match nodes.iter().find(|node| node.address.node_id == *id) {
+            None => "is not a node of this cluster",
+            Some(node) if !node.tombstone && has_data(node) => "answers, so it is not lost",
+            Some(_) => continue,
+        };
+        return Err(Error::did_not_happen(Reason::Precondition, format!("n{id} {why}")));
+    }
+    Ok(())
 }
 
 impl NodeAdmin {
@@ -254,18 +271,14 @@ impl Admin {
     pub async fn propose_revival(&self, lost_nodes: &[u64], groups: &[u32]) -> Result<Proposal, Error> {
         let refuse = |message: String| Err(Error::did_not_happen(Reason::Precondition, message));
         let nodes = self.nodes().await?;
-        if let Some(id) = lost_nodes.iter().find(|id| !nodes.iter().any(|node| node.address.node_id == **id))
-        {
-            return refuse(format!("n{id} is not a node of this cluster"));
-        }
+        check_lost(&nodes, lost_nodes)?;
         let (mut cluster_id, mut replicas) = (String::new(), Vec::new());
         for node in nodes.into_iter().filter(|node| !node.tombstone) {
             let id = node.address.node_id;
             match (node.identity, lost_nodes.contains(&id)) {
                 // It has a new disk, or is waiting to be added.
                 (Ok(identity), _) if identity.cluster_id.is_empty() => {}
-                (Ok(_), true) => return refuse(format!("n{id} answers, so it is not lost")),
-                (Err(_), true) => {}
+                (_, true) => {}
                 (Err(error), false) => {
                     return refuse(format!(
                         "n{id} does not answer, and may have newer data: {}; bring it back, or name it as lost",
@@ -296,9 +309,10 @@ impl Admin {
     /// reach one of them.
     ///
     /// # Errors
-    /// `Precondition` if one does. Every other node must answer.
+    /// `Precondition` if one does, or if one of them is unknown or answers. Every other node must answer.
     pub async fn remove_lost(&self, lost_nodes: &[u64]) -> Result<(), Error> {
         let (nodes, mut missing) = (self.nodes().await?, Vec::new());
+        let checked = check_lost(&nodes, lost_nodes);
         for node in
             nodes.into_iter().filter(|node| !node.tombstone && !lost_nodes.contains(&node.address.node_id))
         {
@@ -321,6 +335,7 @@ impl Admin {
                 }
             }
         }
+        checked?;
         for (id, lost) in missing {
             self.node(id).tombstone_lost(lost).await?;
         }

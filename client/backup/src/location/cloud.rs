@@ -201,12 +201,26 @@ pub(super) fn check_no_secret(url: &str) -> Result<()> {
 /// Drops what may contain a token: the queries of URLs, and all but the code and the message in an answer of a server.
 pub(super) fn without_secrets(error: &str) -> String {
     let element = |name: &str| error.split_once(&format!("<{name}>"))?.1.split('<').next();
-    if let Some(code) = element("Code") {
-        return format!("{code}: {}", element("Message").unwrap_or_default());
-    }
+    let error = match element("Code") {
+        Some(code) => &format!("{code}: {}", element("Message").unwrap_or_default()),
+        None => error.split("</Message>").next().unwrap_or_default(),
+    };
     let words = error.split_whitespace().map(|word| match word.split_once('?') {
         Some((url, _)) if url.contains("://") => url,
         _ => word,
     });
     words.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_answer_of_a_server_shows_no_token() {
+        for code in ["<Code>Denied</Code>", ""] {
+            let shown = super::without_secrets(&format!(
+                "{code}<Message>for https://a/b?hidden now</Message><Token>hidden"
+            ));
+            assert!(shown.ends_with("for https://a/b now") && !shown.contains("hidden"), "{shown}");
+        }
+    }
 }

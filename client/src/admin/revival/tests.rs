@@ -43,6 +43,9 @@ fn a_revived_group_only_has_its_old_replicas_destroyed() {
     let old = replica(2, (8, 10));
     let proposal = propose("c", &[3, 4, 5], [&revived, &old]);
     assert_eq!((proposal.revivals, proposal.replaced), (vec![], vec![Survivor::from(&old)]));
+    let broken = GroupStatus { failure: "cannot open".into(), voters: Vec::new(), ..revived };
+    let proposal = propose("c", &[3, 4, 5], [&broken, &old]);
+    assert_eq!((proposal.revivals, proposal.replaced, proposal.unusable), (vec![], vec![], vec![7]));
 }
 
 #[test]
