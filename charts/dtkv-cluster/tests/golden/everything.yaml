@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.20.0
+    helm.sh/chart: dtkv-cluster-0.21.0
 spec:
   podSelector:
     matchLabels:
@@ -72,7 +72,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.20.0
+    helm.sh/chart: dtkv-cluster-0.21.0
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -94,7 +94,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.20.0
+    helm.sh/chart: dtkv-cluster-0.21.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: orders-dtkv-secrets}
 subjects:
   - kind: ServiceAccount
@@ -112,7 +112,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.20.0
+    helm.sh/chart: dtkv-cluster-0.21.0
   annotations:
     note: orders of the shop
 spec:

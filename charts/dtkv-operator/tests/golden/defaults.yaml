@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 spec:
   podSelector:
     matchLabels:
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -57,9 +57,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 automountServiceAccountToken: false
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -71,9 +71,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -97,9 +97,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -120,9 +120,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -146,9 +146,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -163,9 +163,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
@@ -223,9 +223,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -245,9 +245,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -262,9 +262,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -279,9 +279,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.20.0"
+    app.kubernetes.io/version: "0.21.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.20.0
+    helm.sh/chart: dtkv-operator-0.21.0
 spec:
   replicas: 2
   selector:
@@ -295,9 +295,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.20.0"
+        app.kubernetes.io/version: "0.21.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.20.0
+        helm.sh/chart: dtkv-operator-0.21.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -315,7 +315,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/dtkv/operator:0.20.0"
+          image: "localhost/dtkv/operator:0.21.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/dtkv-operator]
           args:
