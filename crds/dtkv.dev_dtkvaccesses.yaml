@@ -123,7 +123,8 @@ spec:
                     serviceAccount:
                       description: >-
                         Pods with a projected token of this ServiceAccount, for the audience
-                        CLUSTER.NAMESPACE.dtkv.
+                        CLUSTER.NAMESPACE.dtkv, with the namespace of the cluster. The CAs appear under that key in
+                        the ConfigMap dtkv-ca-bundles of the ServiceAccount's namespace.
                       properties:
                         name:
                           description: Its name.
@@ -167,7 +168,7 @@ spec:
             description: The observed state of the rules.
             properties:
               conditions:
-                description: "Conditions: Ready."
+                description: "Conditions: Ready, and TrustPublished if spec.who names ServiceAccounts."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -1579,8 +1579,9 @@ spec:
                 properties:
                   caSecretName:
                     description: >-
-                      Secret with the CA that signs all certificates, in tls.crt and tls.key. By
-                      default the operator creates a CA.
+                      Secret with the CA that signs all certificates, in tls.crt and tls.key. The
+                      root of an intermediate CA follows it in tls.crt, or is in ca.crt. By default the
+                      operator creates a CA.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1615,6 +1616,15 @@ spec:
                     required:
                     - name
                     type: object
+                  keyType:
+                    description: The algorithm and size of a private key.
+                    enum:
+                    - EcdsaP256
+                    - EcdsaP384
+                    - Rsa2048
+                    - Rsa3072
+                    - Rsa4096
+                    type: string
                   mode:
                     default: Optional
                     description: "Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice from or to Disabled."
@@ -1623,6 +1633,11 @@ spec:
                     - Optional
                     - Required
                     type: string
+                  omitShortNames:
+                    description: >-
+                      Leave localhost, loopback addresses and names without .svc out of certificates,
+                      for issuers that refuse them.
+                    type: boolean
                 type: object
                 x-kubernetes-validations:
                 - message: spec.tls.caSecretName and spec.tls.issuerRef cannot be combined
@@ -2022,7 +2037,9 @@ spec:
                 maxLength: 512
                 type: string
               servingGroups:
-                description: Groups with a leader, out of all groups, like "64/64".
+                description: >-
+                  Groups with a leader, out of all groups, like "64/64"; "?/64" if the operator
+                  cannot ask the nodes.
                 maxLength: 32
                 type: string
               tlsDefault:

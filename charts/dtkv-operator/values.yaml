@@ -10,7 +10,8 @@ global:
 
 # Namespaces to manage DtKvClusters in; they must exist. Defaults to the namespace of the release.
 watchNamespaces: []
-# Manage all namespaces instead, with a ClusterRole.
+# Manage all namespaces instead, with a ClusterRole. Clusters with TLS, also existing ones, then need
+# rbac.secretNamespaces.
 watchAllNamespaces: false
 
 # Number of processes. One works, the others are on standby.
@@ -60,6 +61,11 @@ rbac:
   # Let the operator keep certificates in Secrets of the managed namespaces; it cannot list them. Without this, clusters
   # have no TLS. With watchAllNamespaces, each namespace grants it instead: see operator/docs/security.md.
   secrets: true
+  # With watchAllNamespaces: the namespaces in which this chart grants it. They must exist.
+  secretNamespaces: []
+  # Let the operator write one ConfigMap, dtkv-ca-bundles, in namespaces that it does not manage, so that applications
+  # there get the CAs of their clusters. It is a ClusterRole, and so is only created together with clusterReader.
+  caBundles: true
   # Add permissions for the objects of DtKV to the roles view, edit and admin.
   aggregate: true
 

@@ -61,7 +61,8 @@ pub struct DtKvAccessSpec {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Who {
-    /// Pods with a projected token of this ServiceAccount, for the audience CLUSTER.NAMESPACE.dtkv.
+    /// Pods with a projected token of this ServiceAccount, for the audience CLUSTER.NAMESPACE.dtkv, with the namespace of
+    /// the cluster. The CAs appear under that key in the ConfigMap dtkv-ca-bundles of the ServiceAccount's namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_account: Option<ServiceAccountRef>,
     /// The holder of a client certificate that the operator creates and renews.
@@ -153,7 +154,7 @@ pub struct DtKvAccessStatus {
     #[schemars(length(max = 32))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub identities: Vec<String>,
-    /// Conditions: Ready.
+    /// Conditions: Ready, and TrustPublished if spec.who names ServiceAccounts.
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

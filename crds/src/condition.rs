@@ -29,6 +29,8 @@ pub const TLS_READY: &str = "TlsReady";
 pub const TLS_DISABLED: &str = "Disabled";
 /// All nodes have loaded the current access rules. Missing while they are off.
 pub const ACCESS_READY: &str = "AccessReady";
+/// The namespaces of all ServiceAccounts of a `DtKvAccess` have the current CAs of the cluster.
+pub const TRUST_PUBLISHED: &str = "TrustPublished";
 
 /// A node serves; a cluster serves and matches its specification.
 pub const READY: &str = "Ready";

@@ -8,6 +8,8 @@ pub const LABEL_CLUSTER: &str = "dtkv.dev/cluster";
 pub const LABEL_NODE_ID: &str = "dtkv.dev/node-id";
 /// Annotation with the id of the store, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_CLUSTER_ID: &str = "dtkv.dev/cluster-id";
+/// Annotation with the number of groups that exist, on volume claims, because they outlive the cluster's object.
+pub const ANNOTATION_GROUPS: &str = "dtkv.dev/groups";
 /// Annotation with the hash of the specification that a pod was created from. It does not depend on the operator's
 /// version.
 pub const ANNOTATION_REVISION: &str = "dtkv.dev/revision";
@@ -48,6 +50,11 @@ pub const VOLUME_CONFIG: (&str, &str) = ("config", "/etc/dtkv");
 pub const VOLUME_TLS: (&str, &str) = ("dtkv-tls", "/etc/dtkv/tls");
 /// The key of the access rules in their ConfigMap, and their file in [`VOLUME_TLS`].
 pub const ACCESS_FILE: &str = "access.toml";
+/// The key in the ConfigMap [`trust`] with the CAs for clients: those that nodes trust, and their roots.
+pub const CLIENTS_CA: &str = "clients.crt";
+/// The ConfigMap in the namespace of an application, with the CAs of each cluster under its [`audience`]. The name is
+/// fixed, so that a role can be limited to it.
+pub const CA_BUNDLES: &str = "dtkv-ca-bundles";
 /// The environment variable with a node's `tls.mode`.
 pub const VARIABLE_TLS_MODE: &str = "DTKV_TLS_MODE";
 

@@ -18,6 +18,12 @@ rules:
   - apiGroups: [cert-manager.io]
     resources: [issuers]
     verbs: [get]
+  {{- $cluster := include "dtkv-cluster.name" . }}
+  # Required to change the owners of the CA if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
+  - apiGroups: [""]
+    resources: [configmaps, secrets]
+    resourceNames: [{{ $cluster }}-ca, {{ $cluster }}-trust, {{ $cluster }}-access]
+    verbs: [delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

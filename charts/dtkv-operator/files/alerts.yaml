@@ -53,7 +53,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No DtKV operator holds the Lease
-          description: Clusters keep serving, but nothing is scaled, repaired or updated.
+          description: >-
+            Clusters keep serving, but nothing is scaled, repaired or updated. Nodes get no new rules, certificates
+            or keys for ServiceAccount tokens.
       - alert: DtkvOperatorLeaseOld
         expr: time() - max(dtkv_operator_lease_renewed_timestamp_seconds) > 60
         for: 2m
@@ -236,6 +238,14 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} cannot use its new access rules"
           description: Rights that were withdrawn still apply there. The log of the node has the reason.
+      - alert: DtkvAccessRulesDiffer
+        # A change reaches all nodes within 90 seconds.
+        expr: dtkv_access_differing_peers > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pod }} has other access rules than some of its peers"
+          description: Rights that were withdrawn may still apply on some nodes. `dtkv status` names them.
       - alert: DtkvAuditLinesLost
         expr: increase(dtkv_audit_lines_lost_total[15m]) > 0
         labels: {severity: warning}

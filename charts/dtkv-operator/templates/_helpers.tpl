@@ -82,6 +82,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, create, patch]
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [dtkv-ca-bundles]
+  verbs: [delete]
 # Services for clients outside the Kubernetes cluster are deleted when spec.external is removed.
 - apiGroups: [""]
   resources: [services]
@@ -92,6 +96,25 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
+{{- end -}}
+
+{{/* Permissions for certificates. */}}
+{{- define "dtkv-operator.secretRules" -}}
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [get, create, patch]
+- apiGroups: [cert-manager.io]
+  resources: [certificates]
+  verbs: [get, create, patch, delete]
+- apiGroups: [cert-manager.io]
+  resources: [issuers]
+  verbs: [get]
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+# OpenShift requires this to change the owners of the CA.
+- apiGroups: [""]
+  resources: [configmaps, secrets]
+  verbs: [delete]
+{{- end }}
 {{- end -}}
 
 {{/* An image with global.imageRegistry, unless it has a registry. Takes a list: the chart and the image. */}}

@@ -22,6 +22,53 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name
 subjects:
   - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ .Release.Namespace }}}
 ---
+{{- range .Values.rbac.secretNamespaces }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote . }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  {{- include "dtkv-operator.secretRules" $ | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote . }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ $.Release.Namespace }}}
+---
+{{- end }}
+{{- else if and .Values.rbac.clusterReader (ne (toString .Values.rbac.caBundles) "false") }}
+{{- $bundles := printf "%s-%s-ca-bundles" .Release.Namespace $name }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $bundles }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [get, create, patch, delete]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $bundles }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $bundles }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ .Release.Namespace }}}
+---
 {{- end }}
 {{- range include "dtkv-operator.namespaces" . | fromJsonArray }}
 apiVersion: rbac.authorization.k8s.io/v1
@@ -35,15 +82,7 @@ rules:
   {{- include "dtkv-operator.rules" $ | nindent 2 }}
   {{- /* Never in the ClusterRole. Values of an older chart lack rbac.secrets. */}}
   {{- if ne (toString $.Values.rbac.secrets) "false" }}
-  - apiGroups: [""]
-    resources: [secrets]
-    verbs: [get, create, patch]
-  - apiGroups: [cert-manager.io]
-    resources: [certificates]
-    verbs: [get, create, patch, delete]
-  - apiGroups: [cert-manager.io]
-    resources: [issuers]
-    verbs: [get]
+  {{- include "dtkv-operator.secretRules" $ | nindent 2 }}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -84,6 +84,16 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{pod="14-days"}', value: 1}, {labels: '{pod="2-days"}', value: 2}]
 
+  - name: rules that differ raise an alert only if that lasts
+    interval: 1m
+    input_series:
+      - {series: 'dtkv_access_differing_peers{pod="stuck"}', values: 2x20}
+      - {series: 'dtkv_access_differing_peers{pod="loading"}', values: 0x12 2x7}
+    promql_expr_test:
+      - expr: sum by (pod) (ALERTS{alertname="DtkvAccessRulesDiffer", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{pod="stuck"}', value: 1}]
+
   - name: schedules raise alerts when they are overdue, fail their test, or were never tested
     interval: 1m
     input_series:

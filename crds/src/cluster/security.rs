@@ -84,7 +84,8 @@ pub struct Tls {
     /// from or to Disabled.
     #[serde(default)]
     pub mode: TlsMode,
-    /// Secret with the CA that signs all certificates, in tls.crt and tls.key. By default the operator creates a CA.
+    /// Secret with the CA that signs all certificates, in tls.crt and tls.key. The root of an intermediate CA follows it
+    /// in tls.crt, or is in ca.crt. By default the operator creates a CA.
     #[schemars(length(min = 1, max = 253))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_secret_name: Option<String>,
@@ -95,6 +96,42 @@ pub struct Tls {
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_names: Vec<String>,
+    /// Leave localhost, loopback addresses and names without .svc out of certificates, for issuers that refuse them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omit_short_names: Option<bool>,
+    /// Type of the keys that cert-manager creates. Only with issuerRef; defaults to EcdsaP256.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_type: Option<KeyType>,
+}
+
+/// The algorithm and size of a private key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum KeyType {
+    /// ECDSA on the curve P-256.
+    #[default]
+    EcdsaP256,
+    /// ECDSA on the curve P-384.
+    EcdsaP384,
+    /// RSA with 2048 bits.
+    Rsa2048,
+    /// RSA with 3072 bits.
+    Rsa3072,
+    /// RSA with 4096 bits.
+    Rsa4096,
+}
+
+impl KeyType {
+    /// The algorithm and the size, as cert-manager names them.
+    pub fn algorithm_and_size(self) -> (&'static str, u32) {
+        match self {
+            KeyType::EcdsaP256 => ("ECDSA", 256),
+            KeyType::EcdsaP384 => ("ECDSA", 384),
+            KeyType::Rsa2048 => ("RSA", 2048),
+            KeyType::Rsa3072 => ("RSA", 3072),
+            KeyType::Rsa4096 => ("RSA", 4096),
+        }
+    }
 }
 
 impl Tls {

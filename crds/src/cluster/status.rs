@@ -82,7 +82,7 @@ pub struct DtKvClusterStatus {
     /// Numbers of groups by state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<GroupsStatus>,
-    /// Groups with a leader, out of all groups, like "64/64".
+    /// Groups with a leader, out of all groups, like "64/64"; "?/64" if the operator cannot ask the nodes.
     #[schemars(length(max = 32))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serving_groups: Option<String>,

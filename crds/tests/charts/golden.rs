@@ -125,10 +125,21 @@ fn the_operator_may_do_no_more_than_it_has_to() {
         verbs.into_iter().all(|verb| ["get", "list", "watch"].map(Value::from).contains(verb))
     };
     let bound = of_kind(&everything, "ClusterRoleBinding");
-    assert_eq!(bound.len(), 1);
-    let name = &bound[0]["roleRef"]["name"];
-    let role = of_kind(&everything, "ClusterRole").into_iter().find(|role| role["metadata"]["name"] == *name);
-    assert!(reads_only(&role.expect("the role that is bound")));
+    let role_of = |binding: &Value| {
+        let mut all = of_kind(&everything, "ClusterRole").into_iter();
+        all.find(|role| role["metadata"]["name"] == binding["roleRef"]["name"])
+            .expect("the role that is bound")
+    };
+    let writes: Vec<Value> =
+        bound.iter().map(role_of).filter(|it| !reads_only(it)).map(|it| it["rules"].clone()).collect();
+    let verbs = ["get", "create", "patch", "delete"];
+    let one_name = [dtkv_crds::names::CA_BUNDLES];
+    assert_eq!(
+        writes,
+        [
+            json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": one_name, "verbs": verbs}])
+        ]
+    );
 }
 
 #[test]

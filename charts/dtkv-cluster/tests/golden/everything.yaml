@@ -83,6 +83,11 @@ rules:
   - apiGroups: [cert-manager.io]
     resources: [issuers]
     verbs: [get]
+  # Required to change the owners of the CA if the admission plugin OwnerReferencesPermissionEnforcement is enabled.
+  - apiGroups: [""]
+    resources: [configmaps, secrets]
+    resourceNames: [orders-ca, orders-trust, orders-access]
+    verbs: [delete]
 ---
 # Source: dtkv-cluster/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -101,6 +101,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, create, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [delete]
   # Services for clients outside the Kubernetes cluster are deleted when spec.external is removed.
   - apiGroups: [""]
     resources: [services]
@@ -223,6 +227,30 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
+  name: stores-dtkv-operator
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.21.0
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, patch]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
+---
+# Source: dtkv-operator/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
   name: stores-dtkv-operator-lease
   namespace: prod
   labels:
@@ -240,6 +268,23 @@ rules:
     resources: [leases]
     resourceNames: [stores-dtkv-operator]
     verbs: [get, update]
+---
+# Source: dtkv-operator/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: stores-dtkv-operator
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.21.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
+subjects:
+  - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -66,6 +66,24 @@ automountServiceAccountToken: false
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
+  name: prod-stores-dtkv-operator-ca-bundles
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.21.0
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [get, create, patch, delete]
+---
+# Source: dtkv-operator/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
   name: prod-stores-dtkv-operator-reader
   labels:
     app.kubernetes.io/name: dtkv-operator
@@ -141,6 +159,22 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
+  name: prod-stores-dtkv-operator-ca-bundles
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.21.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-ca-bundles}
+subjects:
+  - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
+---
+# Source: dtkv-operator/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
   name: prod-stores-dtkv-operator-reader
   labels:
     app.kubernetes.io/name: dtkv-operator
@@ -193,6 +227,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, create, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [delete]
   # Services for clients outside the Kubernetes cluster are deleted when spec.external is removed.
   - apiGroups: [""]
     resources: [services]

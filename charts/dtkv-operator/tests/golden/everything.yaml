@@ -1011,6 +1011,24 @@ data:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
+  name: prod-stores-dtkv-operator-ca-bundles
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.21.0
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [get, create, patch, delete]
+---
+# Source: dtkv-operator/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
   name: prod-stores-dtkv-operator-reader
   labels:
     app.kubernetes.io/name: dtkv-operator
@@ -1086,6 +1104,22 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
+  name: prod-stores-dtkv-operator-ca-bundles
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.21.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-ca-bundles}
+subjects:
+  - {kind: ServiceAccount, name: stores, namespace: prod}
+---
+# Source: dtkv-operator/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
   name: prod-stores-dtkv-operator-reader
   labels:
     app.kubernetes.io/name: dtkv-operator
@@ -1138,6 +1172,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, create, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [delete]
   # Services for clients outside the Kubernetes cluster are deleted when spec.external is removed.
   - apiGroups: [""]
     resources: [services]
@@ -1198,6 +1236,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, create, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [delete]
   # Services for clients outside the Kubernetes cluster are deleted when spec.external is removed.
   - apiGroups: [""]
     resources: [services]
@@ -1529,7 +1571,9 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: No DtKV operator holds the Lease
-            description: Clusters keep serving, but nothing is scaled, repaired or updated.
+            description: >-
+              Clusters keep serving, but nothing is scaled, repaired or updated. Nodes get no new rules, certificates
+              or keys for ServiceAccount tokens.
         - alert: DtkvOperatorLeaseOld
           expr: time() - max(dtkv_operator_lease_renewed_timestamp_seconds) > 60
           for: 2m
@@ -1712,6 +1756,14 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} cannot use its new access rules"
             description: Rights that were withdrawn still apply there. The log of the node has the reason.
+        - alert: DtkvAccessRulesDiffer
+          # A change reaches all nodes within 90 seconds.
+          expr: dtkv_access_differing_peers > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.pod }} has other access rules than some of its peers"
+            description: Rights that were withdrawn may still apply on some nodes. `dtkv status` names them.
         - alert: DtkvAuditLinesLost
           expr: increase(dtkv_audit_lines_lost_total[15m]) > 0
           labels: {severity: warning}

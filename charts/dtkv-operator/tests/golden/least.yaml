@@ -54,6 +54,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, create, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [dtkv-ca-bundles]
+    verbs: [delete]
   # Services for clients outside the Kubernetes cluster are deleted when spec.external is removed.
   - apiGroups: [""]
     resources: [services]

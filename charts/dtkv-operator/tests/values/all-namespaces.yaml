@@ -2,3 +2,5 @@ watchAllNamespaces: true
 monitoring:
   podMonitor:
     enabled: true
+rbac:
+  secretNamespaces: [shop]
