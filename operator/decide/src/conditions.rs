@@ -60,12 +60,10 @@ fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts)
     if is_silent(draft) {
         return says(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
     }
-    let without: Vec<_> = draft.facts.without_leader().collect();
-    let of = |wanted: &[Health]| {
-        list(without.iter().filter(|(_, health)| wanted.contains(health)).map(|(id, _)| id))
-    };
-    let lost = of(&[Health::NoQuorum, Health::Lost]);
-    let unknown = of(&[Health::Unknown, Health::Leaderless]);
+    let (lost, unknown): (Vec<_>, Vec<_>) = draft.facts.without_leader().partition(|(id, health)| {
+        matches!(health, Health::NoQuorum | Health::Lost) && !draft.facts.may_serve_unheard(*id)
+    });
+    let [lost, unknown] = [lost, unknown].map(|groups| list(groups.iter().map(|(id, _)| id)));
     if !lost.is_empty() {
         return says(Truth::False, "GroupsWithoutQuorum", format!("groups {lost} have no quorum"));
     }

@@ -173,6 +173,18 @@ impl<'a> Facts<'a> {
         self.groups.iter().filter(|(_, group)| group.leader.is_none()).map(|(id, group)| (*id, group.health))
     }
 
+    /// Whether a group without a confirmed leader may well serve, on nodes that only the operator cannot ask.
+    pub fn may_serve_unheard(&self, id: GroupId) -> bool {
+        let (group, nodes) = (&self.groups[&id], &self.cluster.nodes);
+        let replicas = group.group.iter().flat_map(|group| group.replicas.values());
+        let mut followed = replicas.filter_map(|replica| nodes.get(&replica.leader?));
+        match group.health {
+            Health::Unknown => nodes.values().any(|node| node.is_unheard()),
+            Health::NoQuorum => followed.any(|node| node.is_unheard()),
+            _ => false,
+        }
+    }
+
     /// Whether every group has a confirmed leader, so that its members are known for certain.
     pub fn all_confirmed(&self) -> bool {
         self.groups.values().all(|group| group.leader.is_some())

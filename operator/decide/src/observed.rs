@@ -138,6 +138,14 @@ pub struct Node {
     pub store: Reach<Store>,
 }
 
+impl Node {
+    /// Whether its pod is ready, and only the operator gets no answer.
+    pub fn is_unheard(&self) -> bool {
+        let is_ready = self.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating);
+        is_ready && self.store.answer().is_none()
+    }
+}
+
 /// The `DtKvNode` object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeObject {
@@ -224,6 +232,8 @@ pub struct Volume {
     pub uid: String,
     /// The cluster that it was created for.
     pub cluster_id: Option<String>,
+    /// How many groups that cluster is known to have; 0 without such a note.
+    pub groups: u32,
     /// Its node was removed: it is kept for the user and never used again.
     pub retired: bool,
     /// The claim is lost, or its disk belongs to a machine that no longer exists.

@@ -6,6 +6,7 @@ use crate::api::Namespaced;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, FailedNodes, ITEMS_MAX, Layout, TlsMode, TlsStage, names};
 use dtkv_operator_decide::observed::{Identity, LayoutRecord, NodeId};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Serialize;
@@ -55,6 +56,11 @@ pub fn recorded(cluster: &DtKvCluster) -> Identity {
         layout: kept.layout.as_ref().map(convert::layout),
         failed: failed.map(|failed| failed.ids.into_iter().collect()).unwrap_or_default(),
     }
+}
+
+/// The copy of `groupsMade` on a volume claim; 0 without one.
+pub fn noted_groups(claim: &PersistentVolumeClaim) -> u32 {
+    claim.annotations().get(names::ANNOTATION_GROUPS).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 impl Kept {

@@ -170,6 +170,10 @@ pub fn cluster_status(
     };
     let disk_free = least(&|store| Some(store.disk_free).filter(|free| *free > 0));
     let memory_free = least(&|store| store.footprint.free());
+    let is_unknown = observed.identity.bootstrapped
+        && groups.healthy + groups.under_replicated + groups.without_quorum == 0;
+    let serving_groups =
+        if is_unknown { "?".to_owned() } else { (groups.healthy + groups.under_replicated).to_string() };
     DtKvClusterStatus {
         observed_generation: generation,
         version: common_version(observed).or(live.version),
@@ -190,7 +194,7 @@ pub fn cluster_status(
             summary: format!("{}/{}", groups.healthy, groups.total),
             unhealthy: bounded(groups.unhealthy.iter().copied()),
         }),
-        serving_groups: Some(format!("{}/{}", groups.healthy + groups.under_replicated, groups.total)),
+        serving_groups: Some(format!("{serving_groups}/{}", groups.total)),
         volume_size: smallest_volume(observed).map(quantity::of_bytes),
         disk_free: disk_free.map(|free| quantity::steady(live.disk_free.as_deref(), free)),
         memory_free: memory_free.map(|free| quantity::steady(live.memory_free.as_deref(), free)),

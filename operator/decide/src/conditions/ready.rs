@@ -17,7 +17,7 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
         return says(available.status, available.reason, available.message.clone());
     }
     let (silent, away): (Vec<NodeId>, Vec<NodeId>) =
-        not_serving(draft).into_iter().partition(|id| is_silent(draft, *id));
+        not_serving(draft).into_iter().partition(|id| draft.cluster().nodes[id].is_unheard());
     let missing =
         (!away.is_empty()).then(|| ("NodesNotReady", format!("waiting for {} to be ready", nodes(away))));
     let unfinished = missing
@@ -49,13 +49,6 @@ fn problem(draft: &Draft, problem: ProblemKind) -> Option<Unfinished> {
 fn not_serving(draft: &Draft) -> Vec<NodeId> {
     let serves = |id: &NodeId| draft.facts.nodes[id].serving || draft.facts.nodes[id].offline;
     draft.facts.staying().filter(|id| !serves(id)).collect()
-}
-
-/// Whether its pod is ready, and only the operator gets no answer.
-fn is_silent(draft: &Draft, id: NodeId) -> bool {
-    let node = &draft.cluster().nodes[&id];
-    let is_ready = node.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating);
-    is_ready && node.store.answer().is_none()
 }
 
 fn size(draft: &Draft) -> Option<Unfinished> {

@@ -67,7 +67,11 @@ fn count_groups(draft: &Draft) -> GroupCounts {
         total: draft.cluster().policy.groups.max(draft.cluster().identity.groups),
         healthy: count(|health| health == Health::Healthy),
         under_replicated: count(|health| health == Health::Degraded),
-        without_quorum: count(|health| health > Health::Degraded),
+        without_quorum: draft
+            .facts
+            .without_leader()
+            .filter(|(id, _)| !draft.facts.may_serve_unheard(*id))
+            .count() as u32,
         misplaced: draft.board().misplaced().count() as u32,
         unhealthy: groups
             .iter()

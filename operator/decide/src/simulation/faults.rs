@@ -255,6 +255,8 @@ impl World {
         if self.groups.is_empty() || !comes_again || any_lost {
             return;
         }
+        // The operator keeps this note outside of its decisions.
+        self.volumes.values_mut().for_each(|volume| volume.groups = volume.groups.max(self.identity.groups));
         self.identity = Identity::default();
         self.objects.keys().copied().collect::<Vec<_>>().into_iter().for_each(|node| self.lose_object(node));
         self.objects.clear();

@@ -1,6 +1,7 @@
-//! Keeps the labels and owners of nodes and volume claims.
+//! Keeps the labels and owners of nodes and volume claims, and the number of groups on the latter.
 
 use super::super::build::Blueprint;
+use super::super::identity::{self, noted_groups};
 use super::super::objects::Objects;
 use super::{controller, in_place};
 use crate::api::Namespaced;
@@ -31,8 +32,12 @@ pub(super) async fn keep(
         of_metadata(change)
     });
     let nodes = nodes.await;
+    let groups = identity::recorded(&objects.cluster).groups;
     let volumes = in_place::change(api, &mut objects.volumes, |id, claim| {
         let mut change = labels(claim, &cluster, id);
+        if noted_groups(claim) < groups {
+            change.insert("annotations".to_owned(), json!({names::ANNOTATION_GROUPS: groups.to_string()}));
+        }
         if let Some(owners) = owners(claim, &uid, blueprint.volume_owners()) {
             change.insert("ownerReferences".to_owned(), json!(owners));
         }

@@ -61,6 +61,7 @@ async fn view(
     Volume {
         uid: claim.uid().unwrap_or_default(),
         cluster_id: claim.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned(),
+        groups: crate::cluster::identity::noted_groups(claim),
         retired,
         lost: is_claim_lost || sought.is_some_and(|affinity| machines.is_lost(affinity, topology_key)),
         terminating: claim.metadata.deletion_timestamp.is_some(),

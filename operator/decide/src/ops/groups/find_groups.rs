@@ -1,16 +1,19 @@
-//! Records the groups of a cluster whose record was lost: they are those that its nodes report.
+//! Records the groups of a cluster whose record was lost: they are those that its nodes report, or that are noted on
+//! their volumes.
 
 use crate::decision::OperationKind::Bootstrap;
 use crate::draft::{Draft, nodes};
 use crate::observed::GroupId;
 use crate::ops::OperationState;
-use crate::ops::shared::groups::{await_restore, is_layout_interrupted, last_reported, silent_nodes};
+use crate::ops::shared::groups::{
+    await_restore, is_layout_interrupted, last_noted, last_reported, silent_nodes,
+};
 use crate::step::Step;
 use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let silent = silent_nodes(draft.facts);
-    let last = last_reported(draft.cluster());
+    let last = last_reported(draft.cluster()).max(last_noted(draft.facts));
     if !silent.is_empty() && !is_last(draft, last, silent.len()) {
         let waiting_for = format!("an answer from {}", nodes(silent));
         return OperationState::waiting(Bootstrap, "find out which groups exist", waiting_for);
@@ -23,12 +26,17 @@ pub fn run(draft: &mut Draft) -> OperationState {
     draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups })
 }
 
+/// Whether nodes may have gone with groups that are not noted. Such groups are new, and have the specified number of
+/// voters. Volumes of operators before 0.21.0 have no note, so any node that is gone may have had one for itself.
 fn may_have_lost_groups(draft: &Draft) -> bool {
     let (facts, cluster) = (draft.facts, draft.cluster());
-    let known = cluster.nodes.values().filter_map(|node| node.store.answer()).flat_map(|store| &store.knows);
-    let gone =
-        known.filter(|id| !facts.has_tombstone(**id) && facts.nodes.get(id).is_none_or(|node| node.lost));
-    gone.collect::<BTreeSet<_>>().len() >= cluster.policy.replicas as usize
+    let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
+    let known: BTreeSet<_> = stores.flat_map(|store| store.knows.union(&store.tombstones)).copied().collect();
+    let mut gone = known.into_iter().filter(|id| facts.nodes.get(id).is_none_or(|node| node.lost));
+    match last_noted(facts) {
+        0 => gone.next().is_some(),
+        _ => gone.filter(|id| !facts.has_tombstone(*id)).count() >= cluster.policy.replicas as usize,
+    }
 }
 
 /// Whether silent nodes cannot have a later group for themselves: every group so far has a leader, and more voters than
@@ -44,16 +52,45 @@ mod tests {
 
     #[test]
     fn the_last_group_is_recorded_although_all_its_volumes_are_gone() {
-        let (mut world, mut operator) = settled(policy(5, 6, 3));
-        let holders: Vec<_> =
-            (1..=5).filter(|node| world.disk_mut(*node).unwrap().replicas.contains_key(&6)).collect();
-        for node in holders {
-            world.volumes.remove(&node);
-            world.pods.remove(&node);
+        // Groups and voters before, groups in the new object, tombstones, notes on the volumes.
+        for case @ (groups, voters, specified, has_tombstones, is_noted) in [
+            (6, 3, 6, false, false),
+            (6, 3, 6, true, false),
+            (6, 1, 6, false, false),
+            (6, 3, 2, true, true),
+            (6, 1, 6, false, true),
+            (1, 1, 1, true, true),
+        ] {
+            let (mut world, mut operator) = settled(policy(5, groups, voters));
+            let (holders, others): (Vec<_>, Vec<_>) =
+                (1..=5).partition(|node| world.has_replica(*node, groups));
+            for node in &holders {
+                world.volumes.remove(node);
+                world.pods.remove(node);
+            }
+            for node in others.into_iter().filter(|_| has_tombstones) {
+                let disk = world.disk_mut(node).unwrap();
+                disk.tombstones.extend(&holders);
+                disk.knows.retain(|id| !holders.contains(id));
+            }
+            (world.policy.groups, world.policy.replicas) = (specified, 3);
+            live_through(&mut world, &mut operator, &[Event::Recreate]);
+            world.volumes.values_mut().filter(|_| !is_noted).for_each(|volume| volume.groups = 0);
+            events(&mut world, &mut operator, 40);
+            assert_eq!(world.identity.groups, groups, "{case:?}");
+            assert!(!world.volumes.keys().any(|node| world.has_replica(*node, groups)), "{case:?}");
         }
+    }
+
+    #[test]
+    fn a_cluster_that_has_shrunk_can_be_created_again_with_more_groups() {
+        let (mut world, mut operator) = settled(policy(4, 2, 3));
+        world.policy.nodes = 3;
+        settle(&mut world, &mut operator);
+        world.policy.groups = 4;
         live_through(&mut world, &mut operator, &[Event::Recreate]);
-        events(&mut world, &mut operator, 40);
-        assert_eq!((world.identity.groups, world.identity.bootstrapped), (6, true));
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
     }
 
     #[test]

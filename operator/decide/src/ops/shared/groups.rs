@@ -9,12 +9,15 @@ pub fn kind(cluster: &Cluster) -> OperationKind {
     if cluster.identity.bootstrapped { OperationKind::AddGroups } else { OperationKind::Bootstrap }
 }
 
-/// Whether the record of the groups was lost: nodes report some, or may have some and have not answered yet.
+/// Whether the record of the groups was lost: nodes or their volumes report some, or nodes may have some and have not
+/// answered yet.
 pub fn are_unrecorded(facts: &Facts) -> bool {
     let exists = |group: &Group| group.leader.is_some() || !group.replicas.is_empty();
     let identity = &facts.cluster.identity;
     let is_recorded = identity.bootstrapped || identity.layout.is_some();
-    !is_recorded && (!silent_nodes(facts).is_empty() || facts.cluster.groups.values().any(exists))
+    let are_noted = last_noted(facts) > 0 && !await_restore(facts.cluster);
+    !is_recorded
+        && (are_noted || !silent_nodes(facts).is_empty() || facts.cluster.groups.values().any(exists))
 }
 
 /// Adopted nodes that have not reported their replicas yet. One with a tombstone has none.
@@ -33,6 +36,15 @@ pub fn last_reported(cluster: &Cluster) -> GroupId {
     reported.map(|(id, _)| *id).max().unwrap_or_default()
 }
 
+/// The number of groups that is noted on the volumes of nodes that have joined; 0 without such a note.
+pub fn last_noted(facts: &Facts) -> GroupId {
+    let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
+    joined
+        .filter_map(|(id, _)| Some(facts.cluster.nodes[id].volume.as_ref()?.groups))
+        .max()
+        .unwrap_or_default()
+}
+
 /// Whether the record was lost while the first groups were being created: some were not created, although no node is
 /// missing. The same nodes lead to the same layout again.
 pub fn is_layout_interrupted(facts: &Facts) -> bool {
@@ -44,7 +56,7 @@ pub fn is_layout_interrupted(facts: &Facts) -> bool {
     let joined = |id: &NodeId| facts.nodes.get(id).is_some_and(|node| node.joined);
     let stores: Vec<&Store> = cluster.nodes.values().filter_map(|node| node.store.answer()).collect();
     let is_young = stores.iter().all(|store| store.tombstones.is_empty() && store.knows.iter().all(joined));
-    are_unrecorded(facts) && is_young && !(1..=last_reported(cluster)).all(began)
+    are_unrecorded(facts) && is_young && last_noted(facts) == 0 && !(1..=last_reported(cluster)).all(began)
 }
 
 /// Whether the first groups are to come from a backup, so that none may be created empty or recorded as found.
