@@ -42,6 +42,11 @@ impl Namespaced {
         Namespaced { client, namespace: namespace.to_owned(), metrics }
     }
 
+    /// Access to another namespace.
+    pub fn within(&self, namespace: &str) -> Namespaced {
+        Namespaced { namespace: namespace.to_owned(), ..self.clone() }
+    }
+
     fn api<K: Kind>(&self) -> Api<K> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
@@ -198,9 +203,26 @@ impl Namespaced {
     /// # Errors
     /// When the API server refuses or does not answer.
     pub async fn delete<K: Kind>(&self, name: &str, uid: Option<&str>) -> Result<(), Failure> {
-        let doing = doing::<K>("delete", name);
         let preconditions =
             uid.map(|uid| Preconditions { uid: Some(uid.to_owned()), resource_version: None });
+        self.delete_if::<K>(name, preconditions).await
+    }
+
+    /// Deletes an object unless it has changed since it was read.
+    ///
+    /// # Errors
+    /// When the API server refuses or does not answer.
+    pub async fn delete_unchanged<K: Kind>(&self, object: &K) -> Result<(), Failure> {
+        let seen = Preconditions { uid: object.uid(), resource_version: object.resource_version() };
+        self.delete_if::<K>(&object.name_any(), Some(seen)).await
+    }
+
+    async fn delete_if<K: Kind>(
+        &self,
+        name: &str,
+        preconditions: Option<Preconditions>,
+    ) -> Result<(), Failure> {
+        let doing = doing::<K>("delete", name);
         let params = DeleteParams { preconditions, ..DeleteParams::background() };
         match timed(&doing, self.api::<K>().delete(name, &params)).await {
             Ok(_) => {

@@ -40,6 +40,8 @@ pub struct Context {
     pub node_image: String,
     /// Time that clients get for each step when a CA or a static token is replaced.
     pub ca_overlap: Seconds,
+    /// The DNS domain of the Kubernetes cluster.
+    pub cluster_domain: String,
     /// The longest grace period, in tests.
     pub grace_limit: Option<Seconds>,
     /// User ids of store pods.

@@ -2,7 +2,9 @@
 
 mod namespace_permission;
 
+use crate::api::Namespaced;
 use crate::cluster::reconcile::{Guarded, after_failure, reconcile};
+use crate::cluster::security::orphans;
 use crate::context::Context;
 use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
 use futures::StreamExt;
@@ -98,7 +100,11 @@ async fn watch(
             match outcome {
                 // The cluster was deleted, so no reconcile will notice.
                 Err(controller::Error::ObjectNotFound(gone)) => {
-                    shared.forget(gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+                    let namespace = gone.namespace.unwrap_or_default();
+                    shared.forget(&namespace, &gone.name);
+                    let api = Namespaced::new(shared.client.clone(), &namespace, shared.metrics.clone());
+                    // On its own task, because no reconcile makes progress while this closure waits.
+                    tokio::spawn(orphans::report(api, gone.name));
                 }
                 Err(error @ controller::Error::QueueError(_)) => {
                     access.doubt();

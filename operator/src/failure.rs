@@ -123,6 +123,15 @@ impl Failure {
         matches!(&**error, kube::Error::Api(status) if status.code == 403 && is_of_role(&status.message))
     }
 
+    /// The commands that give the user whom the API server has refused a role with these options.
+    pub fn granting(&self, namespace: &str, role: &str, options: &str) -> String {
+        let text = self.to_string();
+        let user =
+            text.split_once("User \"").and_then(|(_, rest)| rest.split('"').next()).unwrap_or("OPERATOR");
+        let create = format!("kubectl -n {namespace} create");
+        format!("{create} role {role} {options} && {create} rolebinding {role} --role={role} --user={user}")
+    }
+
     /// Whether this is normal: another writer was faster, or something else has to happen first.
     pub fn is_harmless(&self) -> bool {
         matches!(self.reason(), "conflict" | "outdated" | "waiting")

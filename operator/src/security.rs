@@ -1,6 +1,7 @@
 //! Decisions about TLS, certificates and tokens. They are pure, and follow what nodes have loaded, not what Secrets
 //! hold. `cluster::security` carries them out.
 
+pub mod issuers;
 pub mod leaf;
 pub mod stage;
 pub mod token;

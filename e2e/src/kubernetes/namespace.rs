@@ -48,6 +48,15 @@ impl Namespace {
         Namespace::make(test, Box::new(CLUSTER_LOCK.write().await)).await
     }
 
+    /// Creates another namespace for the same test.
+    ///
+    /// # Errors
+    /// When the cluster rejects it.
+    pub async fn neighbour(&self, name: &str) -> Result<Namespace> {
+        // A second lock would wait behind a test that waits for the first.
+        Namespace::make(name, Box::new(())).await
+    }
+
     async fn make(test: &str, lock: Box<dyn Any + Send + Sync>) -> Result<Namespace> {
         let cluster = Kubernetes::shared().await?;
         let client = cluster.client().await?;

@@ -1,12 +1,16 @@
 //! TLS and access rules in clusters that the operator manages.
 
+mod company_ca;
 mod migration;
+mod neighbour;
 mod rights;
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
 use dtkv_e2e::cluster::host;
+use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_settled};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -25,6 +29,16 @@ async fn wait_tls(managed: &Managed, reason: &str, part: &str) -> Result<DtKvClu
         is_settled(object) && tls.is_some_and(|tls| tls.reason == reason && tls.message.contains(part))
     };
     managed.wait(LONG, is_reached).await.context(reason.to_owned())
+}
+
+/// A file of a ConfigMap; empty if it is missing.
+fn file(map: &ConfigMap, key: &str) -> String {
+    map.data.as_ref().and_then(|data| data.get(key).cloned()).unwrap_or_default()
+}
+
+async fn secret_file(namespace: &Namespace, secret: &str, key: &str) -> Result<String> {
+    let mut data = namespace.get::<Secret>(secret).await?.data.unwrap_or_default();
+    Ok(String::from_utf8(data.remove(key).with_context(|| format!("{key} of {secret}"))?.0)?)
 }
 
 /// `kubectl dtkv` with the words of a line, and `dtkv` in its `PATH`.

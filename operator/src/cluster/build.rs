@@ -202,6 +202,10 @@ impl<'a> Blueprint<'a> {
         if spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {
             settings.insert("node.awaits_restore".to_owned(), "true".to_owned());
         }
+        // In a pod, the rights of Kubernetes guard loopback. All versions with TLS know this setting.
+        if self.tls().is_some() {
+            settings.entry("access.loopback_operates".to_owned()).or_insert_with(|| "true".to_owned());
+        }
         config(&settings, spec.external.is_some(), self.is_ipv6)
     }
 

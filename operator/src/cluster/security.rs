@@ -3,18 +3,23 @@
 
 mod access;
 mod authority;
+mod bundles;
 mod cert_manager;
 mod certificates;
 pub mod check;
+mod grant;
 mod holder;
 mod issuer;
 mod keeper;
 mod migration;
+pub mod orphans;
 pub mod report;
+mod retention;
 mod rules;
 mod secret;
 mod tokens;
 mod trust;
+mod warnings;
 
 #[cfg(test)]
 pub(super) use cert_manager::Certificate;
@@ -42,6 +47,8 @@ const FILES: &str = "dtkv.dev/files";
 pub struct Security {
     certificates: Certificates,
     rules: Rules,
+    /// Why the CA would be deleted with the cluster.
+    unretained: Option<Failure>,
     /// Whether the stage of new pods is known. Until then none may be created.
     pub has_stage: bool,
 }
@@ -76,6 +83,9 @@ pub async fn keep(
     if has_tls || (objects.cluster.tls_mode() != TlsMode::Disabled && !is_paused) {
         security.certificates = certificates::keep(&keeper).await;
         security.rules = access::keep(&keeper, &security.certificates).await;
+        if security.failure().is_none() {
+            security.unretained = retention::keep(&keeper).await.err().filter(Failure::is_denial);
+        }
         let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());
         let in_secrets = of_nodes.chain(security.rules.authorities.clone()).collect();
         context.remember(objects.uid(), |remembered| remembered.authorities = in_secrets);
@@ -88,7 +98,7 @@ pub async fn keep(
     context.stores.secure(objects.uid(), &keeper.cluster_id, nodes, credentials);
     let members = migration::members(objects, &keeper.nodes);
     security.has_stage =
-        is_paused || migration::advance(api, &mut objects.cluster, &members, security.failure()).await?;
+        is_paused || migration::advance(api, &mut objects.cluster, &members, &security).await?;
     Ok(security)
 }
 

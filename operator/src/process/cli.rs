@@ -94,10 +94,13 @@ pub struct RunArgs {
     /// Clusters to reconcile at the same time, per namespace.
     #[arg(long, value_name = "N", default_value = "16", env = "DTKV_OPERATOR_CONCURRENCY")]
     concurrency: String,
-    /// Time that clients get to load a new CA before it signs, and new certificates or static tokens before the old
-    /// ones are refused: 90s, 30m, 24h.
+    /// Time that clients get to load a new CA before it signs, and new certificates or tokens before the old ones are
+    /// refused: 90s, 30m, 24h.
     #[arg(long, value_name = "TIME", default_value = "24h", env = "DTKV_OPERATOR_CA_OVERLAP")]
     ca_overlap: String,
+    /// DNS domain of the Kubernetes cluster, for the names in certificates. Defaults to that of the operator's pod.
+    #[arg(long, value_name = "DOMAIN", env = "DTKV_OPERATOR_CLUSTER_DOMAIN")]
+    cluster_domain: Option<String>,
     /// For tests: the longest time to wait for a problem to pass by itself.
     #[arg(long, value_name = "SECONDS", hide = true)]
     grace_limit: Option<u64>,
@@ -139,6 +142,8 @@ pub struct Options {
     pub concurrency: u16,
     /// Seconds that clients get for each step when a CA or a static token is replaced.
     pub ca_overlap: u64,
+    /// The DNS domain of the Kubernetes cluster, if it is given.
+    pub cluster_domain: Option<String>,
     /// The longest grace period in seconds, in tests.
     pub grace_limit: Option<u64>,
     /// Log filter.
@@ -188,6 +193,13 @@ impl RunArgs {
             .filter(|time: &SignedDuration| {
                 !time.is_negative() || reject(&mut errors, "--ca-overlap must not be negative")
             });
+        if let Some(domain) =
+            self.cluster_domain.as_ref().filter(|it| !it.split('.').all(dtkv_credentials::names::is_label))
+        {
+            errors.push(format!(
+                "--cluster-domain {domain:?}: expected a DNS name in lower case, like cluster.local"
+            ));
+        }
         if self.log_level.parse::<tracing_subscriber::EnvFilter>().is_err() {
             errors.push(format!(
                 "--log-level {:?}: expected a log filter, like info or info,kube=debug",
@@ -213,6 +225,7 @@ impl RunArgs {
                 user_ids,
                 concurrency,
                 ca_overlap: ca_overlap.unwrap_or_default().unsigned_abs().as_secs(),
+                cluster_domain: self.cluster_domain,
                 grace_limit: self.grace_limit,
                 log_level: self.log_level,
                 is_log_json: self.log_format == "json",

@@ -88,6 +88,7 @@ async fn lead(
         failpoints: options.failpoints,
         node_image: options.node_image,
         ca_overlap: options.ca_overlap,
+        cluster_domain: options.cluster_domain.unwrap_or_else(super::domain::detect),
         grace_limit: options.grace_limit,
         pod_users: Default::default(),
         step_down: step_down.clone(),

@@ -17,7 +17,7 @@ pub struct Server(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Objects by plural of their kind and by name.
+    /// Objects by plural of their kind and by name; outside the namespace shop, by `NAMESPACE/NAME`.
     objects: BTreeMap<(String, String), Value>,
     /// Fields of a status by their manager.
     owned: BTreeMap<(String, String, String), Vec<String>>,
@@ -66,13 +66,14 @@ impl Server {
         let (parts, body) = request.into_parts();
         let address = parts.uri.to_string();
         let path = parts.uri.path().to_owned();
-        let mut path = path.split('/').skip_while(|part| *part != "namespaces").skip(2).map(str::to_owned);
+        let mut path = path.split('/').skip_while(|part| *part != "namespaces").skip(1).map(str::to_owned);
+        let elsewhere = path.next().filter(|it| it != "shop").map(|it| it + "/").unwrap_or_default();
         let body = body.collect_bytes().await.map_err(std::io::Error::other)?;
         let kind = parts.headers.get(http::header::CONTENT_TYPE);
         let call = Call {
             method: parts.method,
             plural: path.next().unwrap_or_default(),
-            name: path.next(),
+            name: path.next().map(|name| elsewhere + &name),
             is_status: path.next().is_some(),
             is_apply: kind.is_some_and(|kind| kind == "application/apply-patch+yaml"),
             body: serde_json::from_slice(&body).unwrap_or_default(),
@@ -232,6 +233,10 @@ impl State {
         if !call.is_status {
             if self.unchanging.as_ref() != Some(&key.0) {
                 merge(&mut object, body);
+                // An apply removes the files that it leaves out.
+                if call.is_apply && body["data"].is_object() {
+                    object["data"] = body["data"].clone();
+                }
             }
             return Ok(self.store(key, object));
         }

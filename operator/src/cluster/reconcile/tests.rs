@@ -36,6 +36,7 @@ fn context(client: Client) -> Arc<Context> {
         failpoints: Default::default(),
         node_image: "dtkv/node".to_owned(),
         ca_overlap: 0,
+        cluster_domain: "k8s.corp".to_owned(),
         grace_limit: None,
         pod_users: Default::default(),
         step_down: stop,

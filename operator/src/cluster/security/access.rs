@@ -1,64 +1,59 @@
-//! Makes the access file from the `DtKvAccess` objects of a cluster. A bad object is left out. What cannot be read
-//! stays as it is in the file, so a failure of the API server revokes no rights.
+//! Makes the access file from the `DtKvAccess` objects of a cluster. What cannot be read stays as it is in the file, so
+//! a failure of the API server revokes no rights.
 
 use super::certificates::Certificates;
-use super::holder::Holder;
+use super::grant::Grant;
 use super::keeper::{AT_ONCE, Keeper, file};
-use super::{issuer, rules, tokens};
+use super::tokens::Accepted;
+use super::{bundles, issuer, migration, rules};
+use crate::api::Namespaced;
 use crate::failure::{Failure, is_not_found};
+use crate::security::issuers::{self, Replaced};
 use dtkv_crds::DtKvAccess;
 use dtkv_crds::names::{self, ACCESS_FILE};
-use dtkv_credentials::access_file::{AccessFile, Hashes, Mode};
+use dtkv_credentials::access_file::{ANYONE, AccessFile, Mode};
 use dtkv_credentials::fingerprint;
+use dtkv_credentials::names::is_label;
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// A ConfigMap holds 1 MiB; the rest is for the issuer's keys.
+/// A ConfigMap holds 1 MiB; the rest is for the issuers' keys.
 const RULES_BYTES_MAX: usize = 900 << 10;
+/// The key of the [`Record`]. It is not part of the file, because nodes refuse unknown fields.
+const RECORD: &str = "record.json";
+
+/// What another operator needs to continue.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Record {
+    /// The namespaces that may have the cluster's CAs.
+    published_in: BTreeSet<String>,
+    replaced_issuers: Replaced,
+}
 
 #[derive(Default)]
 pub struct Rules {
     /// The hash of the file in the ConfigMap.
     pub file: Option<String>,
+    /// Whether that file refuses all clients without credentials.
+    pub needs_identity: bool,
     pub grants: Vec<Grant>,
     /// The CAs of the certificates of clients.
     pub authorities: Vec<String>,
+    /// The namespaces that lack the current CAs; `None` if nothing was tried.
+    pub unpublished: Option<BTreeMap<String, Failure>>,
     /// Why the file may be outdated.
     pub failure: Option<Failure>,
 }
 
-/// The result for one object.
-pub struct Grant {
-    pub object: DtKvAccess,
-    /// Its part of the file.
-    pub part: AccessFile,
-    /// Why it does not work, as a reason and a message.
-    pub problem: Option<(&'static str, String)>,
-    authorities: Vec<String>,
-}
-
-impl Grant {
-    fn new(object: DtKvAccess) -> Grant {
-        Grant { object, part: AccessFile::default(), problem: None, authorities: Vec::new() }
-    }
-
-    fn left_out(self, reason: &'static str, why: &str) -> Grant {
-        Grant { problem: Some((reason, format!("left out: {why}"))), ..Grant::new(self.object) }
-    }
-
-    fn has_service_account(&self) -> bool {
-        self.object.spec.who.iter().any(|who| who.service_account.is_some())
-    }
-}
-
 pub async fn without_tls(keeper: &Keeper<'_>) -> Rules {
     let why = "the cluster has no TLS; set its spec.tls.mode to Optional or Required";
-    let objects = list(keeper).await.unwrap_or_default().into_iter();
-    Rules {
-        grants: objects.map(|it| Grant::new(it).left_out("TlsDisabled", why)).collect(),
-        ..Rules::default()
-    }
+    let objects = list(keeper.api, &keeper.name).await.unwrap_or_default().into_iter();
+    Rules { grants: objects.map(|it| Grant::refused(it, "TlsDisabled", why)).collect(), ..Rules::default() }
 }
 
 pub async fn keep(keeper: &Keeper<'_>, certificates: &Certificates) -> Rules {
@@ -74,108 +69,110 @@ impl Rules {
         let name = names::access(&keeper.name);
         let map = keeper.read_map(&name).await?;
         let text = file(map.as_ref(), ACCESS_FILE);
-        let (live, hash) = (AccessFile::parse(text).unwrap_or_default(), fingerprint(text.as_bytes()));
+        let (live, hash) = (AccessFile::parse(text).ok(), fingerprint(text.as_bytes()));
+        let mut record: Record = serde_json::from_str(file(map.as_ref(), RECORD)).unwrap_or_default();
+        // They become parts of URLs.
+        record.published_in.retain(|namespace| is_label(namespace));
         let is_loaded =
             keeper.nodes.values().all(|node| node.as_ref().is_some_and(|it| it.access_file == hash));
-        let mut wanted = match list(keeper).await {
+        let (mut wanted, namespaces) = match list(keeper.api, &keeper.name).await {
             Ok(objects) => {
+                let accepted = Accepted { file: live.as_ref(), is_loaded };
+                let grants = fitting(objects, &keeper.cluster_id).into_iter();
                 let grants: Vec<_> =
-                    objects.into_iter().map(|it| grant(keeper, certificates, it, &live, is_loaded)).collect();
-                self.combine(stream::iter(grants).buffered(AT_ONCE).collect().await)
+                    grants.map(|it| it.with_secrets(keeper, certificates, accepted)).collect();
+                self.grants = stream::iter(grants).buffered(AT_ONCE).collect().await;
+                (self.combine(), self.grants.iter().flat_map(Grant::namespaces).collect())
             }
+            // An empty file would withdraw all tokens.
+            Err(failure) if live.is_none() && !failure.is_denial() => return Err(failure),
             Err(failure) => {
                 self.failure = Some(failure);
-                live.clone()
+                (live.clone().unwrap_or_default(), record.published_in.clone())
             }
         };
-        wanted.mode = rules::mode(keeper.objects.cluster.access_mode());
+        wanted.mode = match rules::mode(keeper.objects.cluster.access_mode()) {
+            Mode::Enforce if migration::lacks_rules(keeper.objects) => Mode::Log,
+            mode => mode,
+        };
         if wanted.mode != Mode::Off {
-            wanted.issuer = live.issuer;
-            match issuer::read(keeper).await {
-                Ok(issuer) => wanted.issuer = vec![issuer],
-                Err(failure) => {
-                    for grant in self.grants.iter_mut().filter(|grant| grant.has_service_account()) {
-                        grant.problem.get_or_insert(("IssuerUnreadable", failure.to_string()));
-                    }
-                }
-            }
+            wanted.issuer = live.unwrap_or_default().issuer;
+            self.follow_issuer(keeper, &mut wanted, &mut record).await;
         }
+        let mut not_removed = bundles::set(keeper, &(&record.published_in - &namespaces), None).await;
+        not_removed.retain(|_, failure| !failure.is_denial());
+        record.published_in = not_removed.into_keys().chain(namespaces.clone()).collect();
         let text = wanted.render();
-        keeper.write_map(&name, map.as_ref(), &[(ACCESS_FILE, &text)]).await?;
+        // A node that starts must find a file that it accepts.
+        AccessFile::parse(&text)?;
+        keeper
+            .write_map(&name, map.as_ref(), &[(ACCESS_FILE, &text), (RECORD, &json!(record).to_string())])
+            .await?;
         self.file = Some(fingerprint(text.as_bytes()));
+        self.needs_identity = wanted.mode == Mode::Enforce
+            && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
+        let pem = &certificates.trust.for_clients;
+        if !pem.is_empty() {
+            self.unpublished = Some(bundles::set(keeper, &namespaces, Some(pem)).await);
+        }
         Ok(())
     }
 
-    fn combine(&mut self, grants: Vec<Grant>) -> AccessFile {
-        let (mut file, mut bytes) = (AccessFile::default(), 0);
-        for mut grant in grants {
-            let text = grant.part.render();
-            // Nodes would refuse the whole file for one bad part.
-            if let Err(problem) = AccessFile::parse(&text) {
-                grant = grant.left_out("Invalid", &problem.0);
-            } else if bytes + text.len() > RULES_BYTES_MAX {
-                let why = format!("all rules together exceed {} KiB; use fewer", RULES_BYTES_MAX >> 10);
-                grant = grant.left_out("TooLarge", &why);
-            } else {
-                bytes += text.len();
+    async fn follow_issuer(&mut self, keeper: &Keeper<'_>, file: &mut AccessFile, record: &mut Record) {
+        match issuer::read(keeper).await {
+            Ok(current) => {
+                let overlap = keeper.context.ca_overlap;
+                issuers::advance(
+                    &mut file.issuer,
+                    &mut record.replaced_issuers,
+                    current,
+                    keeper.now,
+                    overlap,
+                );
             }
+            Err(failure) => {
+                for grant in self.grants.iter_mut().filter(|grant| !grant.namespaces().is_empty()) {
+                    grant.obstacle.get_or_insert(("IssuerUnreadable", failure.to_string()));
+                }
+            }
+        }
+    }
+
+    fn combine(&mut self) -> AccessFile {
+        let mut file = AccessFile::default();
+        for grant in &mut self.grants {
             file.allow.extend(grant.part.allow.clone());
             file.tokens.extend(grant.part.tokens.clone());
             self.authorities.append(&mut grant.authorities);
-            self.grants.push(grant);
         }
         file
     }
 }
 
-/// The objects of the cluster, the oldest first, so that a new one displaces no other.
-async fn list(keeper: &Keeper<'_>) -> Result<Vec<DtKvAccess>, Failure> {
-    let all = match keeper.api.list::<DeserializeGuard<DtKvAccess>>("").await {
+/// Translates the objects, and leaves out those for which the file has no room.
+fn fitting(objects: Vec<DtKvAccess>, cluster_id: &str) -> Vec<Grant> {
+    let mut room = RULES_BYTES_MAX;
+    let fit = |object: DtKvAccess| {
+        let grant = Grant::of(&object, cluster_id);
+        let Some(left) = room.checked_sub(grant.bytes()) else {
+            let why = format!("all rules together exceed {} KiB; use fewer", RULES_BYTES_MAX >> 10);
+            return Grant::refused(object, "TooLarge", &why);
+        };
+        room = left;
+        grant
+    };
+    objects.into_iter().map(fit).collect()
+}
+
+/// The objects of a cluster, the oldest first, so that a new one displaces no other.
+pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvAccess>, Failure> {
+    let all = match api.list::<DeserializeGuard<DtKvAccess>>("").await {
         // The definition is not installed.
         Err(Failure::Api { error, .. }) if is_not_found(&error) => Vec::new(),
         all => all?,
     };
     let mut ours: Vec<DtKvAccess> = all.into_iter().filter_map(|guard| guard.0.ok()).collect();
-    ours.retain(|it| it.spec.cluster_ref.name == keeper.name && it.metadata.deletion_timestamp.is_none());
+    ours.retain(|it| it.spec.cluster_ref.name == cluster && it.metadata.deletion_timestamp.is_none());
     ours.sort_by_key(|it| (it.creation_timestamp(), it.name_any()));
     Ok(ours)
-}
-
-/// Translates an object and keeps its Secrets. `is_loaded` returns whether all nodes have the file `live`.
-async fn grant(
-    keeper: &Keeper<'_>,
-    certificates: &Certificates,
-    object: DtKvAccess,
-    live: &AccessFile,
-    is_loaded: bool,
-) -> Grant {
-    let mut grant = Grant::new(object.clone());
-    match rules::of(&object, &keeper.cluster_id) {
-        Ok(rules) => grant.part.allow = rules,
-        Err(why) => return grant.left_out("Invalid", &why),
-    }
-    for who in &object.spec.who {
-        let kept = if let Some(secret) = &who.certificate {
-            let holder = Holder::client(keeper, &object, &secret.secret_name);
-            certificates.keep_client(keeper, &holder).await.map(|leaf| grant.authorities.push(leaf.issuer))
-        } else if let Some(secret) = &who.token {
-            let name = &secret.secret_name;
-            let known = live.tokens.get(name).map_or(&[][..], Hashes::all);
-            let loaded = if is_loaded { known } else { &[] };
-            let hashes = tokens::keep(keeper, &object, name, &certificates.trust.pem, loaded).await;
-            grant
-                .part
-                .tokens
-                .insert(name.clone(), Hashes::Several(hashes.as_deref().unwrap_or(known).to_vec()));
-            hashes.map(drop)
-        } else {
-            Ok(())
-        };
-        match kept {
-            Ok(()) => {}
-            Err(Failure::Foreign(why)) => return grant.left_out("SecretTaken", &why),
-            Err(failure) => grant.problem = Some(("SecretNotReady", failure.to_string())),
-        }
-    }
-    grant
 }

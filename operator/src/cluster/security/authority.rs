@@ -1,5 +1,6 @@
 //! The CA that the operator signs with: its own, or that of `spec.tls.caSecretName`.
 
+use super::holder::needed_hosts;
 use super::keeper::{Keeper, owner, seconds};
 use super::secret::{self, Stored};
 use super::trust::Trust;
@@ -7,9 +8,11 @@ use crate::failure::Failure;
 use crate::security::DAY;
 use dtkv_crds::names::{self, ANNOTATION_ROTATE_CA};
 use dtkv_credentials::issue::Authority;
-use dtkv_credentials::{CERTIFICATE, KEY};
+use dtkv_credentials::names::{Name, Role};
+use dtkv_credentials::{CA, CERTIFICATE, KEY, Problem};
 use dtkv_operator_decide::observed::Seconds;
 use kube::ResourceExt;
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 const LIFETIME: Duration = Duration::from_secs(5 * 365 * DAY);
@@ -20,12 +23,18 @@ const PREVIOUS: [&str; 2] = ["previous.crt", "previous.key"];
 pub struct Authorities {
     pub current: Authority,
     previous: Option<Authority>,
+    /// Whether `current` was just created for a cluster with certificates, because the Secret had no usable CA.
+    pub was_lost: bool,
 }
 
 impl Authorities {
     pub async fn keep(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure> {
         match &keeper.tls.ca_secret_name {
-            Some(name) => Ok(Authorities { current: given(keeper, name).await?, previous: None }),
+            Some(name) => Ok(Authorities {
+                current: given(keeper, name, trust).await?,
+                previous: None,
+                was_lost: false,
+            }),
             None => own(keeper, trust).await,
         }
     }
@@ -40,16 +49,41 @@ impl Authorities {
     }
 }
 
-async fn given(keeper: &Keeper<'_>, name: &str) -> Result<Authority, Failure> {
+async fn given(keeper: &Keeper<'_>, name: &str, trust: &Trust) -> Result<Authority, Failure> {
     let unusable = |why: &str| Failure::Unusable(format!("Secret {name} of spec.tls.caSecretName: {why}"));
     let found = keeper.api.get(name).await?.ok_or_else(|| unusable("it does not exist; create it"))?;
     let pair =
         secret::pair(&found, [CERTIFICATE, KEY]).ok_or_else(|| unusable("it needs tls.crt and tls.key"))?;
-    let authority = Authority::load(pair).map_err(|problem| unusable(&problem.0))?;
-    if seconds(authority.certificate().not_after) <= keeper.now {
-        return Err(unusable("the CA has expired; replace it"));
+    let load = || {
+        let mut authority = Authority::load(pair)?;
+        if let Some(parents) = secret::text(&found, CA).filter(|pem| !pem.trim().is_empty()) {
+            authority = authority.with_parents(parents)?;
+        }
+        if !trust.signs(authority.certificate()) || seconds(authority.not_after()) <= keeper.now {
+            try_out(keeper, &authority)?;
+        }
+        Ok(authority)
+    };
+    load().map_err(|problem: Problem| unusable(&problem.0))
+}
+
+/// Issues and verifies a certificate of each kind, so that an unsuitable CA fails now and not when it begins to sign.
+fn try_out(keeper: &Keeper<'_>, authority: &Authority) -> Result<(), Problem> {
+    let ids = keeper.objects.nodes.keys().copied().chain([1]);
+    let hosts: BTreeSet<String> = ids.flat_map(|id| needed_hosts(keeper, id)).collect();
+    for (role, hosts) in [
+        (Role::Node(1), Vec::from_iter(hosts)),
+        (Role::Operator, Vec::new()),
+        (Role::Client("trial".to_owned()), Vec::new()),
+    ] {
+        authority.issue(
+            &Name::new(role, &keeper.cluster_id),
+            &hosts,
+            SystemTime::now(),
+            Duration::from_secs(DAY),
+        )?;
     }
-    Ok(authority)
+    Ok(())
 }
 
 async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure> {
@@ -61,6 +95,7 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
     let request = cluster.annotations().get(ANNOTATION_ROTATE_CA).map(String::as_str);
     let is_requested = request.is_some() && request != stored.annotation(ANNOTATION_ROTATE_CA);
     let (current, previous) = (load([CERTIFICATE, KEY]), load(PREVIOUS));
+    let was_lost = current.is_none() && !trust.pem.is_empty();
     let signs = current.as_ref().is_some_and(|ca| trust.signs(ca.certificate()));
     let (current, previous) = match current {
         Some(ca) if !is_requested && left(&ca) >= REPLACE_BEFORE => (ca, previous.filter(|_| !signs)),
@@ -77,5 +112,5 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
         (PREVIOUS[1], old.map(|old| old.key.as_str())),
     ];
     stored.write(keeper, &data, &[(ANNOTATION_ROTATE_CA, request)]).await?;
-    Ok(Authorities { current, previous })
+    Ok(Authorities { current, previous, was_lost })
 }

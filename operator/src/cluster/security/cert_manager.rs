@@ -7,8 +7,8 @@ use crate::cluster::apply::is_part_of;
 use crate::failure::{Failure, is_not_found};
 use crate::security::leaf::{LIFETIME, RENEW_BEFORE};
 use dtkv_crds::{IssuerRef, names};
-use dtkv_credentials::CA;
 use dtkv_credentials::names::Role;
+use dtkv_credentials::{CA, fingerprint};
 use k8s_openapi::NamespaceResourceScope;
 use kube::core::{ObjectMeta, TypeMeta};
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use std::net::IpAddr;
 pub const GROUP: &str = "cert-manager.io";
 /// cert-manager sets this annotation on its Secrets.
 const MANAGED: &str = "cert-manager.io/certificate-name";
+const COMMON_NAME_BYTES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Certificate {
@@ -99,21 +100,33 @@ fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
     let hours = |seconds| format!("{}h0m0s", seconds / 3_600);
     let (kind, group) =
         (issuer.kind.as_deref().unwrap_or("Issuer"), issuer.group.as_deref().unwrap_or(GROUP));
+    let (algorithm, size) = keeper.tls.key_type.unwrap_or_default().algorithm_and_size();
     let mut spec = json!({
         "secretName": holder.secret,
         "secretTemplate": {"labels": {names::LABEL_CLUSTER: keeper.name}},
         "issuerRef": {"name": issuer.name, "kind": kind, "group": group},
+        "commonName": common_name(holder.name.to_string()),
         "dnsNames": hosts,
         "duration": hours(LIFETIME),
         "renewBefore": hours(RENEW_BEFORE),
-        "privateKey": {"algorithm": "ECDSA", "size": 256, "encoding": "PKCS8", "rotationPolicy": "Always"},
+        "privateKey": {"algorithm": algorithm, "size": size, "encoding": "PKCS8", "rotationPolicy": "Always"},
         "usages": ["digital signature", "client auth"],
     });
     if matches!(holder.name.role, Role::Node(_)) {
         spec["usages"] = json!(["digital signature", "client auth", "server auth"]);
+    }
+    if !addresses.is_empty() {
         spec["ipAddresses"] = json!(addresses);
     }
     spec
+}
+
+/// Vault and Venafi demand a common name. Some issuers copy it to the DNS names, so a shortened one is no identity.
+fn common_name(identity: String) -> String {
+    match identity.len() <= COMMON_NAME_BYTES_MAX {
+        true => identity,
+        false => format!("{:.32}.dtkv.internal", fingerprint(identity.as_bytes())),
+    }
 }
 
 /// Takes a Secret back from cert-manager, which would overwrite it.

@@ -3,19 +3,22 @@
 use super::authority::Authorities;
 use super::cert_manager;
 use super::holder::Holder;
-use super::keeper::{AT_ONCE, Keeper, seconds};
+use super::keeper::{AT_ONCE, Keeper, owner, seconds};
 use super::secret::Stored;
-use super::trust::{self, Trust};
+use super::trust::{self, Parents, Trust};
 use crate::failure::Failure;
 use crate::security::leaf::{LIFETIME, Leaf, Signer, is_due};
 use dtkv_crds::names;
 use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::issue::Pair;
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{CA, CERTIFICATE, Credentials, KEY};
 use dtkv_operator_decide::observed::NodeId;
 use futures::{StreamExt, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
+
+const PAIR: [&str; 2] = [CERTIFICATE, KEY];
 
 #[derive(Default)]
 pub struct Certificates {
@@ -25,7 +28,11 @@ pub struct Certificates {
     pub operator: Option<Credentials>,
     /// The first failure.
     pub failure: Option<Failure>,
-    authorities: Option<Authorities>,
+    /// Names of nodes that the newest CA may not sign.
+    pub unsigned_names: BTreeSet<String>,
+    /// The CA that expires first, of all between the certificates and their root.
+    pub first_to_expire: Option<Certificate>,
+    pub authorities: Option<Authorities>,
 }
 
 /// Keeps the trusted CAs and the certificates of nodes and operator. Those that cannot be renewed are still used.
@@ -34,8 +41,10 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
     let Some(trust) = all.note(Trust::read(keeper).await) else { return all };
     all.trust = trust;
     let nodes = keeper.objects.nodes.values().filter(|node| node.metadata.deletion_timestamp.is_none());
-    let holders: Vec<Holder> =
-        nodes.map(|node| Holder::node(keeper, node)).chain([Holder::operator(keeper)]).collect();
+    let holders: Vec<Holder> = nodes
+        .map(|node| Holder::node(keeper, node.spec.node_id, owner(node)))
+        .chain([Holder::operator(keeper)])
+        .collect();
     let reads: Vec<_> = holders.iter().map(|holder| holder.read(keeper)).collect();
     let read: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
     let secrets: Vec<Option<Stored>> = read.into_iter().map(|stored| all.note(stored)).collect();
@@ -45,7 +54,12 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
         let Some(mut stored) = stored else { continue };
         let renewed = all.renew(keeper, &holder, &mut stored).await;
         all.note(renewed);
-        let Some((leaf, credentials)) = all.note(all.usable(&holder, &stored)) else { continue };
+        let Some((leaf, credentials)) = all.note(all.usable(&holder, stored.pair(PAIR))) else { continue };
+        let newest = all.authorities.as_ref().map(|it| &it.current);
+        all.unsigned_names
+            .extend(holder.hosts.into_iter().filter(|host| newest.is_some_and(|ca| !ca.may_sign(host))));
+        let links = all.links(&credentials).into_iter();
+        all.first_to_expire = links.chain(all.first_to_expire).min_by_key(|ca| ca.not_after);
         all.leaves.insert(holder.secret, leaf);
         if holder.name.role == Role::Operator {
             all.operator = Some(credentials);
@@ -63,7 +77,15 @@ impl Certificates {
     pub async fn keep_client(&self, keeper: &Keeper<'_>, holder: &Holder) -> Result<Leaf, Failure> {
         let mut stored = holder.read(keeper).await?;
         self.renew(keeper, holder, &mut stored).await?;
-        Ok(self.usable(holder, &stored)?.0)
+        Ok(self.usable(holder, stored.pair(PAIR))?.0)
+    }
+
+    /// The CAs above a certificate, including those above the one that nodes trust.
+    fn links(&self, credentials: &Credentials) -> Vec<Certificate> {
+        let mut links: Vec<Certificate> =
+            credentials.path().unwrap_or_default().into_iter().skip(1).collect();
+        links.extend(links.last().map(|trusted| self.trust.parents_of(trusted)).unwrap_or_default());
+        links
     }
 
     fn note<T>(&mut self, outcome: Result<T, Failure>) -> Option<T> {
@@ -75,10 +97,12 @@ impl Certificates {
         if keeper.tls.issuer_ref.is_some() {
             let files = secrets.iter().filter_map(|stored| stored.as_ref()?.text(CA));
             let wanted = files.flat_map(|pem| trust::valid(keeper, pem)).collect();
-            return self.trust.advance(keeper, wanted).await;
+            return self.trust.advance(keeper, wanted, Parents::new()).await;
         }
         let authorities = Authorities::keep(keeper, &self.trust).await?;
-        self.trust.advance(keeper, vec![authorities.current.certificate().clone()]).await?;
+        let ca = authorities.current.certificate();
+        let parents = authorities.current.path().iter().skip(1).map(Certificate::pem).collect();
+        self.trust.advance(keeper, vec![ca.clone()], [(ca.fingerprint.clone(), parents)].into()).await?;
         self.authorities = Some(authorities);
         Ok(())
     }
@@ -91,25 +115,33 @@ impl Certificates {
         cert_manager::release(keeper, holder, stored).await?;
         let (authority, is_established) = authorities.signer(&self.trust);
         let ca = authority.certificate();
-        let signer = Signer { fingerprint: &ca.fingerprint, expires: seconds(ca.not_after), is_established };
+        let signer =
+            Signer { fingerprint: &ca.fingerprint, expires: seconds(authority.not_after()), is_established };
         // The Secret of a client is its whole directory of credentials.
-        let trusted = (CA, matches!(holder.name.role, Role::Client(_)).then_some(self.trust.pem.as_str()));
-        let names = holder.names().collect();
-        if self.usable(holder, stored).is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, keeper.now)) {
+        let trusted =
+            (CA, matches!(holder.name.role, Role::Client(_)).then_some(self.trust.for_clients.as_str()));
+        let hosts: Vec<String> =
+            holder.hosts.iter().filter(|host| authority.may_sign(host)).cloned().collect();
+        let names = hosts.iter().cloned().chain([holder.name.to_string()]).collect();
+        if self
+            .usable(holder, stored.pair(PAIR))
+            .is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, keeper.now))
+        {
             return stored.write(keeper, &[trusted], &[]).await;
         }
-        let pair =
-            authority.issue(&holder.name, &holder.hosts, SystemTime::now(), Duration::from_secs(LIFETIME))?;
+        let pair = authority.issue(&holder.name, &hosts, SystemTime::now(), Duration::from_secs(LIFETIME))?;
+        // The old certificate stays unless the new one works.
+        self.usable(holder, Some(pair.clone()))?;
         stored
             .write(keeper, &[trusted, (CERTIFICATE, Some(&pair.certificate)), (KEY, Some(&pair.key))], &[])
             .await
     }
 
-    /// Checks a Secret as its holder will.
-    fn usable(&self, holder: &Holder, stored: &Stored) -> Result<(Leaf, Credentials), Failure> {
+    /// Checks a certificate as its holder will.
+    fn usable(&self, holder: &Holder, pair: Option<Pair>) -> Result<(Leaf, Credentials), Failure> {
         let check = || {
             let missing = || Failure::Unusable("it has no certificate yet".to_owned());
-            let pair = stored.pair([CERTIFICATE, KEY]).ok_or_else(missing)?;
+            let pair = pair.ok_or_else(missing)?;
             let credentials = Credentials::new(pair.with_ca(&self.trust.pem))?;
             let own = Certificate::from_der(credentials.chain().first().ok_or_else(missing)?)?;
             let leaf = Leaf {

@@ -37,6 +37,12 @@ pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
     for name in tls.extra_names.iter().filter(|name| !is_free(name)) {
         spec_errors.push(format!("tls.extraNames: {name:?} must be an IP address or a DNS name outside dtkv.internal, without a port"));
     }
+    if tls.key_type.is_some() && tls.issuer_ref.is_none() {
+        spec_errors.push(
+            "tls.keyType requires tls.issuerRef: the operator itself creates only ECDSA P-256 keys"
+                .to_owned(),
+        );
+    }
     let own = cluster.name_any();
     if let Some(name) =
         tls.ca_secret_name.filter(|name| names::is_own_secret(&own, name) && *name != names::ca_secret(&own))
@@ -95,6 +101,7 @@ mod tests {
             ),
             (json!({"tls": {"extraNames": ["kv:9332"]}}), Some("without a port")),
             (json!({"tls": {"extraNames": ["*.c.DTKV.internal."]}}), Some("outside dtkv.internal")),
+            (json!({"tls": {"keyType": "Rsa2048"}}), Some("requires tls.issuerRef")),
             (json!({"tls": {"caSecretName": "orders-7-tls"}}), Some("another name")),
         ] {
             spec["version"] = json!("0.8.0");

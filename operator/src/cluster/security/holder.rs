@@ -3,9 +3,10 @@
 use super::keeper::{Keeper, owner};
 use super::secret::{self, Stored};
 use crate::failure::Failure;
-use dtkv_crds::{DtKvAccess, DtKvNode, names};
+use dtkv_crds::{DtKvAccess, names};
 use dtkv_credentials::issue::check_host;
 use dtkv_credentials::names::{Name, Role};
+use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -37,23 +38,21 @@ impl Holder {
         Holder::new(keeper, Role::Client(secret.to_owned()), secret.to_owned(), owner(access))
     }
 
-    pub fn node(keeper: &Keeper<'_>, node: &DtKvNode) -> Holder {
-        let (id, Keeper { name, namespace, objects, .. }) = (node.spec.node_id, keeper);
+    pub fn node(keeper: &Keeper<'_>, id: NodeId, owner: OwnerReference) -> Holder {
+        let Keeper { name, namespace, context, .. } = keeper;
         let peers = names::peers_service(name);
-        let short = [format!("{}.{peers}", names::node(name, id)), names::client_service(name), peers];
-        let forms = |short: String| {
-            let long = ["", ".svc", ".svc.cluster.local"].map(|end| format!("{short}.{namespace}{end}"));
-            long.into_iter().chain([short])
-        };
-        let external = objects.external.nodes.get(&id).into_iter().chain(&objects.external.endpoints);
-        let external =
-            external.filter_map(|address| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']'])));
-        let others = external
-            .chain(["localhost", "127.0.0.1", "::1"])
-            .chain(keeper.tls.extra_names.iter().map(String::as_str));
-        let others = others.filter(|host| is_free(host)).map(canonical);
-        let hosts: BTreeSet<String> = short.into_iter().flat_map(forms).chain(others).collect();
-        let holder = Holder::new(keeper, Role::Node(id), names::node_secret(name, id), owner(node));
+        let mut hosts = needed_hosts(keeper, id);
+        let has_short_names = keeper.tls.omit_short_names != Some(true);
+        for short in [format!("{}.{peers}", names::node(name, id)), names::client_service(name), peers] {
+            let long = format!("{short}.{namespace}.svc");
+            hosts.extend([format!("{long}.{}", context.cluster_domain), long.clone()]);
+            if has_short_names {
+                // Kubernetes clusters with another domain often serve the usual one too.
+                hosts.extend([format!("{long}.cluster.local"), format!("{short}.{namespace}"), short]);
+                hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+            }
+        }
+        let holder = Holder::new(keeper, Role::Node(id), names::node_secret(name, id), owner);
         Holder { hosts: hosts.into_iter().collect(), ..holder }
     }
 
@@ -65,6 +64,16 @@ impl Holder {
     pub async fn read(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
         Stored::read(keeper, &self.secret, secret::TLS, self.owner.clone()).await
     }
+}
+
+/// The names of a node that are advertised or that the user has asked for. Its others are conveniences.
+pub fn needed_hosts(keeper: &Keeper<'_>, id: NodeId) -> BTreeSet<String> {
+    let Keeper { name, namespace, objects, .. } = keeper;
+    let external = objects.external.nodes.get(&id).into_iter().chain(&objects.external.endpoints);
+    let external = external.filter_map(|address| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']'])));
+    let given = external.chain(keeper.tls.extra_names.iter().map(String::as_str));
+    let own = [names::host(name, namespace, id), format!("{}.{namespace}.svc", names::client_service(name))];
+    given.filter(|host| is_free(host)).map(canonical).chain(own).collect()
 }
 
 /// Whether a host is valid, and cannot be taken for an identity.

@@ -1,7 +1,8 @@
 //! The conditions `TlsReady` and `AccessReady`, and the status of `DtKvAccess` objects.
 
+use super::grant::Grant;
 use super::keeper::{LoadedByNode, answers};
-use super::{Security, check, migration};
+use super::{Security, bundles, check, migration, warnings};
 use crate::api::Namespaced;
 use crate::cluster::objects::Objects;
 use crate::cluster::{apply, status};
@@ -9,8 +10,8 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::security::stage::{QUIET, Wait};
 use crate::security::trust::Phase;
-use dtkv_crds::condition::{self, ACCESS_READY, READY, TLS_DISABLED, TLS_READY};
-use dtkv_crds::{AccessMode, DtKvAccess, TlsMode, TlsStage};
+use dtkv_crds::condition::{self, ACCESS_READY, READY, TLS_DISABLED, TLS_READY, TRUST_PUBLISHED};
+use dtkv_crds::{AccessMode, DtKvAccess, TlsMode, TlsStage, names};
 use dtkv_operator_decide::decision::{Condition, Decision, Event, Truth};
 use dtkv_operator_decide::draft::{list, nodes};
 use dtkv_operator_decide::observed::{Loaded, NodeId};
@@ -71,9 +72,21 @@ impl<'a> Report<'a> {
                 *ready = Condition { kind: READY, ..tls.clone() };
             }
         }
+        if self.security.failure().is_some() {
+            for unknown in decision.conditions.iter_mut().filter(|it| it.reason == "StoreUnreachable") {
+                unknown.message =
+                    format!("the operator cannot ask the nodes, which may still serve: {}", tls.message);
+            }
+        }
+        let all = warnings::all(self.security, &cluster.name_any()).into_iter();
+        decision.events.extend(all.map(|(reason, note)| Event { reason, note, warning: true }));
         decision.conditions.push(tls);
         if cluster.access_mode() != AccessMode::Off {
-            decision.conditions.push(condition(ACCESS_READY, self.access()));
+            let verdict = match (self.access(), warnings::left_out(self.security)) {
+                ((true, ..), Some((reason, message))) => (false, reason, message),
+                (verdict, _) => verdict,
+            };
+            decision.conditions.push(condition(ACCESS_READY, verdict));
         }
     }
 
@@ -86,15 +99,46 @@ impl<'a> Report<'a> {
         for grant in &self.security.rules.grants {
             let (object, generation) = (&grant.object, grant.object.metadata.generation);
             let (holds, reason, message) =
-                grant.problem.clone().map_or_else(|| self.access(), |(reason, why)| (false, reason, why));
+                grant.problem().map_or_else(|| self.access(), |(reason, why)| (false, reason, why));
             let mut wanted = object.status.clone().unwrap_or_default();
             wanted.observed_generation = generation;
             wanted.identities = grant.part.allow.first().map(|rule| rule.who.clone()).unwrap_or_default();
             condition::set(&mut wanted.conditions, READY, holds.into(), reason, message, generation, now);
+            match self.published(grant) {
+                Some((holds, reason, message)) => {
+                    condition::set(
+                        &mut wanted.conditions,
+                        TRUST_PUBLISHED,
+                        holds.into(),
+                        reason,
+                        message,
+                        generation,
+                        now,
+                    );
+                }
+                None => wanted.conditions.retain(|it| it.type_ != TRUST_PUBLISHED),
+            }
             let live = object.status.as_ref().map(apply::json);
             outcome = outcome.and(status::write::<DtKvAccess>(api, &object.name_any(), live, &wanted).await);
         }
         outcome
+    }
+
+    /// It is no part of `Ready`, because applications may get the CAs in another way.
+    fn published(&self, grant: &Grant) -> Option<Verdict> {
+        let (namespaces, cluster) = (grant.namespaces(), &self.objects.cluster);
+        let failures = self.security.rules.unpublished.as_ref().filter(|_| !namespaces.is_empty())?;
+        if let Some((namespace, failure)) = failures.iter().find(|(it, _)| namespaces.contains(*it)) {
+            let (reason, message) = bundles::explain(namespace, failure);
+            return Some((false, reason, message));
+        }
+        let key = names::audience(&cluster.name_any(), &cluster.namespace().unwrap_or_default());
+        let place = format!("ConfigMap {} in {}", names::CA_BUNDLES, list(namespaces));
+        Some((
+            true,
+            "Published",
+            format!("{key} is the audience of tokens, and the key of the CAs in {place}"),
+        ))
     }
 
     fn answered(&self) -> impl Iterator<Item = (NodeId, &Loaded)> {
@@ -139,6 +183,8 @@ impl<'a> Report<'a> {
             TlsMode::Optional => "nodes use mutual TLS, and clients TLS or plaintext",
             TlsMode::Required => "all connections use TLS",
         };
+        let remarks = warnings::of_ca(self.security);
+        let state = remarks.iter().fold(state.to_owned(), |all, (_, remark)| format!("{all}; {remark}"));
         let behind: Vec<NodeId> = self
             .answered()
             .filter(|(id, node)| self.lacks_certificates(*id, node))
@@ -146,7 +192,10 @@ impl<'a> Report<'a> {
             .collect();
         match self.rotation() {
             Some(step) => (true, "RotatingCa", format!("{state}; {step}")),
-            None if behind.is_empty() => (true, "Encrypted", state.to_owned()),
+            None if remarks.iter().any(|(reason, _)| *reason == warnings::CA_EXPIRING) => {
+                (true, warnings::CA_EXPIRING, state)
+            }
+            None if behind.is_empty() => (true, "Encrypted", state),
             None => {
                 (true, "Renewing", format!("{state}; waiting for {} to load new certificates", nodes(behind)))
             }
@@ -161,14 +210,10 @@ impl<'a> Report<'a> {
             let reason = if failure.is_harmless() { "CertificatesPending" } else { "CertificatesFailed" };
             return (false, reason, format!("{risk}{text}"));
         }
-        let user =
-            text.split_once("User \"").and_then(|(_, rest)| rest.split('"').next()).unwrap_or("OPERATOR");
-        let create = format!("kubectl -n {} create", cluster.namespace().unwrap_or_default());
-        let message = format!(
-            "{risk}the operator may not keep certificates in Secrets; allow it: \
-             {create} role dtkv-secrets --verb=get,create,patch --resource=secrets && \
-             {create} rolebinding dtkv-secrets --role=dtkv-secrets --user={user}"
-        );
+        let options = "--verb=get,create,patch --resource=secrets";
+        let commands = failure.granting(&cluster.namespace().unwrap_or_default(), "dtkv-secrets", options);
+        let message =
+            format!("{risk}the operator may not keep certificates in Secrets; allow it: {commands}");
         (false, "SecretsForbidden", message)
     }
 
@@ -179,7 +224,7 @@ impl<'a> Report<'a> {
         if stage == mode.into() && members.iter().all(|member| member.pod.is_none_or(|pod| pod == stage)) {
             return None;
         }
-        let Err(Wait::Clients(addresses)) = migration::next(cluster, stage, &members) else {
+        let Err(Wait::Clients(addresses)) = migration::next(cluster, stage, &members, self.security) else {
             return Some((
                 false,
                 "Migrating",
@@ -224,6 +269,9 @@ impl<'a> Report<'a> {
             self.answered().filter(|(_, node)| rules.file.as_ref() == Some(&node.access_file)).count();
         let all = self.objects.nodes.len();
         let (reason, message) = match self.objects.cluster.access_mode() {
+            AccessMode::Enforce if migration::lacks_rules(self.objects) => {
+                return (false, "Loading", "not enforced until all pods have restarted with TLS".to_owned());
+            }
             AccessMode::Enforce => ("InForce", format!("in force on {loaded} of {all} nodes")),
             mode => (
                 "NotEnforced",

@@ -2,7 +2,7 @@
 
 use dtkv_crds::{AccessMode, Allow, ClientSecret, DtKvAccess, Who, names};
 use dtkv_credentials::access_file::{ANYONE, Audit, Mode, Rule, Verb};
-use dtkv_credentials::names::{Name, Role};
+use dtkv_credentials::names::{Name, Role, is_label};
 use dtkv_credentials::token::check_name;
 use kube::ResourceExt;
 
@@ -14,18 +14,8 @@ pub fn mode(mode: AccessMode) -> Mode {
     }
 }
 
-/// The rules of an object, or the first mistake in it.
-pub fn of(access: &DtKvAccess, cluster_id: &str) -> Result<Vec<Rule>, String> {
-    let named = |(at, who)| identity(access, who, cluster_id).map_err(|why| format!("spec.who[{at}]: {why}"));
-    let who: Vec<String> = access.spec.who.iter().enumerate().map(named).collect::<Result<_, _>>()?;
-    let checked = |(at, allow)| {
-        let rule = rule(who.clone(), allow);
-        rule.check().map(|()| rule).map_err(|why| format!("spec.allow[{at}]: {why}"))
-    };
-    access.spec.allow.iter().enumerate().map(checked).collect()
-}
-
-fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<String, String> {
+/// The identity of an item of `who`, or its mistake.
+pub fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<String, String> {
     let name = |ClientSecret { secret_name: name, .. }: &ClientSecret| {
         if names::is_own_secret(&access.spec.cluster_ref.name, name) {
             return Err(format!("the cluster itself needs the Secret {name}; choose another name"));
@@ -35,6 +25,13 @@ fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<String, 
     match (&who.service_account, &who.certificate, &who.token, who.anyone == Some(true)) {
         (Some(account), None, None, false) => {
             let namespace = account.namespace.clone().or(access.namespace()).unwrap_or_default();
+            let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
+            if !is_label(&namespace) || account.name.is_empty() || !account.name.chars().all(is_allowed) {
+                return Err(format!(
+                    "{namespace}/{} cannot be a ServiceAccount; use a-z, 0-9 and -",
+                    account.name
+                ));
+            }
             Ok(format!("sa:{namespace}/{}", account.name))
         }
         (None, Some(secret), None, false) => {
@@ -46,7 +43,8 @@ fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<String, 
     }
 }
 
-fn rule(who: Vec<String>, allow: &Allow) -> Rule {
+/// The rule for an item of `allow`, or its mistake.
+pub fn rule(who: Vec<String>, allow: &Allow) -> Result<Rule, String> {
     let verb = |verb: &dtkv_crds::Verb| match verb {
         dtkv_crds::Verb::Read => Verb::Read,
         dtkv_crds::Verb::Write => Verb::Write,
@@ -56,11 +54,12 @@ fn rule(who: Vec<String>, allow: &Allow) -> Rule {
         dtkv_crds::Audit::Summary => Audit::Summary,
         dtkv_crds::Audit::Each => Audit::Each,
     };
-    Rule {
+    let rule = Rule {
         who,
         groups: allow.groups.clone(),
         prefix: allow.prefix.clone(),
         verbs: allow.verbs.iter().map(verb).collect(),
         audit,
-    }
+    };
+    rule.check().map(|()| rule).map_err(|problem| problem.0)
 }

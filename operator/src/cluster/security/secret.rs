@@ -95,7 +95,8 @@ impl Stored {
     }
 }
 
-fn text<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
+/// The text under this key.
+pub fn text<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
     std::str::from_utf8(&secret.data.as_ref()?.get(key)?.0).ok()
 }
 

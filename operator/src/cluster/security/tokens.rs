@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::security::token::Tokens;
 use dtkv_crds::DtKvAccess;
 use dtkv_crds::names::ANNOTATION_ROTATE_TOKENS;
+use dtkv_credentials::access_file::{AccessFile, Hashes};
 use dtkv_credentials::token::{generate, static_name};
 use dtkv_credentials::{CA, TOKEN};
 use kube::ResourceExt;
@@ -14,27 +15,45 @@ use serde_json::json;
 const NEXT: &str = "next-token";
 const PREVIOUS: &str = "previous-hash";
 
-/// Keeps a token and `ca.crt` in the Secret `name`, and returns the hashes that nodes should accept. All nodes accept
-/// those in `loaded`.
+/// The tokens that are in force.
+#[derive(Clone, Copy)]
+pub struct Accepted<'a> {
+    /// The current access file, unless it is lost.
+    pub file: Option<&'a AccessFile>,
+    /// Whether all nodes have loaded it.
+    pub is_loaded: bool,
+}
+
+impl<'a> Accepted<'a> {
+    pub fn hashes(self, name: &str) -> &'a [String] {
+        self.file.and_then(|file| file.tokens.get(name)).map_or(&[], Hashes::all)
+    }
+}
+
+/// Keeps a token and `ca.crt` in the Secret `name`, and returns the hashes that nodes should accept.
 pub async fn keep(
     keeper: &Keeper<'_>,
     access: &DtKvAccess,
     name: &str,
     ca: &str,
-    loaded: &[String],
+    accepted: Accepted<'_>,
 ) -> Result<Vec<String>, Failure> {
     let mut stored = Stored::read(keeper, name, OPAQUE, owner(access)).await?;
-    let read =
-        |key| Some(stored.text(key)?.trim().to_owned()).filter(|token| static_name(token) == Some(name));
+    // A token that has left the rules may have leaked, so it never returns.
+    let is_withdrawn = accepted.file.is_some() && accepted.hashes(name).is_empty();
+    let text = |key| stored.text(key).filter(|_| !is_withdrawn);
+    let read = |key| Some(text(key)?.trim().to_owned()).filter(|token| static_name(token) == Some(name));
     let request = access.annotations().get(ANNOTATION_ROTATE_TOKENS).map(String::as_str);
     let is_requested =
         stored.exists() && request.is_some() && request != stored.annotation(ANNOTATION_ROTATE_TOKENS);
     let mut tokens = Tokens {
         current: read(TOKEN).map_or_else(|| generate(name), Ok)?,
         next: if is_requested { Some(generate(name)?) } else { read(NEXT) },
-        previous: stored.text(PREVIOUS).and_then(|text| serde_json::from_str(text).ok()),
+        previous: text(PREVIOUS).and_then(|text| serde_json::from_str(text).ok()),
     };
-    tokens.advance(|hash| loaded.iter().any(|known| known == hash), keeper.now, keeper.context.ca_overlap);
+    let is_loaded =
+        |hash: &str| accepted.is_loaded && accepted.hashes(name).iter().any(|known| known == hash);
+    tokens.advance(is_loaded, keeper.now, keeper.context.ca_overlap);
     let previous = tokens.previous.as_ref().map(|previous| json!(previous).to_string());
     let mut data = vec![
         (TOKEN, Some(tokens.current.as_str())),

@@ -3,22 +3,32 @@
 use super::keeper::{Keeper, file, seconds};
 use crate::failure::Failure;
 use crate::security::trust::{Phase, Phases, Situation, advance};
-use dtkv_crds::names;
+use dtkv_crds::names::{self, CLIENTS_CA};
 use dtkv_credentials::CA;
 use dtkv_credentials::inspect::Certificate;
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The key with the phase of each CA, from which another operator continues.
 const PHASES: &str = "phases.json";
+
+/// The key with the [`Parents`], because the Secret of a replaced CA may be gone.
+const PARENTS: &str = "parents.json";
+
+/// The CAs above each trusted one up to its root, in PEM and by the fingerprint of the trusted one.
+pub type Parents = BTreeMap<String, Vec<String>>;
 
 #[derive(Default)]
 pub struct Trust {
     /// The content of `ca.crt`.
     pub pem: String,
-    /// The CAs in it that have not expired.
+    /// The same with the parents of intermediate CAs, without which OpenSSL refuses a chain. Nodes do not get them,
+    /// because every other CA below them could then make nodes.
+    pub for_clients: String,
+    /// The CAs in `ca.crt` that have not expired.
     pub phases: Phases,
+    parents: Parents,
     live: Option<ConfigMap>,
 }
 
@@ -29,11 +39,17 @@ impl Trust {
         let recorded: Phases = serde_json::from_str(file(live.as_ref(), PHASES)).unwrap_or_default();
         let phase = |ca: &Certificate| recorded.get(&ca.fingerprint).copied().unwrap_or(Phase::Replaced);
         let phases = valid(keeper, &pem).iter().map(|ca| (ca.fingerprint.clone(), phase(ca))).collect();
-        Ok(Trust { pem, phases, live })
+        let parents = serde_json::from_str(file(live.as_ref(), PARENTS)).unwrap_or_default();
+        Ok(Trust { for_clients: with_parents(&pem, &parents), pem, phases, parents, live })
     }
 
     /// Takes the next step towards trusting only these CAs.
-    pub async fn advance(&mut self, keeper: &Keeper<'_>, wanted: Vec<Certificate>) -> Result<(), Failure> {
+    pub async fn advance(
+        &mut self,
+        keeper: &Keeper<'_>,
+        wanted: Vec<Certificate>,
+        their_parents: Parents,
+    ) -> Result<(), Failure> {
         if wanted.is_empty() {
             return Ok(());
         }
@@ -49,10 +65,26 @@ impl Trust {
         let all = wanted.into_iter().chain(valid(keeper, &self.pem));
         let mut missing: BTreeSet<&String> = phases.keys().collect();
         let pem: String = all.filter(|ca| missing.remove(&ca.fingerprint)).map(|ca| ca.pem()).collect();
-        let files = [(CA, pem.as_str()), (PHASES, &json!(phases).to_string())];
+        let parents = self.parents.clone().into_iter().chain(their_parents);
+        let parents: Parents = parents.filter(|(ca, _)| phases.contains_key(ca)).collect();
+        let for_clients = with_parents(&pem, &parents);
+        let files = [
+            (CA, pem.as_str()),
+            (CLIENTS_CA, &for_clients),
+            (PHASES, &json!(phases).to_string()),
+            (PARENTS, &json!(parents).to_string()),
+        ];
         keeper.write_map(&names::trust(&keeper.name), self.live.as_ref(), &files).await?;
-        (self.pem, self.phases) = (pem, phases);
+        (self.pem, self.for_clients, self.phases, self.parents) = (pem, for_clients, phases, parents);
         Ok(())
+    }
+
+    /// The CAs above a trusted one, up to the root.
+    pub fn parents_of(&self, ca: &Certificate) -> Vec<Certificate> {
+        self.parents
+            .get(&ca.fingerprint)
+            .and_then(|all| Certificate::all(CA, &all.concat()).ok())
+            .unwrap_or_default()
     }
 
     pub fn has(&self, ca: &Certificate) -> bool {
@@ -62,6 +94,10 @@ impl Trust {
     pub fn signs(&self, ca: &Certificate) -> bool {
         self.phases.get(&ca.fingerprint) == Some(&Phase::Signing)
     }
+}
+
+fn with_parents(pem: &str, parents: &Parents) -> String {
+    parents.values().flatten().fold(pem.to_owned(), |all, ca| if all.contains(ca) { all } else { all + ca })
 }
 
 /// The certificates in a `ca.crt` that have not expired.

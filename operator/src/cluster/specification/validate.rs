@@ -63,8 +63,8 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
     }
 }
 
-/// Checks that the version can follow the running one: a node can only read data of the previous minor version. If the
-/// image has its own tag, `spec.version` does not decide what runs, so it is not checked.
+/// Checks that the version can follow the running one: nodes read the data of all earlier versions, but not of later
+/// ones. If the image has its own tag, `spec.version` does not decide what runs, so it is not checked.
 ///
 /// # Errors
 /// If the version cannot follow the running one.
@@ -76,7 +76,7 @@ pub fn version(cluster: &DtKvCluster, repository: &str) -> Result<(), Vec<String
         return Ok(());
     };
     Err(vec![format!(
-        "version {wanted} cannot follow the running {running}: upgrade one minor version at a time, and never downgrade"
+        "version {wanted} cannot follow the running {running}: nodes cannot be downgraded; set {running} or any later version"
     )])
 }
 
@@ -90,14 +90,14 @@ pub fn is_at_least(spec: &DtKvClusterSpec, since: (u64, u64)) -> bool {
     tag.into_iter().chain([spec.version.as_str()]).filter_map(minor).all(|version| version >= since)
 }
 
-/// The next major version is always allowed, because the last minor version of the current one is unknown.
+/// Patch versions share their data format, so they may follow each other in any order.
 fn may_follow(running: &str, wanted: &str) -> bool {
     let parts = |version: &str| -> Option<(u64, u64)> {
         let mut parts = version.split('.');
         Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
     };
     let (Some(running), Some(wanted)) = (parts(running), parts(wanted)) else { return true };
-    wanted == running || wanted == (running.0, running.1 + 1) || wanted == (running.0 + 1, 0)
+    wanted >= running
 }
 
 fn rebalance(spec: &DtKvClusterSpec) -> RebalancePolicy {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_follows_the_one_before_it_and_no_other() {
+    fn a_version_follows_every_earlier_one_and_no_later_one() {
         let check = |running: &str, wanted: &str, repository: &str| {
             let status = dtkv_crds::DtKvClusterStatus { version: Some(running.into()), ..Default::default() };
             let mut cluster = DtKvCluster::new("sample", DtKvClusterSpec::new(wanted));
@@ -287,11 +287,11 @@ mod tests {
             version(&cluster, repository).is_ok()
         };
         for (wanted, fits) in
-            [("0.2.9", true), ("0.3.0-rc.1", true), ("1.0.0", true), ("0.1.0", false), ("0.4.0", false)]
+            [("0.2.9", true), ("0.3.0-rc.1", true), ("1.0.0", true), ("0.1.0", false), ("0.21.0", true)]
         {
             assert_eq!(check("0.2.0", wanted, "registry:5000/node"), fits, "{wanted}");
         }
-        assert!(check("0.2.0", "0.4.0", "registry/node:mine"), "the tag says what runs");
+        assert!(check("0.2.0", "0.1.0", "registry/node:mine"), "the tag says what runs");
         assert!(check("a build", "0.4.0", "registry/node"));
     }
 

@@ -1,5 +1,6 @@
 //! Clusters of a version with TLS. Their pods have no process, so the tests say what the nodes have loaded.
 
+mod bundles;
 mod certificates;
 mod defaults;
 mod rights;
@@ -9,6 +10,7 @@ use dtkv_crds::{DtKvAccess, TlsStage, names};
 use dtkv_credentials::{CA, CERTIFICATE, Credentials, Files, KEY, TOKEN, fingerprint};
 use dtkv_operator_decide::observed::Loaded;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::events::v1::Event;
 use serde_json::{Value, json};
 
 /// A server with a cluster that has these fields, and an operator that has not run yet.
@@ -76,6 +78,12 @@ fn annotate<K: crate::api::Kind + serde::Serialize>(server: &Server, name: &str,
 fn assert_tls(server: &Server, reason: &str, part: &str) {
     let found = condition_of(server, condition::TLS_READY);
     assert!(found.1 == reason && found.2.contains(part), "{found:?}");
+}
+
+/// The notes of the events with this reason.
+fn events(server: &Server, reason: &str) -> String {
+    let all = server.names::<Event>().into_iter().filter_map(|name| server.get::<Event>(&name));
+    all.filter(|it| it.reason.as_deref() == Some(reason)).filter_map(|it| it.note).collect()
 }
 
 /// Checks that a new operator writes no files.

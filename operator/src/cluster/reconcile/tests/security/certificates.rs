@@ -45,7 +45,7 @@ async fn certificates_follow_the_names_of_their_nodes_even_during_a_pause() {
     once(&context).await.expect("a reconcile");
     let names = inspect::Certificate::from_der(&of_node(&server, 2).chain()[0]).expect("valid").names;
     let expected = "orders orders.shop.svc.cluster.local orders-2.orders-peers.shop.svc localhost 127.0.0.1 \
-                    orders.example.com orders-2.example.com kv.example.com fd00::1";
+                    orders.shop.svc.k8s.corp orders.example.com orders-2.example.com kv.example.com fd00::1";
     assert!(expected.split(' ').all(|name| names.contains(&name.to_owned())), "{names:?}");
     assert_at_rest(&server).await;
 }
@@ -128,4 +128,34 @@ async fn a_missing_cert_manager_and_an_acme_issuer_are_named() {
     server.serve("/apis/cert-manager.io/v1/clusterissuers/public", json!({"spec": {"acme": {}}}));
     once(&context).await.expect("a reconcile");
     assert!(condition_of(&server, condition::VALID).2.contains("public is an ACME issuer"));
+}
+
+#[tokio::test]
+async fn requests_to_cert_manager_can_satisfy_a_strict_issuer() {
+    let tls = json!({"issuerRef": {"name": "vault"}, "keyType": "Rsa3072", "omitShortNames": true});
+    let ((server, context), long) = (prepared(json!({"tls": tls})), "a-client-with-a-long-name");
+    rights::grant(&server, "app", "orders", json!([{"certificate": {"secretName": long}}]), "");
+    for _ in 0..2 {
+        issue_all(&server, &authority(900));
+        often(&context).await;
+    }
+    let [node, client] =
+        ["orders-1-tls", long].map(|it| server.get::<Certificate>(it).expect("requested").spec);
+    assert!(node["privateKey"]["algorithm"] == "RSA" && node["privateKey"]["size"] == 3072, "{node}");
+    assert!(node["commonName"] == node["dnsNames"][0] && node["ipAddresses"].is_null(), "{node}");
+    assert!(
+        node["dnsNames"].as_array().expect("names")[1..].iter().all(|it| it.to_string().contains(".svc")),
+        "{node}"
+    );
+    let shortened = client["commonName"].as_str().expect("a common name");
+    assert!(shortened.len() <= 64 && Name::parse(shortened).is_none(), "{shortened}");
+}
+
+#[tokio::test]
+async fn a_deleted_ca_is_replaced_with_a_warning() {
+    let (server, context) = running(json!({})).await;
+    assert_eq!(events(&server, "CaReplaced"), "");
+    server.remove::<Secret>("orders-ca");
+    once(&context).await.expect("a reconcile");
+    assert!(events(&server, "CaReplaced").contains("Secret orders-ca"));
 }

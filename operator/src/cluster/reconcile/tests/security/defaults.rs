@@ -76,3 +76,20 @@ async fn without_rights_on_secrets_only_a_cluster_that_did_not_ask_for_tls_start
         assert_eq!(server.get::<DtKvCluster>("orders").expect("the cluster").tls_stage(), after);
     }
 }
+
+#[tokio::test]
+async fn pods_of_the_first_version_keep_their_configuration_beside_those_of_the_newest() {
+    let (server, context) = made().await;
+    let config = |pod| {
+        let pod = server.get(pod).expect("a pod");
+        file(&server, "orders-config", crate::cluster::build::pod::config_key_of(&pod).expect("a key"))
+    };
+    let (before, mut live) = (config("orders-3"), server.get::<DtKvCluster>("orders").expect("the cluster"));
+    live.status.get_or_insert_default().version = Some("0.1.0".to_owned());
+    (live.spec.version, live.spec.tls) = (env!("CARGO_PKG_VERSION").to_owned(), Some(Tls::default()));
+    server.put(&live);
+    server.remove::<Pod>("orders-1");
+    once(&context).await.expect("a reconcile");
+    assert_eq!(condition_of(&server, condition::VALID).0, "True");
+    assert!(config("orders-3") == before && !before.contains("[access]") && config("orders-1") != before);
+}

@@ -1,0 +1,67 @@
+//! Publishes the CAs of a cluster in the namespaces of its applications. All clusters share one ConfigMap there, and
+//! each changes only its own key.
+
+use super::keeper::{AT_ONCE, Keeper, file};
+use crate::failure::Failure;
+use dtkv_crds::names::{self, CA_BUNDLES};
+use futures::{StreamExt, stream};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::ResourceExt;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+
+/// Sets the cluster's key in these namespaces, or removes it if `pem` is `None`. Returns the failures by namespace.
+pub async fn set(
+    keeper: &Keeper<'_>,
+    namespaces: &BTreeSet<String>,
+    pem: Option<&str>,
+) -> BTreeMap<String, Failure> {
+    let calls: Vec<_> = namespaces
+        .iter()
+        .map(|it| async move { Some((it.clone(), set_in(keeper, it, pem).await.err()?)) })
+        .collect();
+    let failures: Vec<_> = stream::iter(calls).buffered(AT_ONCE).collect().await;
+    failures.into_iter().flatten().collect()
+}
+
+async fn set_in(keeper: &Keeper<'_>, namespace: &str, pem: Option<&str>) -> Result<(), Failure> {
+    let (api, key) = (keeper.api.within(namespace), names::audience(&keeper.name, &keeper.namespace));
+    let live = match api.get::<ConfigMap>(CA_BUNDLES).await? {
+        Some(live) => live,
+        None if pem.is_none() => return Ok(()),
+        // A role that is limited to one name permits creation only by apply. That has no key, because the apply of
+        // another cluster would remove it.
+        None => {
+            let mut empty = ConfigMap::default();
+            empty.metadata.name = Some(CA_BUNDLES.to_owned());
+            empty.labels_mut().insert(MANAGED_BY.to_owned(), names::MANAGER.to_owned());
+            api.apply(&empty).await?
+        }
+    };
+    if live.labels().get(MANAGED_BY).is_none_or(|manager| manager != names::MANAGER) {
+        return Err(Failure::Foreign(format!(
+            "the operator has not created ConfigMap {CA_BUNDLES}; delete it"
+        )));
+    }
+    if pem.is_none() && live.data.iter().flatten().all(|(other, _)| *other == key) {
+        return api.delete_unchanged(&live).await;
+    }
+    if file(Some(&live), &key) != pem.unwrap_or_default() {
+        let change = json!({"metadata": {"uid": live.uid()}, "data": {key: pem}});
+        api.merge::<ConfigMap>(CA_BUNDLES, &change).await?;
+    }
+    Ok(())
+}
+
+/// The reason and message for a namespace that lacks the CAs.
+pub fn explain(namespace: &str, failure: &Failure) -> (&'static str, String) {
+    if !failure.is_not_permitted() {
+        return ("NotWritten", format!("namespace {namespace} lacks the current CAs: {failure}"));
+    }
+    let options =
+        format!("--verb=get,create,patch,delete --resource=configmaps --resource-name={CA_BUNDLES}");
+    let commands = failure.granting(namespace, CA_BUNDLES, &options);
+    ("Forbidden", format!("the operator may not publish the CAs; allow it: {commands}"))
+}

@@ -1,0 +1,127 @@
+//! The part of one `DtKvAccess` in the access file, and its Secrets. An item with a mistake is left out, and the others
+//! stay in force.
+
+use super::certificates::Certificates;
+use super::holder::Holder;
+use super::keeper::Keeper;
+use super::rules;
+use super::tokens::{self, Accepted};
+use crate::failure::Failure;
+use dtkv_crds::{DtKvAccess, Who};
+use dtkv_credentials::access_file::{AccessFile, Hashes};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The longest name of a token, with three hashes.
+const TOKEN_BYTES_MAX: usize = 400;
+
+pub struct Grant {
+    pub object: DtKvAccess,
+    pub part: AccessFile,
+    /// What is not in the file, as reasons and messages.
+    pub left_out: Vec<(&'static str, String)>,
+    /// Why the rest may not work yet.
+    pub obstacle: Option<(&'static str, String)>,
+    /// The CAs of its certificates.
+    pub authorities: Vec<String>,
+    /// The identities of the valid items of `who`, by position.
+    who: BTreeMap<usize, String>,
+}
+
+impl Grant {
+    fn empty(object: DtKvAccess) -> Grant {
+        let (part, who) = Default::default();
+        Grant { object, part, left_out: Vec::new(), obstacle: None, authorities: Vec::new(), who }
+    }
+
+    /// An object that is left out as a whole.
+    pub fn refused(object: DtKvAccess, reason: &'static str, why: &str) -> Grant {
+        Grant { left_out: vec![(reason, why.to_owned())], ..Grant::empty(object) }
+    }
+
+    /// Translates an object, without its Secrets.
+    pub fn of(object: &DtKvAccess, cluster_id: &str) -> Grant {
+        let mut grant = Grant::empty(object.clone());
+        for (at, who) in object.spec.who.iter().enumerate() {
+            match rules::identity(object, who, cluster_id) {
+                Ok(identity) => drop(grant.who.insert(at, identity)),
+                Err(why) => grant.left_out.push(("Invalid", format!("spec.who[{at}]: {why}"))),
+            }
+        }
+        for (at, allow) in object.spec.allow.iter().enumerate().filter(|_| !grant.who.is_empty()) {
+            match rules::rule(grant.who.values().cloned().collect(), allow) {
+                Ok(rule) => grant.part.allow.push(rule),
+                Err(why) => grant.left_out.push(("Invalid", format!("spec.allow[{at}]: {why}"))),
+            }
+        }
+        grant
+    }
+
+    /// The most room that it will need in the ConfigMap, which also records its namespaces.
+    pub fn bytes(&self) -> usize {
+        let tokens = self.object.spec.who.iter().filter(|who| who.token.is_some()).count();
+        self.part.render().len() + tokens * TOKEN_BYTES_MAX + json!(self.namespaces()).to_string().len()
+    }
+
+    /// The namespaces of its ServiceAccounts.
+    pub fn namespaces(&self) -> BTreeSet<String> {
+        self.who
+            .values()
+            .filter_map(|who| Some(who.strip_prefix("sa:")?.split_once('/')?.0.to_owned()))
+            .collect()
+    }
+
+    /// Why it does not work as specified, as a reason and a message.
+    pub fn problem(&self) -> Option<(&'static str, String)> {
+        let Some((reason, _)) = self.left_out.first() else { return self.obstacle.clone() };
+        let all: Vec<&str> = self.left_out.iter().map(|(_, why)| why.as_str()).collect();
+        let extent = if self.part.allow.is_empty() { "left out" } else { "partly left out" };
+        Some((reason, format!("{extent}: {}", all.join("; "))))
+    }
+
+    /// Keeps its Secrets, and leaves out the clients that cannot have theirs.
+    pub async fn with_secrets(
+        mut self,
+        keeper: &Keeper<'_>,
+        certificates: &Certificates,
+        accepted: Accepted<'_>,
+    ) -> Grant {
+        for (at, identity) in std::mem::take(&mut self.who) {
+            let who = self.object.spec.who[at].clone();
+            match self.keep_secret(keeper, certificates, &who, accepted).await {
+                Ok(()) => {}
+                Err(Failure::Foreign(why)) => {
+                    self.left_out.push(("SecretTaken", format!("spec.who[{at}]: {why}")));
+                    continue;
+                }
+                Err(failure) => self.obstacle = Some(("SecretNotReady", failure.to_string())),
+            }
+            if who.token.is_none_or(|token| self.part.tokens.contains_key(&token.secret_name)) {
+                self.who.insert(at, identity);
+            }
+        }
+        self.part.allow.iter_mut().for_each(|rule| rule.who = self.who.values().cloned().collect());
+        self.part.allow.retain(|rule| !rule.who.is_empty());
+        self
+    }
+
+    async fn keep_secret(
+        &mut self,
+        keeper: &Keeper<'_>,
+        certificates: &Certificates,
+        who: &Who,
+        accepted: Accepted<'_>,
+    ) -> Result<(), Failure> {
+        if let Some(secret) = &who.certificate {
+            let holder = Holder::client(keeper, &self.object, &secret.secret_name);
+            self.authorities.push(certificates.keep_client(keeper, &holder).await?.issuer);
+        }
+        let Some(name) = who.token.as_ref().map(|secret| &secret.secret_name) else { return Ok(()) };
+        let kept = tokens::keep(keeper, &self.object, name, &certificates.trust.for_clients, accepted).await;
+        let hashes = kept.as_deref().unwrap_or(accepted.hashes(name));
+        if !hashes.is_empty() && !matches!(kept, Err(Failure::Foreign(_))) {
+            self.part.tokens.insert(name.clone(), Hashes::Several(hashes.to_vec()));
+        }
+        kept.map(drop)
+    }
+}
