@@ -5,9 +5,7 @@ use crate::kubernetes::Kubernetes;
 use crate::output;
 use crate::store::credentials;
 use crate::store::{Tunnels, tunnels};
-use dtkv_credentials::Files;
 use std::process::ExitStatus;
-use tempfile::TempDir;
 
 /// Forwards ports while the command runs, or until interrupted.
 pub async fn run(
@@ -25,8 +23,7 @@ pub async fn run(
         );
     }
     let mut variables = variables(&tunnels).to_vec();
-    let directory =
-        credentials::find(kubernetes, &objects, secret).await?.map(|files| store(&files)).transpose()?;
+    let directory = credentials::Directory::follow(kubernetes, &objects, secret).await?;
     variables.extend(directory.iter().map(|it| (credentials::VARIABLE, it.path().display().to_string())));
     let Some((program, arguments)) = command.split_first() else {
         output::write(page(&variables, &tunnels))?;
@@ -45,12 +42,6 @@ pub async fn run(
         ended = child.wait() => Ok(exit_of(ended?)),
         () = interrupted => Ok(Exit::Done),
     }
-}
-
-/// Writes credentials to a directory that is removed when it is dropped.
-fn store(files: &Files) -> std::io::Result<TempDir> {
-    let directory = TempDir::with_prefix("dtkv-credentials-")?;
-    files.write(directory.path()).map(|()| directory)
 }
 
 /// The variables with which clients find the forwarded ports by the addresses that the nodes advertise.

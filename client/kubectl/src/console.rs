@@ -4,7 +4,9 @@ use crate::args::Global;
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::store::Store;
+use crate::store::credentials::Directory;
 use dtkv_cli::console::{Console, ConsoleArgs};
+use dtkv_client::Client;
 
 pub async fn run(
     kubernetes: &Kubernetes,
@@ -20,7 +22,10 @@ pub async fn run(
             CommandError::failed(format!("{} has no pods to connect to", objects.name())).then(advice)
         );
     }
-    let store = Store::open_as(kubernetes, &objects, global, secret).await?;
+    let directory = Directory::follow(kubernetes, &objects, secret).await?;
+    let builder =
+        directory.as_ref().map_or_else(Client::builder, |it| Client::builder().credentials(it.path()));
+    let store = Store::open_with(kubernetes, &objects, global, builder).await?;
     let console = Console::connect(store.client(), global.timeout).await;
     let console = console
         .map_err(|e| CommandError { exit: Exit::from(&e), message: store.why(e.message()) }.then(advice))?;

@@ -5,7 +5,7 @@ pub mod forward;
 use crate::args::{Global, NodeName};
 use crate::error::{CommandError, deepest, from_api};
 use dtkv_client::input::{self, Unreadable};
-use dtkv_crds::{DtKvCluster, DtKvNode, names};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, names};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
@@ -36,6 +36,8 @@ pub struct Objects {
     /// Sorted by id.
     pub nodes: Vec<DtKvNode>,
     pub pods: Vec<Pod>,
+    /// Empty if they cannot be read: older definitions and roles lack them.
+    pub accesses: Vec<DtKvAccess>,
 }
 
 impl Objects {
@@ -161,7 +163,7 @@ impl Kubernetes {
         }
     }
 
-    /// As [`Kubernetes::cluster`], with nodes and pods.
+    /// As [`Kubernetes::cluster`], with nodes, pods and rules.
     pub async fn objects(&self, name: Option<&str>) -> Result<Objects, CommandError> {
         let cluster = self.cluster(name).await?;
         let selector =
@@ -175,7 +177,10 @@ impl Kubernetes {
         let (nodes, pods) = tokio::try_join!(node_api.list(&ours), pod_api.list(&pods)).map_err(from_api)?;
         let mut nodes = nodes.items;
         nodes.sort_by_key(|node| node.spec.node_id);
-        Ok(Objects { cluster, nodes, pods: pods.items })
+        let accesses = self.api::<DtKvAccess>().list(&ListParams::default()).await;
+        let mut accesses = accesses.map(|list| list.items).unwrap_or_default();
+        accesses.retain(|it| Some(&it.spec.cluster_ref.name) == cluster.metadata.name.as_ref());
+        Ok(Objects { cluster, nodes, pods: pods.items, accesses })
     }
 
     /// The object with this name.

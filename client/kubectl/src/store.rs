@@ -8,7 +8,7 @@ use crate::kubernetes::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_client::admin::health::{self, Finding, Reports};
 use dtkv_client::admin::{Admin, BackupsView, GroupView, GroupsReport, NodeInfo, NodeView};
-use dtkv_client::{Client, Error};
+use dtkv_client::{Client, ClientBuilder, Error};
 use dtkv_crds::names;
 use dtkv_credentials::Credentials;
 use futures::future::try_join_all;
@@ -81,23 +81,23 @@ impl Store {
         objects: &Objects,
         global: &Global,
     ) -> Result<Store, CommandError> {
-        Store::open_as(kubernetes, objects, global, None).await
+        let mut builder = Client::builder();
+        if let Some(files) = credentials::find(kubernetes, objects, None).await? {
+            let trust = names::trust(objects.name());
+            let unusable = |problem| CommandError::failed(format!("ConfigMap {trust}: {problem}"));
+            builder = builder.fixed_credentials(Credentials::for_client(files).map_err(unusable)?.into());
+        }
+        Store::open_with(kubernetes, objects, global, builder).await
     }
 
-    /// Like [`Store::open`], with the certificate or token in a Secret.
-    pub async fn open_as(
+    /// Like [`Store::open`], with the credentials of `builder`.
+    pub async fn open_with(
         kubernetes: &Kubernetes,
         objects: &Objects,
         global: &Global,
-        secret: Option<&str>,
+        builder: ClientBuilder,
     ) -> Result<Store, CommandError> {
-        let mut builder = Client::builder().connect_timeout(global.timeout).request_timeout(global.timeout);
-        if let Some(files) = credentials::find(kubernetes, objects, secret).await? {
-            let trust = names::trust(objects.name());
-            let secret = secret.map(|name| format!(" and Secret {name}")).unwrap_or_default();
-            let unusable = |problem| CommandError::failed(format!("ConfigMap {trust}{secret}: {problem}"));
-            builder = builder.fixed_credentials(Credentials::new(files).map_err(unusable)?.into());
-        }
+        let mut builder = builder.connect_timeout(global.timeout).request_timeout(global.timeout);
         let status = objects.cluster.status.as_ref();
         if let Some(id) = status.and_then(|status| status.cluster_id.as_deref()) {
             // Pods that belong to another cluster refuse requests with this id.

@@ -6,9 +6,53 @@ use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_crds::{TlsStage, names};
 use dtkv_credentials::{CA, CERTIFICATE, Files, KEY, TOKEN};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
 
 /// Names the directory of credentials for clients.
 pub const VARIABLE: &str = "DTKV_CREDENTIALS";
+
+const REFRESH: Duration = Duration::from_secs(10);
+
+/// A directory of credentials for commands that run for long. It follows renewals, and is removed when it is dropped.
+pub struct Directory(Arc<TempDir>);
+
+impl Directory {
+    /// The directory with the files of [`find`].
+    pub async fn follow(
+        kubernetes: &Kubernetes,
+        objects: &Objects,
+        secret: Option<&str>,
+    ) -> Result<Option<Directory>, CommandError> {
+        let Some(mut files) = find(kubernetes, objects, secret).await? else { return Ok(None) };
+        let directory = Arc::new(TempDir::with_prefix("dtkv-credentials-")?);
+        files.write(directory.path())?;
+        let (kubernetes, cluster, secret) =
+            (kubernetes.clone(), objects.name().to_owned(), secret.map(str::to_owned));
+        let weak = Arc::downgrade(&directory);
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(REFRESH).await;
+                let newest = read(&kubernetes, &cluster, secret.as_deref()).await;
+                let Some(directory) = weak.upgrade() else { return };
+                // After a failure, the old files stay until the next round.
+                if let Ok(newest) = newest
+                    && newest != files
+                    && newest.write(directory.path()).is_ok()
+                {
+                    files = newest;
+                }
+            }
+        });
+        Ok(Some(Directory(directory)))
+    }
+
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
 
 /// The cluster's CA, with the certificate or token in `secret`. `None` if plaintext works, or the user's own
 /// credentials apply.
@@ -22,10 +66,15 @@ pub async fn find(
     if secret.is_none() && (has_own || !is_required) {
         return Ok(None);
     }
-    let name = names::trust(objects.name());
+    read(kubernetes, objects.name(), secret).await.map(Some)
+}
+
+async fn read(kubernetes: &Kubernetes, cluster: &str, secret: Option<&str>) -> Result<Files, CommandError> {
+    let name = names::trust(cluster);
     let advice = format!("TLS needs the CA in the ConfigMap {name}, or a directory with {CA} in {VARIABLE}.");
     let trust = kubernetes.api::<ConfigMap>().get(&name).await.map_err(|e| from_api(e).then(advice))?;
-    let mut files = Files { ca: trust.data.and_then(|mut data| data.remove(CA)), ..Files::default() };
+    let ca = trust.data.and_then(|mut data| data.remove(names::CLIENTS_CA).or(data.remove(CA)));
+    let mut files = Files { ca, ..Files::default() };
     if let Some(secret) = secret {
         let mut data =
             kubernetes.api::<Secret>().get(secret).await.map_err(from_api)?.data.unwrap_or_default();
@@ -38,5 +87,5 @@ pub async fn find(
             .then("Name a Secret of a DtKvAccess."));
         }
     }
-    Ok(Some(files))
+    Ok(files)
 }

@@ -17,6 +17,7 @@ pub fn objects(cluster: &Value, node_3: &Value, pod_3: Option<&Value>) -> Object
     let nodes = [(1, &none), (2, &none), (3, node_3)];
     let pods = [(1, Some(&none)), (2, Some(&none)), (3, pod_3)];
     Objects {
+        accesses: Vec::new(),
         cluster: serde_json::from_value(fake::orders(cluster)).expect("valid"),
         nodes: nodes
             .into_iter()
@@ -213,4 +214,21 @@ fn other_containers_are_not_mistaken_for_the_node() {
     assert_eq!((view.nodes[2].pod.as_deref(), view.nodes[2].restarts), (Some("Running"), 1));
     let wanted = "orders-3: its pod is not ready (Running): its container agent is waiting (ImagePullBackOff): no such image";
     assert_eq!(view.warnings[0], wanted);
+}
+
+#[test]
+fn rules_that_the_operator_has_not_seen_are_a_warning() {
+    let none = json!({});
+    let mut objects = objects(&none, &none, Some(&none));
+    for (name, generation) in [("seen", 1), ("changed", 2)] {
+        let mut access = dtkv_crds::DtKvAccess::new(name, Default::default());
+        access.metadata.generation = Some(generation);
+        access.status.get_or_insert_default().observed_generation = Some(1);
+        objects.accesses.push(access);
+    }
+    let warnings = ClusterView::of(&objects, &answers(&[1, 2, 3]), now()).warnings;
+    assert!(
+        matches!(&warnings[..], [one] if one.contains("DtKvAccess changed is not in force")),
+        "{warnings:?}"
+    );
 }

@@ -4,7 +4,8 @@ use super::{ClusterView, ConditionView};
 use crate::kubernetes::Objects;
 use crate::store::Answers;
 use dtkv_client::text::{age, count};
-use dtkv_crds::condition;
+use dtkv_crds::{DtKvAccess, condition};
+use kube::ResourceExt;
 
 /// Maximum number of groups that a warning names.
 const GROUPS_MAX: usize = 16;
@@ -24,6 +25,7 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
     warnings.extend(missing_groups(view));
     warnings.extend(identities(answers, view));
     warnings.extend(operator(objects));
+    warnings.extend(objects.accesses.iter().filter_map(unseen_rules));
     if view.paused {
         warnings.push(format!("the cluster is paused; to continue: kubectl dtkv resume {}", view.name));
     }
@@ -86,6 +88,17 @@ fn operator(objects: &Objects) -> Option<String> {
         format!(
             "the operator has not seen the last change (generation {generation}, it has seen {seen}); check that it \
              is running"
+        )
+    })
+}
+
+/// The status of such an object still describes its earlier rules.
+fn unseen_rules(access: &DtKvAccess) -> Option<String> {
+    let seen = access.status.as_ref().and_then(|status| status.observed_generation);
+    (seen < access.metadata.generation).then(|| {
+        format!(
+            "the last change of DtKvAccess {} is not in force; check that the operator is running",
+            access.name_any()
         )
     })
 }
