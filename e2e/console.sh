@@ -3,6 +3,7 @@
 #   e2e/console.sh            installs what the tests named `console` need: Node.js, Chromium and the npm packages
 #   e2e/console.sh --check    also checks types, lints and formatting, and runs the unit tests
 #   e2e/console.sh --format   formats the source and the tests
+#   e2e/console.sh --load-time HOST:PORT   measures how fast the console of a plaintext node loads at 100 ms of latency
 . "$(dirname "$0")/setup.sh"
 
 cache=$(tool_cache)/console
@@ -51,5 +52,6 @@ case ${1:-} in
     node --test --test-reporter=spec tests/unit/*.test.js
     ;;
   --format) "$tools/biome" check --write ;;
+  --load-time) node tests/load-time.js "${2:?give the client address of a node, like 127.0.0.1:9332}" ;;
   *) stop "e2e/console.sh has no option $1" "the head of e2e/console.sh lists the options" ;;
 esac

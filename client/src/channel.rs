@@ -36,6 +36,8 @@ pub(crate) struct Reach {
     pub address_map: FxHashMap<Address, Address>,
     pub keyring: Arc<Keyring>,
     pub is_tls: bool,
+    /// See [`Connection::label`].
+    pub label: Arc<http::HeaderMap>,
 }
 
 /// The connections of one client.
@@ -114,7 +116,13 @@ impl Channels {
         let (cluster, keyring) = (self.cluster.clone(), self.reach.keyring.clone());
         Open {
             credentials: keyring.current(),
-            connection: Connection { channel, cluster, keyring, replaced: CancellationToken::new() },
+            connection: Connection {
+                channel,
+                cluster,
+                keyring,
+                label: self.reach.label.clone(),
+                replaced: CancellationToken::new(),
+            },
             since: Instant::now(),
         }
     }

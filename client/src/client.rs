@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::retry;
 use crate::route::Discovery;
+use crate::temp::label;
 use crate::v1::Consistency;
 use crate::v1::failure::Reason;
 use dtkv_credentials::{Credentials, owner};
@@ -86,12 +87,14 @@ impl std::fmt::Debug for Client {
 pub struct ClientBuilder {
     options: Options,
     maps_id: bool,
+    label: String,
 }
 
 impl Default for ClientBuilder {
     fn default() -> ClientBuilder {
         ClientBuilder {
             maps_id: true,
+            label: String::new(),
             options: Options {
                 request_timeout: Duration::from_secs(5),
                 connect_timeout: Duration::from_secs(5),
@@ -152,6 +155,23 @@ impl ClientBuilder {
     #[must_use]
     pub fn exact_client_id(self, id: [u8; 16]) -> ClientBuilder {
         ClientBuilder { maps_id: false, ..self.client_id(id) }
+    }
+
+    /// A name that people see beside the id of this client, with its identity and host; see [`Group::owner_labels`]. It is
+    /// cut to 80 bytes, and need not be unique.
+    #[must_use]
+    pub fn label(self, name: impl Into<String>) -> ClientBuilder {
+        ClientBuilder { label: name.into(), ..self }
+    }
+
+    /// Sets both [`ClientBuilder::client_id`] and [`ClientBuilder::label`] from a name. It is the same owner as
+    /// `dtkv --owner NAME`, and as `?owner=NAME` of the HTTP API.
+    #[must_use]
+    pub fn owner(self, name: &str) -> ClientBuilder {
+        match uuid::Uuid::try_parse(name) {
+            Ok(id) => self.client_id(id.into_bytes()),
+            Err(_) => self.client_id(owner::named(name.as_bytes())).label(name),
+        }
     }
 
     /// Whether to number writes: on by default. The client can then repeat a write with an unknown outcome until the
@@ -291,7 +311,8 @@ impl ClientBuilder {
         {
             self.options.identity.client_id = owner::bind(&identity, self.options.identity.client_id);
         }
-        Ok(Client { handle: Handle::start(self.options, addresses, Reach { address_map, keyring, is_tls }) })
+        let reach = Reach { address_map, keyring, is_tls, label: Arc::new(label::metadata(&self.label)) };
+        Ok(Client { handle: Handle::start(self.options, addresses, reach) })
     }
 }
 

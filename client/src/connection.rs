@@ -78,6 +78,8 @@ pub(crate) struct Connection {
     pub channel: Channel,
     pub cluster: ClusterId,
     pub keyring: Arc<Keyring>,
+    /// The metadata for the label of what this client owns.
+    pub label: Arc<http::HeaderMap>,
     /// Cancelled when a newer connection has replaced this one. Streams then move there.
     pub replaced: CancellationToken,
 }
@@ -95,6 +97,9 @@ impl Service<Request<Body>> for Connection {
         // This client finds leaders itself, except on a detour. It says so, because a proxy may replace its user agent.
         request.headers_mut().entry(FORWARD).or_insert(HeaderValue::from_static(FORWARD_OFF));
         request.headers_mut().insert(ERRORS, HeaderValue::from_static(ERRORS_STATUS));
+        for (name, value) in self.label.iter() {
+            request.headers_mut().insert(name, value.clone());
+        }
         if let Some(token) = self.keyring.current().authorization() {
             request.headers_mut().insert(http::header::AUTHORIZATION, token.clone());
         }

@@ -38,8 +38,8 @@ impl Keyring {
                 None => return Ok(Keyring::default()),
             },
         };
-        let loaded =
-            read(&directory).and_then(Credentials::new).map_err(|problem| unusable(&directory, &problem))?;
+        let loaded = read(&directory).and_then(Credentials::for_client);
+        let loaded = loaded.map_err(|problem| unusable(&directory, &problem))?;
         Ok(Keyring { directory: Some(directory), current: Arc::new(loaded).into() })
     }
 
@@ -62,7 +62,9 @@ impl Keyring {
         if files == *old.files() {
             return Ok(());
         }
-        let new = Credentials::new(files)?;
+        // A certificate that is known to be good is not given up for one that only a node can check.
+        let is_checked = old.issuer_of(old.chain()).is_ok();
+        let new = if is_checked { Credentials::new(files) } else { Credentials::for_client(files) }?;
         // The client id depends on the one, and all connections on the other.
         if new.identity() != old.identity() || new.authorities().is_empty() != old.authorities().is_empty() {
             let text =

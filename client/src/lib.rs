@@ -242,6 +242,8 @@ pub mod text;
 mod token;
 mod txn;
 mod unary;
+#[doc(hidden)]
+pub mod url_token;
 mod watch;
 
 #[doc(hidden)]

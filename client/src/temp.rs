@@ -1,6 +1,7 @@
 //! Temporary nodes: values and directories that expire unless their owner renews them.
 
 pub(crate) mod keep_alive;
+pub(crate) mod label;
 
 use crate::answer::{ListOptions, Made, MkdirOptions, OpAnswer, Owned, Page, PutOptions, Renewed, Written};
 use crate::error::Error;

@@ -75,22 +75,34 @@ pub fn age(ms: u64) -> String {
     }
 }
 
-/// Reads `500ms`, `5s`, `2m` or `1h`.
+/// Reads `500ms`, `5s`, `2m`, `1h30m` or `7d`.
 ///
 /// # Errors
 /// What was expected instead.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | '+')).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let seconds = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err("use a number and a unit: 500ms, 5s, 2m, 1h".into()),
-    };
-    let number: f64 = number.parse().map_err(|_| format!("`{number}` is not a number"))?;
-    Duration::try_from_secs_f64(number * seconds).map_err(|e| e.to_string())
+pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
+    let (is_digit, mut seconds) = (|c: char| c.is_ascii_digit() || matches!(c, '.' | '+'), 0.0);
+    loop {
+        let (number, rest) = text.split_at(text.find(|c| !is_digit(c)).unwrap_or(text.len()));
+        let (unit, rest) = rest.split_at(rest.find(is_digit).unwrap_or(rest.len()));
+        let unit = match unit {
+            "ms" => 0.001,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            "d" => 86_400.0,
+            _ => return Err("use a number and a unit: 500ms, 5s, 2m, 1h30m, 7d".into()),
+        };
+        seconds += unit * number.parse::<f64>().map_err(|_| format!("`{number}` is not a number"))?;
+        if rest.is_empty() {
+            return Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string());
+        }
+        text = rest;
+    }
+}
+
+/// For people who write `config/prod/db`, as other stores take it.
+pub fn slash_hint(key: &[u8]) -> Option<&'static str> {
+    key.contains(&b'/').then_some("A slash is part of a name; dots make levels, as in config.prod.db")
 }
 
 /// The end of a sentence about a new leader: `; pinned for 1 h 00 m`, or nothing without a pin.

@@ -7,7 +7,7 @@ mod process;
 pub use balancer::{Balancer, Network};
 pub use process::{PATIENCE, Process};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -116,9 +116,5 @@ pub fn bundles() -> Result<PathBuf> {
 }
 
 fn installed(name: &str) -> Result<PathBuf> {
-    let in_home = || Some(std::env::home_dir()?.join(".cache"));
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(in_home);
-    let path = cache.context("HOME is not set")?.join("dtkv/languages").join(name);
-    ensure!(path.exists(), "{} is missing: run e2e/languages.sh", path.display());
-    Ok(path.canonicalize()?)
+    crate::cluster::host::installed(&format!("languages/{name}"), "e2e/languages.sh")
 }

@@ -2,7 +2,7 @@
 
 use crate::checker::wait::{PATIENCE, wait_until};
 use crate::cluster::{host, http_get};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -17,12 +17,7 @@ const USER: &str = "dtkv-test";
 /// # Errors
 /// When it is not installed.
 pub fn program() -> Result<PathBuf> {
-    let cache = std::env::var_os("XDG_CACHE_HOME")
-        .map(PathBuf::from)
-        .or(std::env::home_dir().map(|home| home.join(".cache")));
-    let path = cache.context("HOME is not set")?.join("dtkv/minio/bin/minio");
-    ensure!(path.exists(), "{} is missing: run e2e/s3.sh first", path.display());
-    Ok(path)
+    crate::cluster::host::installed("minio/bin/minio", "e2e/s3.sh")
 }
 
 /// A server with one empty bucket. Dropping it kills the process and removes its data.

@@ -58,14 +58,16 @@ mod cluster {
         mod forwarding_faults;
         mod smoke;
     }
-    /// The HTTP API, through curl.
+    /// The HTTP API.
     mod http {
         mod contract;
         pub mod curl;
         mod faults;
         mod keys;
         mod locks;
+        mod owners;
         mod protection;
+        pub mod proxy;
         mod refusals;
         mod watches;
     }
@@ -103,11 +105,13 @@ mod cluster {
     mod security {
         mod audit;
         pub mod callers;
+        mod company;
         mod limits;
         mod renewal;
         mod rights;
         mod tokens;
         mod transport;
+        mod withdrawal;
     }
     mod upgrade;
     /// Watches while nodes fail.

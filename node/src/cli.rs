@@ -1,8 +1,7 @@
 //! The command line of `dtkv-node`.
 
-use crate::wiring::notices;
 use crate::wiring::open_files::raise_limit;
-use crate::{Node, dev};
+use crate::{Node, check_config, dev};
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use dtkv_node_api::access;
@@ -48,9 +47,9 @@ enum Command {
     /// The cluster uses real sockets on loopback and keeps its data. Run the command again on the same
     /// directory to continue.
     Dev(dev::DevArgs),
-    /// Check a configuration file and its access file, and report all errors
+    /// Check a configuration file and the files that it names, and report all errors
     CheckConfig {
-        /// Configuration file (TOML)
+        /// Configuration file (TOML), or an access file alone
         file: PathBuf,
         #[command(flatten)]
         overrides: Overrides,
@@ -127,12 +126,11 @@ impl Cli {
             Command::Run(args) => run(&args),
             Command::Dev(args) => dev::run(args),
             Command::CheckConfig { file, overrides } => {
-                let config = load(Some(&file), &overrides)?;
-                // The file may exist only where the node runs.
-                if let Some(rules) = config.access.file.as_ref().filter(|path| path.exists()) {
-                    access::check_file(rules).map_err(anyhow::Error::msg)?;
-                }
-                notices(&config).iter().for_each(|notice| eprintln!("warning: {notice}"));
+                let warnings = match check_config::is_access_file(&file) {
+                    true => access::check_file(&file),
+                    false => check_config::warnings(&load(Some(&file), &overrides)?),
+                };
+                warnings.map_err(anyhow::Error::msg)?.iter().for_each(|text| eprintln!("warning: {text}"));
                 println!("{} is valid", file.display());
                 Ok(())
             }

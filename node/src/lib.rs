@@ -3,6 +3,7 @@
 //! [`Node::build`] wires it together, and [`Node::run`] serves until shutdown.
 
 mod allocator;
+mod check_config;
 pub mod cli;
 pub mod dev;
 mod wiring;

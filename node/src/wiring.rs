@@ -161,7 +161,10 @@ impl Node {
         let identity = identity::load(&engine, NodeId(config.node.id.unwrap_or_default())).await?;
         let book = AddressBook::new(records::addresses(&engine).map_err(StoreError::Io)?);
         learn_addresses(&config, &book);
-        let access = security::open(&config, &identity.cluster_id, &registry);
+        notices.extend(
+            security::settle_loopback(&mut config, &identity).inspect(|notice| tracing::warn!("{notice}")),
+        );
+        let access = security::open(&config, &identity, &registry);
         let transport = Transport::new(
             Identity {
                 cluster_id: identity.cluster_id.clone(),

@@ -19,7 +19,7 @@ pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, TtlArgs, TxnArgs};
 pub use suite::{Load, SuiteArgs};
-pub use values::{Freshness, OwnerId, Rooted, deserialize_duration, parse_duration, write_duration};
+pub use values::{Freshness, Owner, Rooted, deserialize_duration, parse_duration, write_duration};
 pub use variables::parse;
 
 pub use dtkv_cli::report::Layout;
@@ -101,9 +101,9 @@ pub struct Global {
     #[arg(short, long, global = true, env = "DTKV_OUTPUT", hide_env_values = true, value_enum)]
     #[arg(hide_possible_values = true, value_name = "HOW")]
     pub output: Option<Layout>,
-    /// Id of this client, the owner of its temporary nodes: 32 hex digits; random unless given
-    #[arg(long, global = true, env = "DTKV_OWNER", hide_env_values = true, value_name = "ID")]
-    pub owner: Option<OwnerId>,
+    /// Owner of temporary nodes: a name, or an id of 32 hex digits; random unless given
+    #[arg(long, global = true, env = "DTKV_OWNER", hide_env_values = true, value_name = "NAME")]
+    pub owner: Option<Owner>,
     /// Configuration file
     #[arg(long, global = true, env = "DTKV_CONFIG", hide_env_values = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -124,7 +124,7 @@ Examples:
   dtkv put -p app.db.url postgres://db/app
   dtkv put config.site @site.json
   echo -n secret | dtkv put token -
-  dtkv put node.a up --ttl 30s --owner 000102030405060708090a0b0c0d0e0f
+  dtkv put node.a up --ttl 30s --owner web-1
   dtkv put user.alice hello --if-index 4711")]
     Put(PutArgs),
     /// Read values
@@ -217,7 +217,7 @@ Examples:
 Only the owner can do this; name it with --owner or DTKV_OWNER.
 
 Examples:
-  dtkv ttl node.a 30s --owner 000102030405060708090a0b0c0d0e0f")]
+  dtkv ttl node.a 30s --owner web-1")]
     Ttl(TtlArgs),
     /// Renew everything that an owner has: its temporary nodes and the locks that it holds
     #[command(after_help = "\
@@ -225,8 +225,8 @@ Each gets its full time again. With --every, the command repeats this until inte
 code is 1 if the owner has nothing.
 
 Examples:
-  dtkv keep-alive --owner 000102030405060708090a0b0c0d0e0f
-  dtkv keep-alive --every 10s --owner 000102030405060708090a0b0c0d0e0f")]
+  dtkv keep-alive --owner web-1
+  dtkv keep-alive --every 10s --owner web-1")]
     KeepAlive(KeepAliveArgs),
     /// List what an owner has
     #[command(after_help = "\
@@ -235,7 +235,7 @@ it as dtkv get --meta shows it.
 
 Examples:
   dtkv owned 000102030405060708090a0b0c0d0e0f
-  DTKV_OWNER=000102030405060708090a0b0c0d0e0f dtkv owned -l")]
+  DTKV_OWNER=web-1 dtkv owned -l")]
     Owned(OwnedArgs),
     /// Remove everything that an owner has, and release its locks
     #[command(after_help = "\
@@ -245,11 +245,11 @@ With a token or certificate, --owner is mapped to an id of this identity. ID is 
 anyone who may operate the cluster can clean up after others with it.
 
 Examples:
-  dtkv drop-owner --owner 000102030405060708090a0b0c0d0e0f
+  dtkv drop-owner --owner web-1
   dtkv drop-owner 5e1f0c7a92b48d36a4c07be19f3d2a68")]
     DropOwner {
-        /// Id of the owner, as dtkv get --meta shows it; default: --owner
-        id: Option<OwnerId>,
+        /// Id of the owner, as dtkv get --meta shows it, or the name of one of yours; default: --owner
+        id: Option<Owner>,
     },
     /// Run a command while holding a lock
     #[command(after_help = "\

@@ -1,12 +1,13 @@
 //! Connection and settings of a command.
 
-use crate::args::{Guarded, Layout};
+use crate::args::{Guarded, Layout, Owner};
+use crate::output::keys::NodeView;
 use crate::output::{self, Report};
 use crate::settings::{Credentials, Settings};
 use dtkv_cli::error::CommandError;
 use dtkv_client::admin::Admin;
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group};
+use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group, Node};
 
 pub struct Context {
     pub client: Client,
@@ -29,16 +30,34 @@ impl Context {
         Context { client: self.client.clone(), settings }
     }
 
-    /// Another connection with the same settings and a new random client id.
+    /// Another connection with the same settings and label, and a new random client id.
     pub async fn alone(&self) -> Result<Context, CommandError> {
-        Context::connect(Settings { owner: None, ..self.settings.clone() }, false).await
+        let label = if let Some(Owner::Name(name)) = &self.settings.owner { name } else { "" };
+        let settings = Settings { owner: None, ..self.settings.clone() };
+        Ok(Context { client: connect(Client::builder().label(label), &settings).await?, settings })
     }
 
-    /// Another connection with exactly this client id, whatever identity it belongs to.
-    pub async fn as_owner(&self, id: [u8; 16]) -> Result<Context, CommandError> {
+    /// Another connection as this owner. An id is taken as it is, whatever identity it belongs to.
+    pub async fn as_owner(&self, owner: Owner) -> Result<Context, CommandError> {
+        let builder = match &owner {
+            Owner::Id(id) => Client::builder().exact_client_id(*id),
+            Owner::Name(name) => Client::builder().owner(name),
+        };
         let settings = Settings { owner: None, ..self.settings.clone() };
-        let client = connect(Client::builder().exact_client_id(id), &settings).await?;
-        Ok(Context { client, settings: Settings { owner: Some(id), ..settings } })
+        let client = connect(builder, &settings).await?;
+        Ok(Context { client, settings: Settings { owner: Some(owner), ..settings } })
+    }
+
+    /// The nodes for output, with the labels of their owners where the output has room for them.
+    pub async fn views(&self, nodes: Vec<Node>, is_long: bool) -> Vec<NodeView> {
+        let labels = if is_long || !self.is_for_people() {
+            self.group().owner_labels(&nodes).await.ok()
+        } else {
+            None
+        };
+        // The nodes are worth showing without them; a caller may list what it owns but may not read.
+        let mut labels = labels.into_iter().flatten();
+        nodes.into_iter().map(|node| NodeView::from(node).labelled(labels.next().flatten())).collect()
     }
 
     /// The selected group.
@@ -59,8 +78,12 @@ impl Context {
 
     /// The owner that the user named, mapped to the identity. Commands that need one are useless with a random id.
     pub fn named_owner(&self) -> Result<[u8; 16], CommandError> {
-        let advice = "this command needs an owner; name it with --owner ID or DTKV_OWNER";
-        self.settings.owner.map(|_| self.client.client_id()).ok_or_else(|| CommandError::usage(advice))
+        let advice = "this command needs an owner; name it with --owner NAME or DTKV_OWNER";
+        self.settings
+            .owner
+            .as_ref()
+            .map(|_| self.client.client_id())
+            .ok_or_else(|| CommandError::usage(advice))
     }
 
     pub fn admin(&self) -> Admin {
@@ -89,7 +112,7 @@ pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder 
         .connect_timeout(settings.timeout)
         .address_map(settings.address_map.clone())
         .consistency(settings.freshness.into());
-    let builder = settings.owner.map_or(builder.clone(), |owner| builder.client_id(owner));
+    let builder = settings.owner.iter().fold(builder, |builder, owner| builder.owner(&owner.to_string()));
     match &settings.credentials {
         Credentials::Default => builder,
         Credentials::Named(directory) => builder.credentials(directory),

@@ -100,7 +100,7 @@ pub struct Settings {
     pub freshness: Freshness,
     pub layout: Layout,
     /// Client id; None = random.
-    pub owner: Option<[u8; 16]>,
+    pub owner: Option<crate::args::Owner>,
 }
 
 impl Settings {
@@ -136,7 +136,7 @@ impl Settings {
             patience: global.timeout.unwrap_or(self.patience),
             freshness: global.consistency.unwrap_or(self.freshness),
             layout: global.output.unwrap_or(self.layout),
-            owner: global.owner.map(|id| id.0).or(self.owner),
+            owner: global.owner.clone().or_else(|| self.owner.clone()),
         }
     }
 

@@ -11,6 +11,7 @@ pub mod leaders;
 pub mod limits;
 pub mod metadata;
 pub mod operation;
+mod owner_label;
 pub mod packed;
 #[doc(hidden)]
 pub mod records;

@@ -13,3 +13,8 @@ pub const ERRORS: &str = "dtkv-errors";
 pub const ERRORS_STATUS: &str = "status";
 /// The `Failure` alone, as before 0.8.0.
 pub const ERRORS_FAILURE: &str = "failure";
+
+/// A name for the label of the caller's temporary nodes and lock entries; percent-encoded.
+pub const OWNER_NAME: &str = "dtkv-owner-name";
+/// The host for that label; percent-encoded.
+pub const HOST: &str = "dtkv-host";

@@ -137,6 +137,27 @@ impl AccessFile {
         Ok(file)
     }
 
+    /// Rules that are valid, but hardly do what their author meant.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for (number, rule) in (1..).zip(&self.allow) {
+            let mut warn = |text: &str| all.push(format!("[[allow]] number {number}: {text}"));
+            if rule.prefix.as_ref().is_some_and(|prefix| prefix.contains('*')) {
+                warn("* in a prefix is not a wildcard; name a key, which covers all keys below it");
+            }
+            let tokens = rule.who.iter().filter_map(|who| who.strip_prefix("token:"));
+            for name in
+                tokens.filter(|name| self.tokens.get(*name).is_none_or(|hashes| hashes.all().is_empty()))
+            {
+                warn(&format!("token:{name} is not in [tokens]; add the line that `dtkv token` prints"));
+            }
+            if self.issuer.is_empty() && rule.who.iter().any(|who| who.starts_with("sa:")) {
+                warn("no ServiceAccount can log in; add an [[issuer]]");
+            }
+        }
+        all
+    }
+
     /// The text of the file.
     pub fn render(&self) -> String {
         toml::to_string(self).expect("TOML has all of these types")
@@ -272,5 +293,18 @@ mod tests {
             let problem = AccessFile::parse(&format!("mode = 'log'\n[tokens]\n{line}")).unwrap_err();
             assert!(!problem.0.contains("secret"), "{problem}");
         }
+    }
+
+    #[test]
+    fn rules_that_cannot_match_get_a_warning() {
+        let warnings = |who: &str, prefix: &str| {
+            let rule = format!("who = ['{who}'], verbs = ['read'], prefix = '{prefix}'");
+            let text = format!("mode = 'log'\nallow = [{{ {rule} }}]\ntokens.a = '{}'", token::hash("a"));
+            AccessFile::parse(&text).unwrap().warnings().concat()
+        };
+        assert_eq!(warnings("token:a", "order"), "");
+        assert!(warnings("token:a", "order*").contains("number 1: * in a prefix"));
+        assert!(warnings("token:b", "order").contains("token:b is not in [tokens]"));
+        assert!(warnings("sa:a/b", "order").contains("add an [[issuer]]"));
     }
 }

@@ -1,6 +1,7 @@
 //! TLS connections for tonic's channels.
 
 use crate::Socket;
+use crate::flaw::Flaw;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -99,6 +100,36 @@ pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
+/// Why a node has refused the certificate of a caller; `None` for other errors.
+pub fn refusal_of_caller(error: &rustls::Error) -> Option<String> {
+    match error {
+        rustls::Error::InvalidCertificate(why) => {
+            Some(format!("the caller's certificate {}", Flaw::from(why)))
+        }
+        rustls::Error::NoCertificatesPresented => Some("the caller has shown no certificate".to_owned()),
+        _ => None,
+    }
+}
+
+/// An alert is all that a caller learns, and each stands for several flaws.
+fn flaw_behind(alert: AlertDescription) -> Option<String> {
+    Some(match alert {
+        AlertDescription::UnknownCA => {
+            "is not signed by a CA that the node trusts; use a CA of this cluster, and \
+            add intermediate CAs to tls.crt"
+                .to_owned()
+        }
+        AlertDescription::CertificateExpired => {
+            "or one of its CAs has expired, or is not valid yet; renew it, or check the clocks".to_owned()
+        }
+        AlertDescription::DecryptError => {
+            format!("is from another CA of the same name, or it {}", Flaw::Algorithm)
+        }
+        AlertDescription::UnsupportedCertificate => Flaw::Usage.to_string(),
+        _ => return None,
+    })
+}
+
 fn explained(error: io::Error) -> BoxError {
     use rustls::Error::{AlertReceived, InvalidCertificate};
     let text = match tls_error(&error) {
@@ -106,15 +137,14 @@ fn explained(error: io::Error) -> BoxError {
             "the node's certificate is not signed by a CA in ca.crt; use the ca.crt of this cluster"
                 .to_owned()
         }
-        Some(InvalidCertificate(why)) => format!("the node's certificate is refused: {why}"),
+        Some(InvalidCertificate(why)) => format!("the node's certificate {}", Flaw::from(why)),
         Some(AlertReceived(AlertDescription::CertificateRequired)) => {
             "this port wants a certificate; is it the one for other nodes?".to_owned()
         }
-        Some(AlertReceived(alert)) => {
-            format!(
-                "the node refused tls.crt ({alert:?}); use a current certificate from a CA of this cluster"
-            )
-        }
+        Some(AlertReceived(alert)) => match flaw_behind(*alert) {
+            Some(flaw) => format!("the node refused tls.crt: it {flaw}"),
+            None => format!("the node refused tls.crt ({alert:?}); the node's audit names the cause"),
+        },
         _ if error.kind() == ErrorKind::UnexpectedEof => {
             return "the node closed the connection after the handshake; it may have too many".into();
         }

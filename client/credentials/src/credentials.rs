@@ -1,6 +1,7 @@
 //! Checked credentials, and every TLS configuration: TLS 1.3 by `ring`, without resumption, because a resumed session
 //! skips the check of the certificate.
 
+use crate::flaw::{Flaw, KEYS};
 use crate::{CA, CERTIFICATE, Files, KEY, Problem, TOKEN, fingerprint, names, token};
 use http::HeaderValue;
 use rustls::client::Resumption;
@@ -66,23 +67,43 @@ impl Credentials {
     /// # Errors
     /// The first thing that is wrong.
     pub fn new(files: Files) -> Result<Credentials, Problem> {
+        let credentials = Credentials::unverified(files)?;
+        if credentials.own.is_some() {
+            credentials.issuer_of(credentials.chain())?;
+        }
+        Ok(credentials)
+    }
+
+    /// Like [`Credentials::new`], but the certificate may be of any CA. A client's `ca.crt` says which nodes it
+    /// trusts, and those may trust other CAs.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn for_client(files: Files) -> Result<Credentials, Problem> {
+        let credentials = Credentials::unverified(files)?;
+        match credentials.verify(credentials.chain(), KeyUsage::client_auth(), UnixTime::now()) {
+            Ok(_) | Err(Flaw::UnknownIssuer) => Ok(credentials),
+            Err(flaw) => Err(credentials.explain(credentials.chain(), &flaw)),
+        }
+    }
+
+    pub(crate) fn unverified(files: Files) -> Result<Credentials, Problem> {
         let own = match (&files.certificate, &files.key) {
             (Some(certificate), Some(key)) => Some(Arc::new(certified_key(certificate, key)?)),
             (Some(_), None) => return Err(missing(KEY)),
             (None, Some(_)) => return Err(missing(CERTIFICATE)),
             (None, None) => None,
         };
-        let credentials = Credentials {
+        if own.is_some() && files.ca.is_none() {
+            return Err(missing(CA));
+        }
+        Ok(Credentials {
             trust: files.ca.as_deref().map(|ca| Trust::new(ca, own.clone())).transpose()?,
             names: own.iter().flat_map(|own| names::of_certificate(&own.cert[0])).collect(),
             authorization: files.token.as_deref().map(authorization).transpose()?,
             own,
             files,
-        };
-        if credentials.own.is_some() {
-            credentials.issuer_of(credentials.chain())?;
-        }
-        Ok(credentials)
+        })
     }
 
     /// What these credentials were made from.
@@ -123,19 +144,37 @@ impl Credentials {
     /// # Errors
     /// If there is none, or the chain is not valid now.
     pub fn issuer_of(&self, chain: &[CertificateDer<'_>]) -> Result<&str, Problem> {
-        self.verify(chain, KeyUsage::client_auth())
+        let verified = self.verify(chain, KeyUsage::client_auth(), UnixTime::now());
+        verified.map(|(_, issuer)| issuer).map_err(|flaw| self.explain(chain, &flaw))
     }
 
-    fn verify(&self, chain: &[CertificateDer<'_>], usage: KeyUsage) -> Result<&str, Problem> {
-        let trust = self.trust.as_ref().ok_or_else(|| missing(CA))?;
-        let (leaf, intermediates) = chain.split_first().ok_or_else(|| missing(CERTIFICATE))?;
-        let leaf = webpki::EndEntityCert::try_from(leaf).map_err(unusable)?;
+    /// Returns the links that lead to a trusted CA, and the fingerprint of that CA.
+    pub(crate) fn verify(
+        &self,
+        chain: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Result<(Vec<Vec<u8>>, &str), Flaw> {
+        let (trust, (leaf, intermediates)) =
+            self.trust.as_ref().zip(chain.split_first()).ok_or(Flaw::UnknownIssuer)?;
+        let parsed = webpki::EndEntityCert::try_from(leaf).map_err(|error| Flaw::from(&error))?;
         let (algorithms, roots) = (PROVIDER.signature_verification_algorithms.all, &trust.roots.roots);
-        let path =
-            leaf.verify_for_usage(algorithms, roots, intermediates, UnixTime::now(), usage, None, None);
-        let path = path.map_err(unusable)?;
-        let found = roots.iter().position(|root| root == path.anchor());
-        found.map(|at| trust.fingerprints[at].as_str()).ok_or_else(|| unusable(webpki::Error::UnknownIssuer))
+        let path = parsed.verify_for_usage(algorithms, roots, intermediates, now, usage, None, None);
+        let path = path.map_err(|error| Flaw::from(&error))?;
+        let at = roots.iter().position(|root| root == path.anchor()).ok_or(Flaw::UnknownIssuer)?;
+        let links = path.intermediate_certificates().map(|ca| ca.der().to_vec());
+        Ok((std::iter::once(leaf.to_vec()).chain(links).collect(), &trust.fingerprints[at]))
+    }
+
+    pub(crate) fn explain(&self, chain: &[CertificateDer<'_>], flaw: &Flaw) -> Problem {
+        if chain.is_empty() {
+            return missing(CERTIFICATE);
+        }
+        #[cfg(feature = "manage")]
+        if let Some(problem) = self.culprit(chain, flaw) {
+            return problem;
+        }
+        Problem(format!("{CERTIFICATE} {flaw}"))
     }
 
     /// The configuration for connecting; `None` without a CA.
@@ -154,7 +193,8 @@ impl Credentials {
     ) -> Result<Arc<ServerConfig>, Problem> {
         let own = self.own.clone().ok_or_else(|| missing(CERTIFICATE))?;
         let trust = self.trust.as_ref().ok_or_else(|| missing(CA))?;
-        self.verify(&own.cert, KeyUsage::server_auth())?;
+        self.verify(&own.cert, KeyUsage::server_auth(), UnixTime::now())
+            .map_err(|flaw| self.explain(&own.cert, &flaw))?;
         let verifier = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), PROVIDER.clone());
         let verifier = match wanted {
             ClientCertificate::Ignored => Ok(WebPkiClientVerifier::no_client_auth()),
@@ -180,7 +220,10 @@ impl Trust {
         let (mut roots, mut fingerprints) = (RootCertStore::empty(), Vec::new());
         for certificate in certificates(CA, pem)? {
             fingerprints.push(fingerprint(&certificate));
-            roots.add(certificate).map_err(|error| Problem(format!("{CA} cannot be used: {error}")))?;
+            let number = fingerprints.len();
+            roots
+                .add(certificate)
+                .map_err(|_| Problem(format!("certificate {number} in {CA} is malformed; replace it")))?;
         }
         let roots = Arc::new(roots);
         let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
@@ -199,6 +242,8 @@ impl Trust {
 
 /// At least one certificate.
 pub(crate) fn certificates(file: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Problem> {
+    // `cat` joins files that lack a final line end like this, and the parser would skip the second.
+    let pem = pem.replace("----------BEGIN", "-----\n-----BEGIN");
     match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
         Ok(all) if !all.is_empty() => Ok(all),
         Ok(_) => Err(Problem(format!("{file} has no certificate; it must be PEM, with BEGIN CERTIFICATE"))),
@@ -206,7 +251,7 @@ pub(crate) fn certificates(file: &str, pem: &str) -> Result<Vec<CertificateDer<'
     }
 }
 
-pub(crate) fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Problem> {
+fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Problem> {
     // The parser's error may quote the file.
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
         Problem(format!("{KEY} has no complete private key; it must be PEM, without a passphrase"))
@@ -215,12 +260,28 @@ pub(crate) fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Problem> 
 
 pub(crate) fn certified_key(certificate: &str, key: &str) -> Result<CertifiedKey, Problem> {
     let chain = certificates(CERTIFICATE, certificate)?;
-    CertifiedKey::from_der(chain, private_key(key)?, &PROVIDER).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => {
-            Problem(format!("{KEY} is not the key of {CERTIFICATE}; replace both"))
+    let key = ring::sign::any_supported_type(&private_key(key)?).map_err(|_| {
+        #[cfg(feature = "manage")]
+        if let Ok(own) = crate::inspect::Certificate::from_der(&chain[0])
+            && let Some(problem) = crate::chain::unsupported_key(&[own])
+        {
+            return problem;
         }
-        error => Problem(format!("{CERTIFICATE} and {KEY} cannot be used: {error}")),
-    })
+        Problem(format!(
+            "{KEY} is an EC key without its public part, or of an unsupported kind; make a new one: {KEYS}"
+        ))
+    })?;
+    let fit =
+        |link: &CertificateDer<'static>| CertifiedKey::new(vec![link.clone()], key.clone()).keys_match();
+    let Err(error) = fit(&chain[0]) else { return Ok(CertifiedKey::new(chain, key)) };
+    Err(Problem(match (chain.iter().position(|link| fit(link).is_ok()), error) {
+        (Some(at), _) => format!(
+            "{CERTIFICATE} is in the wrong order: {KEY} belongs to certificate {}; put that first, then its CAs",
+            at + 1
+        ),
+        (None, rustls::Error::InvalidCertificate(why)) => format!("{CERTIFICATE} {}", Flaw::from(&why)),
+        (None, _) => format!("{KEY} is not the key of {CERTIFICATE}; replace both"),
+    }))
 }
 
 fn authorization(text: &str) -> Result<HeaderValue, Problem> {
@@ -238,23 +299,4 @@ fn authorization(text: &str) -> Result<HeaderValue, Problem> {
 
 fn missing(file: &str) -> Problem {
     Problem(format!("{file} is missing"))
-}
-
-fn unusable(error: webpki::Error) -> Problem {
-    use webpki::Error::{
-        CertExpired, CertNotValidYet, InvalidSignatureForPublicKey, RequiredEkuNotFoundContext, UnknownIssuer,
-    };
-    Problem(match error {
-        CertExpired { .. } => format!("{CERTIFICATE} has expired; renew it"),
-        CertNotValidYet { .. } => format!("{CERTIFICATE} is not valid yet; check the clock of this machine"),
-        UnknownIssuer | InvalidSignatureForPublicKey => {
-            format!("{CERTIFICATE} is not signed by a CA in {CA}; add its CA there, or renew it")
-        }
-        RequiredEkuNotFoundContext(_) => {
-            format!(
-                "{CERTIFICATE} lacks a key usage; clients need `client auth`, and nodes `server auth` as well"
-            )
-        }
-        error => format!("{CERTIFICATE} cannot be used: {error}"),
-    })
 }

@@ -1,8 +1,10 @@
 //! A directory of credentials.
 
 use crate::Problem;
+use crate::credentials::certified_key;
 use std::io::{self, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fmt, fs};
 
 /// File with every trusted CA.
@@ -15,6 +17,8 @@ pub const KEY: &str = "tls.key";
 pub const TOKEN: &str = "token";
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The pauses before files are read again, while key and certificate do not fit.
+const PAUSES_MS: [u64; 4] = [5, 25, 100, 300];
 /// The link that Kubernetes switches to replace all files of a volume at once.
 const VOLUME_VERSION: &str = "..data";
 
@@ -38,11 +42,25 @@ impl fmt::Debug for Files {
 }
 
 impl Files {
-    /// Reads a directory. If it is replaced by switching a link, all files are of one version.
+    /// Reads a directory. If it is replaced by switching a link, all files are of one version. Otherwise key and
+    /// certificate change one after the other, so this blocks for up to half a second while they do not fit.
     ///
     /// # Errors
     /// If the directory or a file in it cannot be read.
     pub fn read(directory: &Path) -> Result<Files, Problem> {
+        for pause in PAUSES_MS {
+            let files = Files::read_version(directory)?;
+            match (&files.certificate, &files.key) {
+                (Some(certificate), Some(key)) if certified_key(certificate, key).is_err() => {
+                    std::thread::sleep(Duration::from_millis(pause));
+                }
+                _ => return Ok(files),
+            }
+        }
+        Files::read_version(directory)
+    }
+
+    fn read_version(directory: &Path) -> Result<Files, Problem> {
         let resolve = || {
             let version =
                 fs::canonicalize(directory.join(VOLUME_VERSION)).or_else(|_| fs::canonicalize(directory));
@@ -67,14 +85,14 @@ impl Files {
         }
     }
 
-    /// Creates the directory and replaces these files in it.
+    /// Creates the directory and replaces these files in it, but only once all of them are on the disk.
     ///
     /// # Errors
     /// If a file cannot be written.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         fs::create_dir_all(directory)?;
-        self.present()
-            .try_for_each(|(name, text)| write_file(&directory.join(name), text, matches!(name, KEY | TOKEN)))
+        let draft = |(name, text)| Draft::new(&directory.join(name), text, matches!(name, KEY | TOKEN));
+        self.present().map(draft).collect::<io::Result<Vec<_>>>()?.iter().try_for_each(Draft::publish)
     }
 
     /// Name and content of each file.
@@ -89,13 +107,37 @@ impl Files {
 /// # Errors
 /// If it cannot be written.
 pub fn write_file(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
-    let draft = path.with_extension(format!("{:x}", rand::random::<u64>()));
-    let mut options = fs::OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o644 });
-    let mut file = options.write(true).create_new(true).open(&draft)?;
-    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| drop(fs::remove_file(&draft)))
+    Draft::new(path, text, is_secret)?.publish()
+}
+
+/// The next content of a file, under another name.
+struct Draft {
+    path: PathBuf,
+    target: PathBuf,
+}
+
+impl Draft {
+    fn new(target: &Path, text: &str, is_secret: bool) -> io::Result<Draft> {
+        let path = target.with_extension(format!("{:x}", rand::random::<u64>()));
+        let mut options = fs::OpenOptions::new();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o644 });
+        let mut file = options.write(true).create_new(true).open(&path)?;
+        let draft = Draft { path, target: target.to_owned() };
+        file.write_all(text.as_bytes())?;
+        file.sync_all().map(|()| draft)
+    }
+
+    fn publish(&self) -> io::Result<()> {
+        fs::rename(&self.path, &self.target)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // It is gone already if it was published.
+        let _ = fs::remove_file(&self.path);
+    }
 }
 
 fn read_text(path: &Path) -> io::Result<Option<String>> {

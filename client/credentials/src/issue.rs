@@ -1,16 +1,16 @@
 //! Issues certificates, with ECDSA P-256 keys.
 
-use crate::credentials::{certified_key, private_key};
+use crate::chain::{check_names, check_times, completed};
+use crate::credentials::certified_key;
 use crate::inspect::Certificate;
 use crate::names::{Name, Role, cluster_label};
-use crate::{CERTIFICATE, Files, KEY, Problem, hex};
+use crate::signer::{Signer, failed};
+use crate::{CA, CERTIFICATE, Credentials, Files, KEY, Problem, hex};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PublicKeyData, SignatureAlgorithm, SigningKey,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose,
 };
-use rustls::SignatureScheme;
 use rustls::pki_types::ServerName;
-use rustls::sign::Signer;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -44,9 +44,11 @@ impl Pair {
 /// A CA with its key.
 pub struct Authority {
     pair: Pair,
-    /// At least the CA itself.
+    /// The CA itself and the others in its file, which may be cross-signed and lead to several roots.
     chain: Vec<Certificate>,
-    issuer: Issuer<'static, AnyKey>,
+    /// From the CA itself to its root, as far as that is known.
+    path: Vec<Certificate>,
+    signer: Signer,
 }
 
 impl Authority {
@@ -75,30 +77,40 @@ impl Authority {
     /// # Errors
     /// If it is no CA, or the key does not fit.
     pub fn load(pair: Pair) -> Result<Authority, Problem> {
-        certified_key(&pair.certificate, &pair.key)?;
+        let key = certified_key(&pair.certificate, &pair.key)?.key;
         let chain = Certificate::all(CERTIFICATE, &pair.certificate)?;
         if !chain[0].is_ca {
             return Err(Problem(format!("{CERTIFICATE} is not a CA; use a certificate with CA:TRUE")));
         }
-        let issuer = Issuer::from_ca_cert_pem(&chain[0].pem(), AnyKey::new(&pair.key)?).map_err(failed)?;
-        Ok(Authority { pair, chain, issuer })
+        let path = completed(chain[..1].to_vec(), &chain);
+        Ok(Authority { pair, chain, path, signer: Signer::new(&*key)? })
     }
 
-    /// Reads a CA from `tls.crt` and `tls.key` in a directory.
+    /// Completes the chain up to the root from a `ca.crt`. Unrelated CAs in it are ignored.
+    ///
+    /// # Errors
+    /// If the file is damaged.
+    pub fn with_parents(self, pem: &str) -> Result<Authority, Problem> {
+        let known = [self.chain.clone(), Certificate::all(CA, pem)?].concat();
+        Ok(Authority { path: completed(known[..1].to_vec(), &known), ..self })
+    }
+
+    /// Reads a CA from `tls.crt` and `tls.key` in a directory, and its parents also from `ca.crt`.
     ///
     /// # Errors
     /// If they are missing, or as [`Authority::load`].
     pub fn read(directory: &Path) -> Result<Authority, Problem> {
-        let Files { certificate: Some(certificate), key: Some(key), .. } = Files::read(directory)? else {
+        let Files { certificate: Some(certificate), key: Some(key), ca, .. } = Files::read(directory)? else {
             return Err(Problem(format!("{CERTIFICATE} or {KEY} is missing; `dtkv cert ca` makes them")));
         };
-        Authority::load(Pair { certificate, key })
+        ca.as_deref()
+            .into_iter()
+            .try_fold(Authority::load(Pair { certificate, key })?, Authority::with_parents)
     }
 
     /// The cluster of a CA that [`Authority::create`] has made.
     pub fn cluster(&self) -> Option<String> {
-        let (_, pem) = x509_parser::pem::parse_x509_pem(self.certificate().pem().as_bytes()).ok()?;
-        let parsed = pem.parse_x509().ok()?;
+        let parsed = self.certificate().parsed();
         let is_ours = parsed.subject().iter_common_name().next()?.as_str().ok()?.starts_with(SUBJECT);
         let cluster = parsed.subject().iter_organizational_unit().next()?.as_str().ok()?;
         is_ours.then(|| cluster.to_owned())
@@ -114,10 +126,31 @@ impl Authority {
         &self.chain[0]
     }
 
-    /// Issues a certificate for a name and further DNS names or IP addresses. It expires with the CA at the latest.
+    /// The CA itself and those above it, as far as they are known.
+    pub fn path(&self) -> &[Certificate] {
+        &self.path
+    }
+
+    /// The top of the chain, if it is known. Clients built on OpenSSL need it; nodes do not.
+    pub fn root(&self) -> Option<&Certificate> {
+        self.path.last().filter(|top| top.is_root())
+    }
+
+    /// When the first CA of the chain expires.
+    pub fn not_after(&self) -> SystemTime {
+        self.path.iter().map(|ca| ca.not_after).fold(self.certificate().not_after, SystemTime::min)
+    }
+
+    /// Whether the name constraints of all CAs of the chain allow a DNS name or IP address.
+    pub fn may_sign(&self, host: &str) -> bool {
+        self.path.iter().all(|ca| ca.permits(host))
+    }
+
+    /// Issues and verifies a certificate for a name and further DNS names or IP addresses. It expires at
+    /// [`Authority::not_after`] at the latest.
     ///
     /// # Errors
-    /// If a host is invalid, or the CA has expired.
+    /// If a name is invalid or forbidden, a CA has expired, or a node that trusts this CA would refuse the result.
     pub fn issue(
         &self,
         name: &Name,
@@ -125,24 +158,27 @@ impl Authority {
         now: SystemTime,
         lifetime: Duration,
     ) -> Result<Pair, Problem> {
-        let end = self.certificate().not_after;
-        if end <= now {
-            return Err(Problem("the CA has expired; replace it".to_owned()));
+        let end = self.not_after();
+        if end < now {
+            check_times(&self.path, now)?;
         }
         let names: Vec<String> = std::iter::once(name.to_string()).chain(hosts.iter().cloned()).collect();
         names.iter().try_for_each(|name| check_host(name))?;
+        check_names(&self.path, &names)?;
         let subject = names[0].split('.').next().unwrap_or_default().to_owned();
         let mut params = params(&subject, names, now, end.min(now + lifetime))?;
-        params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if matches!(name.role, Role::Node(_)) {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let key = KeyPair::generate().map_err(failed)?;
-        let mut certificate = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
-        certificate.extend(self.chain.iter().filter(|ca| !ca.is_signed_by(ca)).map(Certificate::pem));
-        Ok(Pair { certificate, key: key.serialize_pem() })
+        let mut certificate = self.signer.sign(params, &key, self.certificate())?.pem();
+        let cas = self.chain.iter().chain(self.path.iter().filter(|ca| !self.chain.contains(ca)));
+        certificate.extend(cas.filter(|ca| !ca.is_root()).map(Certificate::pem));
+        let pair = Pair { certificate, key: key.serialize_pem() };
+        Credentials::check_at(pair.clone().with_ca(&self.certificate().pem()), now)?;
+        Ok(pair)
     }
 }
 
@@ -170,51 +206,4 @@ fn params(
     params.distinguished_name.push(DnType::CommonName, subject);
     (params.not_before, params.not_after) = ((now - BACKDATED).into(), end.into());
     Ok(params)
-}
-
-fn failed(error: rcgen::Error) -> Problem {
-    Problem(format!("the certificate cannot be made: {error}"))
-}
-
-/// A key that rustls has read. rcgen reads only PKCS #8, but cert-manager and OpenSSL also write other formats.
-struct AnyKey {
-    signer: Box<dyn Signer>,
-    public: rcgen::SubjectPublicKeyInfo,
-    algorithm: &'static SignatureAlgorithm,
-}
-
-impl AnyKey {
-    fn new(pem: &str) -> Result<AnyKey, Problem> {
-        let unknown =
-            || Problem(format!("{KEY} must be RSA with 2048 bits or more, ECDSA P-256 or P-384, or Ed25519"));
-        let key =
-            rustls::crypto::ring::sign::any_supported_type(&private_key(pem)?).map_err(|_| unknown())?;
-        let schemes = [
-            (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
-            (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
-            (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
-            (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
-        ];
-        let fits = |(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm));
-        let (signer, algorithm) = schemes.into_iter().find_map(fits).ok_or_else(unknown)?;
-        let public =
-            rcgen::SubjectPublicKeyInfo::from_der(&key.public_key().ok_or_else(unknown)?).map_err(failed)?;
-        Ok(AnyKey { signer, public, algorithm })
-    }
-}
-
-impl PublicKeyData for AnyKey {
-    fn der_bytes(&self) -> &[u8] {
-        self.public.der_bytes()
-    }
-
-    fn algorithm(&self) -> &'static SignatureAlgorithm {
-        self.algorithm
-    }
-}
-
-impl SigningKey for AnyKey {
-    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
-        self.signer.sign(message).map_err(|_| rcgen::Error::RemoteKeyError)
-    }
 }

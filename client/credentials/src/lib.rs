@@ -4,15 +4,20 @@
 
 #[cfg(feature = "manage")]
 pub mod access_file;
+#[cfg(feature = "manage")]
+pub mod chain;
 pub mod connect;
 mod credentials;
 mod files;
+mod flaw;
 #[cfg(feature = "manage")]
 pub mod inspect;
 #[cfg(feature = "manage")]
 pub mod issue;
 pub mod names;
 pub mod owner;
+#[cfg(feature = "manage")]
+mod signer;
 mod socket;
 #[cfg(test)]
 #[cfg(feature = "manage")]

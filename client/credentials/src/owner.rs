@@ -34,9 +34,27 @@ pub fn bind(identity: &str, id: [u8; 16]) -> [u8; 16] {
     bound
 }
 
+/// The id of the owner with this name, before it is bound.
+pub fn named(name: &[u8]) -> [u8; 16] {
+    derive(&[b"owner", name])
+}
+
+/// A UUID of version 4 that depends on these parts alone. Stored nodes contain such ids, so this must never change.
+pub fn derive(parts: &[&[u8]]) -> [u8; 16] {
+    let hash = sha256(&parts.iter().flat_map(|part| sha256(part)).collect::<Vec<u8>>());
+    let mut id: [u8; 16] = std::array::from_fn(|at| hash[at]);
+    (id[VERSION_AT], id[8]) = (id[VERSION_AT] & 0x0f | 0x40, id[8] & 0x3f | 0x80);
+    id
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_keeps_its_id() {
+        assert_eq!(u128::from_be_bytes(named(b"web-1")), 0xe711_9513_f45a_4829_9bef_d618_0bae_7a59);
+    }
 
     #[test]
     fn bound_ids_depend_on_identity_and_id_and_are_bound_only_once() {

@@ -22,6 +22,13 @@ impl From<TcpStream> for Socket {
     }
 }
 
+impl Socket {
+    /// The TCP stream, to set its options.
+    pub fn tcp(&self) -> &TcpStream {
+        &self.stream
+    }
+}
+
 impl AsyncRead for Socket {
     fn poll_read(
         self: Pin<&mut Self>,

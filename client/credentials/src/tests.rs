@@ -1,3 +1,6 @@
+mod company;
+mod openssl;
+
 use crate::inspect::Certificate;
 use crate::issue::{Authority, DAY};
 use crate::names::{Name, Role};
@@ -51,6 +54,22 @@ fn files_that_do_not_fit_are_refused_with_the_cause() {
     }
     let client = Credentials::new(files(&ca, Role::Client("ci".into()), now)).unwrap();
     assert!(client.server_config(ClientCertificate::Optional, "h2").unwrap_err().0.contains("server auth"));
+}
+
+#[test]
+fn a_reader_gets_a_fitting_pair_during_renewals() {
+    let (ca, directory) = (authority(), tempfile::tempdir().unwrap());
+    let renew = || files(&ca, Role::Node(1), SystemTime::now()).write(directory.path()).unwrap();
+    renew();
+    for _ in 0..20 {
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(renew);
+            while !writer.is_finished() {
+                Credentials::new(Files::read(directory.path()).unwrap()).unwrap();
+            }
+        });
+    }
+    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 3);
 }
 
 #[test]

@@ -98,6 +98,7 @@ pub fn assess(reports: &Reports) -> Health {
     let mut faults: Vec<_> =
         reports.nodes.iter().flat_map(|(id, report)| nodes::faults(*id, report, reports.now)).collect();
     faults.extend(links::faults(&broken));
+    faults.extend(nodes::with_other_rules(reports));
     faults.extend(nodes::of_cluster(reports));
     let mut health = Health::default();
     for fault in &faults {

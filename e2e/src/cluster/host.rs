@@ -104,3 +104,14 @@ pub fn end_of_log(path: &Path, lines_max: usize) -> String {
     let errors = early.iter().filter(|line| ["ERROR", "WARN", "panicked"].iter().any(|w| line.contains(w)));
     errors.take(lines_max).chain(late).map(|line| format!("    {line}\n")).collect()
 }
+
+/// A file that this script installs in the cache of tools.
+///
+/// # Errors
+/// When it is missing.
+pub fn installed(name: &str, script: &str) -> Result<PathBuf> {
+    let in_home = || Some(std::env::home_dir()?.join(".cache"));
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(in_home);
+    let path = cache.context("HOME is not set")?.join("dtkv").join(name);
+    path.canonicalize().with_context(|| format!("{} is missing: run {script}", path.display()))
+}

@@ -33,6 +33,18 @@ async fn exchange(address: &str, path: &str) -> Result<(u16, String)> {
 }
 
 impl Cluster {
+    /// Waits until the nodes store the labels of owners. They begin a moment after the cluster was formed.
+    ///
+    /// # Errors
+    /// When one does not.
+    pub async fn wait_for_labels(&self) -> Result<()> {
+        for id in self.running() {
+            let has_format = async || Ok(self.admin(id).identity().await?.disk_format_version >= 6);
+            wait_until("data format 6", crate::checker::wait::PATIENCE, has_format).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until every group has a leader that serves requests.
     ///
     /// # Errors

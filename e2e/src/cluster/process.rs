@@ -147,10 +147,22 @@ impl NodeProcess {
     /// # Errors
     /// When the configuration cannot be changed.
     pub fn set(&self, key: &str, text: impl AsRef<Path>) -> Result<()> {
+        self.replace_setting(key, &format!("{key} = {:?}", text.as_ref()))
+    }
+
+    /// Removes a setting for the next start.
+    ///
+    /// # Errors
+    /// When the configuration cannot be written.
+    pub fn unset(&self, key: &str) -> Result<()> {
+        self.replace_setting(key, "")
+    }
+
+    fn replace_setting(&self, key: &str, line: &str) -> Result<()> {
         let config = std::fs::read_to_string(self.config_path()).context("read the configuration")?;
         let others: Vec<&str> =
             config.lines().filter(|line| !line.starts_with(&format!("{key} = "))).collect();
-        let config = format!("{}\n{key} = {:?}\n", others.join("\n"), text.as_ref());
+        let config = format!("{}\n{line}\n", others.join("\n"));
         std::fs::write(self.config_path(), config).context("write the configuration")
     }
 

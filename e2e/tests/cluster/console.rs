@@ -1,6 +1,7 @@
 //! The console in Chromium. Each test provides a cluster for one script in `node/api/console/tests/browser`;
 //! `e2e/console.sh` installs what the scripts need.
 
+use super::http::proxy::Nginx;
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_credentials::Files;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -15,6 +16,8 @@ mode = "enforce"
 allow = [
     { who = ["token:shop"], groups = [1], prefix = "shop", verbs = ["read"] },
     { who = ["token:shop"], groups = [1], prefix = "shop.cart", verbs = ["read", "write"] },
+    { who = ["token:admin"], prefix = "", verbs = ["read", "write"] },
+    { who = ["token:admin"], verbs = ["operate"] },
 ]
 "#;
 
@@ -51,7 +54,8 @@ async fn it_keeps_working_when_nodes_are_killed() -> Result<()> {
 async fn it_offers_only_what_a_token_allows() -> Result<()> {
     let options = ClusterOptions::new(1, 2).with_rules();
     let cluster = Cluster::start("console-rights", "the test sets rules", options).await?;
-    cluster.set_rules(&format!("{RULES}[tokens]\n{}", cluster.keys().token("shop")?)).await?;
+    let tokens = [cluster.keys().token("shop")?, cluster.keys().token("admin")?].join("\n");
+    cluster.set_rules(&format!("{RULES}[tokens]\n{tokens}")).await?;
     let group = cluster.client().group(1);
     for directory in ["shop", "bank"] {
         group.mkdir(directory).await?;
@@ -60,7 +64,21 @@ async fn it_offers_only_what_a_token_allows() -> Result<()> {
         group.put(key, "original").await?;
     }
     let mut script = script("rights", "https", &cluster, 1);
-    script.env("DTKV_TOKEN", Files::read(&cluster.keys().path("shop"))?.token.context("no token")?);
+    for (variable, name) in [("DTKV_TOKEN", "shop"), ("DTKV_ADMIN_TOKEN", "admin")] {
+        script.env(variable, Files::read(&cluster.keys().path(name))?.token.context("no token")?);
+    }
+    run(script, cluster).await
+}
+
+#[tokio::test]
+async fn it_and_event_sources_work_behind_nginx() -> Result<()> {
+    let cluster = Cluster::start("console-proxy", "the test kills nodes", ClusterOptions::new(3, 1)).await?;
+    let nginx = Nginx::start(&cluster, |block, _| block.to_owned()).await?;
+    let only_pass = "server { listen 8080; location / { proxy_pass http://10.0.0.1:9332; } }";
+    let bare = Nginx::start(&cluster, |_, _| only_pass.to_owned()).await?;
+    let mut script = script("proxy", "http", &cluster, 1);
+    script.env("DTKV_ORIGIN", &nginx.origin).env("DTKV_BARE_ORIGIN", &bare.origin);
+    script.env("NODE_OPTIONS", "--experimental-eventsource");
     run(script, cluster).await
 }
 
@@ -83,6 +101,7 @@ fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
 
 /// Runs a script to its end. It requests faults on standard error, and waits for a line on standard input.
 async fn run(mut script: Command, mut cluster: Cluster) -> Result<()> {
+    cluster.wait_for_labels().await?;
     script.stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = script.spawn().context("start Node.js, which e2e/console.sh installs")?;
     let mut answers = child.stdin.take().context("no standard input")?;
@@ -108,6 +127,9 @@ async fn perform(request: &str, cluster: &mut Cluster) -> Result<()> {
         "kill all" => cluster.kill_all(),
         "restart all" => cluster.restart_all().await,
         "revoke tokens" => cluster.set_rules(r#"mode = "enforce""#).await,
-        _ => bail!("unknown request: {request}"),
+        _ => match request.strip_prefix("kill n") {
+            Some(node) => cluster.node_mut(node.parse()?).kill(),
+            None => bail!("unknown request: {request}"),
+        },
     }
 }

@@ -2,10 +2,11 @@
 
 use super::http::curl::Curl;
 use super::plain_client;
+use super::security::callers::rules;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{GetRequest, Integrity};
-use dtkv_client::{Client, Compare, Relation, TxnOp};
+use dtkv_client::v1::{GetRequest, Integrity, OwnerLabel};
+use dtkv_client::{Client, Compare, ListOptions, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, host};
@@ -18,13 +19,14 @@ use std::time::Duration;
 /// The data directories of stopped nodes, of release 0.1.0, 0.8.0, 0.9.0, 0.10.0 and 0.15.0. Each has two groups, 300 keys,
 /// some of them overwritten or removed, a temporary node, and a lock whose holder was killed. The nodes of 0.9.0 and 0.10.0
 /// were killed right after they had made the temporary node with an idempotency key, so only their logs have that write.
-/// The last one has a pinned session.
-const FORMATS: [&[u8]; 5] = [
+/// That of 0.15.0 has a pinned session. The last one is the same after 0.21.0 has added two nodes with labels and was killed.
+const FORMATS: [&[u8]; 6] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
     include_bytes!("../data/format-4.tar.gz"),
     include_bytes!("../data/format-5.tar.gz"),
+    include_bytes!("../data/format-6.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +37,9 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
         let data = directory.path().join("data");
         let ports = host::free_ports(3)?;
         let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
-        let options = ClusterOptions::new(1, 2);
+        let access = directory.path().join("access.toml");
+        std::fs::write(&access, rules("enforce", &[("anyone", "", "read write")], &[]))?;
+        let options = ClusterOptions::new(1, 2).with("access.file", format!("{access:?}"));
         // The second start reads what the first one has written in the newest format.
         for start in ["first", "second"] {
             let mut node = NodeProcess::start(1, ports, directory.path().to_owned(), &options)?;
@@ -45,6 +49,14 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
             is_whole(&client).await?;
             let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
             promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
+            let top = client.group(1).list("", ListOptions::default()).await?.nodes;
+            let labels = Vec::from_iter(client.group(1).owner_labels(&top).await?.into_iter().flatten());
+            let expected =
+                vec![OwnerLabel::new("web-1", "", "host-a"); if format == FORMATS[5] { 2 } else { 0 }];
+            promise!(labels == expected, "other labels: {labels:?}");
+            // Loopback keeps the right that it had before 0.21.0.
+            client.admin().node(1).set_draining(false).await?;
+            ensure!(node.log().contains("any process on this machine can destroy groups"));
             let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
             ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
             client.group(2).put("since", start).await?;
@@ -59,7 +71,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
                 let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
                 let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
                 let has_tables = files.map(|file| file.path()).any(is_table);
-                Ok(if format == "dtkv data format 5\n" && has_tables { Ok(()) } else { Err(format) })
+                Ok(if format == "dtkv data format 6\n" && has_tables { Ok(()) } else { Err(format) })
             })
             .await?;
             node.terminate(Duration::from_secs(15)).await?;

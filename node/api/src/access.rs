@@ -1,33 +1,39 @@
 //! Access control. Rules are never applied from the log, so they cannot make replicas diverge.
 //!
 //! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into a `pass`, which
-//! has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these grants, and
-//! collects its `writes` for the audit.
+//! has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these grants. Once the
+//! answer is known, `writes` audits the `effects`. Some callers meet a `bar`, whatever the rules say.
 
+mod bar;
 mod check;
+pub(crate) mod effects;
 mod frame;
 mod grants;
 mod jwt;
+mod label;
 mod needs;
 mod pass;
 mod policy;
 mod writes;
 
+pub(crate) use frame::FrameOps;
 pub use grants::Right;
 pub use needs::{Need, needs};
 pub use pass::Pass;
-pub use writes::Writes;
+pub(crate) use writes::Writes;
 
 use dtkv_client::input;
 use dtkv_contract::v1;
 use dtkv_credentials::access_file::{AccessFile, Mode};
 use dtkv_credentials::fingerprint;
 use dtkv_node_base::config::Config;
+use dtkv_node_base::peer_v1::AccessRules;
 use dtkv_node_base::reload::LastReading;
 use dtkv_node_base::telemetry::registered;
 use dtkv_node_net::accept::Entrance;
+use dtkv_node_net::audit::Line;
 use policy::Policy;
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,11 +45,16 @@ pub struct AccessControl {
     pub entrance: Arc<Entrance>,
     file: Option<PathBuf>,
     is_operate_open: bool,
+    /// Whether that was set explicitly.
+    is_operate_open_by_choice: bool,
     loopback_operates: bool,
+    loopback_overrides_rules: bool,
     connections_max: u32,
     policy: watch::Sender<Arc<Policy>>,
     reading: LastReading,
     refused: IntCounterVec,
+    mode: IntGaugeVec,
+    differing_peers: IntGauge,
 }
 
 impl AccessControl {
@@ -59,11 +70,23 @@ impl AccessControl {
         }
         let mode = if config.access.file.is_some() { Mode::Enforce } else { Mode::Off };
         let limits = &config.limits;
+        if config.access.file.is_some() {
+            entrance.peers.set_own(AccessRules::default());
+        }
+        let modes = Opts::new("dtkv_access_mode", "1 for the mode of the access rules in effect, else 0.");
+        let differing = IntGauge::new(
+            "dtkv_access_differing_peers",
+            "Other nodes that have last reported other access rules.",
+        );
         AccessControl {
             entrance,
             file: config.access.file.clone(),
             is_operate_open: config.is_operate_open(),
+            is_operate_open_by_choice: config.access.open_operate == Some(true),
             loopback_operates: config.access.loopback_operates,
+            loopback_overrides_rules: config.access.loopback_overrides_rules == Some(true),
+            mode: registered(registry, IntGaugeVec::new(modes, &["mode"])),
+            differing_peers: registered(registry, differing),
             connections_max: limits
                 .connections_per_identity_max
                 .unwrap_or(limits.connections_max.div_ceil(2)),
@@ -80,9 +103,30 @@ impl AccessControl {
         let loaded = load(path, &known).map(|policy| {
             let Some(policy) = policy else { return };
             tracing::info!(mode = policy.mode.name(), hash = policy.hash, "loaded the access file");
-            self.policy.send_replace(Arc::new(policy));
+            policy.warnings().for_each(|warning| tracing::warn!("access.file: {warning}"));
+            let rules = AccessRules { mode: policy.mode.name().to_owned(), file_hash: policy.hash.clone() };
+            let describe = |policy: &Policy| format!("mode {}, file {}", policy.mode.name(), policy.hash);
+            let mut detail = describe(&policy);
+            let before = self.policy.send_replace(Arc::new(policy));
+            if !known.is_empty() {
+                detail += &format!("; before: {}", describe(&before));
+            }
+            let line =
+                Line { verb: "rules", count: 1, outcome: "ok", detail: Some(detail), ..Line::default() };
+            self.entrance.audit.write(line);
+            self.entrance.peers.set_own(rules);
         });
         self.reading.note(loaded);
+    }
+
+    /// To be called whenever [`Entrance::peers`] has changed. The callers of open streams are judged again.
+    pub fn follow_peers(&self) {
+        let own = self.policy.borrow().mode;
+        for mode in [Mode::Off, Mode::Log, Mode::Enforce] {
+            self.mode.with_label_values(&[mode.name()]).set((mode == own).into());
+        }
+        self.differing_peers.set(self.entrance.peers.differing() as i64);
+        self.policy.send_modify(|_| {});
     }
 
     /// Whether the rules are known.
@@ -93,6 +137,12 @@ impl AccessControl {
     /// Why the current file is not in use.
     pub fn problem(&self) -> Option<String> {
         self.reading.problem()
+    }
+
+    /// The part of the loaded file that cannot be used.
+    pub fn warning(&self) -> Option<String> {
+        let policy = self.policy.borrow();
+        policy.unusable_issuers().next().filter(|_| policy.mode != Mode::Off)
     }
 
     /// What is loaded.
@@ -107,12 +157,12 @@ impl AccessControl {
     }
 }
 
-/// Checks an access file.
+/// Checks an access file, and returns warnings.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn check_file(path: &Path) -> Result<(), String> {
-    load(path, "").map(drop)
+pub fn check_file(path: &Path) -> Result<Vec<String>, String> {
+    Ok(load(path, "")?.iter().flat_map(Policy::warnings).collect())
 }
 
 /// None if the file still has the known hash.

@@ -1,6 +1,7 @@
 //! Early refusals, before a request costs anything: operations that break a rule, and requests that exceed
 //! the node's byte budget.
 
+pub(crate) mod annotate;
 pub(crate) mod arriving;
 pub(crate) mod cost;
 pub mod scope;

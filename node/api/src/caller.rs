@@ -4,6 +4,7 @@
 pub(crate) mod audience;
 pub(crate) mod cluster_id;
 
+use crate::access::Pass;
 use crate::errors::{self, DetailsFormat};
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
@@ -32,6 +33,13 @@ pub(crate) enum Forwarding {
 /// For a write with an idempotency key: the id of a session that holds only this write. The session of its owner cannot
 /// remember it, because idempotency keys have no order.
 pub(crate) type Once = Option<[u8; 16]>;
+
+/// On whose behalf a unary call runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Author<'a> {
+    pub pass: &'a Pass,
+    pub once: Once,
+}
 
 /// The caller of one call.
 #[derive(Clone, Copy, Debug, Default)]

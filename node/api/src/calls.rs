@@ -5,6 +5,7 @@
 //! operations, and `submit` passes them to the group.
 
 mod dispatch;
+mod effects;
 pub(crate) mod forward;
 pub(crate) mod frame;
 mod request;
@@ -14,10 +15,11 @@ pub(crate) mod submit;
 mod txn;
 mod unary;
 
-use crate::access::{Pass, Writes};
-use crate::caller::Once;
+use crate::access::Pass;
+use crate::access::effects::Effects;
+use crate::caller::{Author, Once};
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
-use crate::calls::rights::{Audited, Guarded};
+use crate::calls::rights::Guarded;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::unary::{items, owned, put_item};
 use crate::service::Service;
@@ -50,14 +52,14 @@ impl Needs {
 pub(crate) trait Call {
     /// Its name in the contract.
     const METHOD: &str;
-    type Request: Message + Default + Guarded;
-    type Response: Message + Default + Audited;
+    type Request: Message + Default + Guarded + Effects<Answer = Self::Response>;
+    type Response: Message + Default;
 
     /// The group of a request, and which of its replicas can answer.
     fn destination(request: &Self::Request) -> (GroupId, Needs);
 
     /// Checks the rights of the caller.
-    fn check(pass: &Pass, request: &Self::Request) -> Result<Writes, Failure> {
+    fn check(pass: &Pass, request: &Self::Request) -> Result<(), Failure> {
         pass.check_call(Self::destination(request).0.0, |need| request.needs(need))
     }
 
@@ -65,7 +67,7 @@ pub(crate) trait Call {
         service: &Service,
         request: &Self::Request,
         deadline: Instant,
-        once: Once,
+        by: Author<'_>,
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
 }
 
@@ -78,7 +80,7 @@ pub(crate) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure>
 /// Defines a type for each call, and `answer_encoded` for all of them, so that none can be left out of forwarding.
 macro_rules! calls {
     (
-        |$service:ident, $request:ident, $deadline:ident, $once:ident|
+        |$service:ident, $request:ident, $deadline:ident, $by:ident|
         $($method:ident($input:ty) -> $output:ty, $needs:expr => $run:block)*
     ) => {
         $(
@@ -97,25 +99,25 @@ macro_rules! calls {
                     $service: &Service,
                     $request: &$input,
                     $deadline: Instant,
-                    #[allow(unused_variables, reason = "only writes use it")] $once: Once,
+                    #[allow(unused_variables, reason = "listings do not use it")] $by: Author<'_>,
                 ) -> Result<$output, Failure> $run
             }
         )*
 
-        /// Answers an encoded request of this identity from this node's replica.
+        /// Answers an encoded request of this caller from this node's replica.
         pub(crate) async fn answer_encoded(
             service: &Service,
             method: &str,
-            identity: &str,
+            pass: Pass,
             request: Bytes,
             deadline: Instant,
             once: Once,
         ) -> Result<Vec<u8>, Failure> {
             match method {
                 $($method::METHOD => {
-                    let request = decode(request)?;
-                    $method::check(&service.0.access.vouched($method::METHOD, identity), &request)?.discard();
-                    Ok(service.answer_here::<$method>(&request, deadline, once).await?.encode_to_vec())
+                    let (request, pass) = (decode(request)?, &pass.for_call($method::METHOD));
+                    $method::check(pass, &request)?;
+                    Ok(service.answer_here::<$method>(&request, deadline, Author { pass, once }).await?.encode_to_vec())
                 })*
                 _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
             }
@@ -124,17 +126,18 @@ macro_rules! calls {
 }
 
 calls! {
-    |service, request, deadline, once|
+    |service, request, deadline, by|
 
     Put(v1::PutRequest) -> v1::WriteResponse, Needs::Write => {
-        let write = owned(put_op(request), &request.session, &request.guard, once)?;
+        let write = owned(put_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
     Get(v1::GetRequest) -> v1::GetResponse, Needs::read(request.consistency()) => {
         let keys = std::slice::from_ref(&request.key);
-        let (answer, _hold) = service.read(request.group_id, deadline, keys, request.consistency).await?;
-        let (code, node) = items(&answer, keys)?.pop().unwrap_or_default();
+        let (answer, _hold) = service.read(request.group_id, deadline, keys, request.consistency, by).await?;
+        let (code, mut node) = items(&answer, keys)?.pop().unwrap_or_default();
+        service.add_labels(request.group_id, node.iter_mut());
         Ok(v1::GetResponse { code: code.into(), index: answer.index, node, lag_ms: answer.lag_ms })
     }
 
@@ -147,24 +150,24 @@ calls! {
     }
 
     Remove(v1::RemoveRequest) -> v1::WriteResponse, Needs::Write => {
-        let write = owned(remove_op(request), &request.session, &request.guard, once)?;
+        let write = owned(remove_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
     Mkdir(v1::MkdirRequest) -> v1::WriteResponse, Needs::Write => {
-        let write = owned(mkdir_op(request), &request.session, &request.guard, once)?;
+        let write = owned(mkdir_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
     BatchPut(v1::BatchPutRequest) -> v1::BatchWriteResponse, Needs::Write => {
         let item = |item| put_item(item, request.create_parents);
         let items: Vec<Op<'_>> = request.items.iter().map(item).collect();
-        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, once)?;
+        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, by)?;
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
     BatchGet(v1::BatchGetRequest) -> v1::BatchGetResponse, Needs::read(request.consistency()) => {
-        service.read_batch(deadline, request).await
+        service.read_batch(deadline, request, by).await
     }
 
     BatchGetPage(v1::BatchGetRequest) -> v1::BatchGetResponse, Needs::read(request.consistency()) => {
@@ -173,27 +176,27 @@ calls! {
 
     BatchRemove(v1::BatchRemoveRequest) -> v1::BatchWriteResponse, Needs::Write => {
         let items: Vec<Op<'_>> = request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")).collect();
-        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, once)?;
+        let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, by)?;
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
     CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, Needs::Write => {
-        let write = owned(compare_and_set_op(request), &request.session, &request.guard, once)?;
+        let write = owned(compare_and_set_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
     UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, Needs::Write => {
-        let write = owned(update_ttl_op(request), &request.session, &request.guard, once)?;
+        let write = owned(update_ttl_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
     KeepAlive(v1::KeepAliveRequest) -> v1::OwnedResponse, Needs::Write => {
-        let op = owned(Op::new(Kind::KeepAlive, b"", b""), &request.session, &None, once)?;
+        let op = owned(Op::new(Kind::KeepAlive, b"", b""), &request.session, &None, by)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 
     DropOwner(v1::DropOwnerRequest) -> v1::OwnedResponse, Needs::Write => {
-        let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None, once)?;
+        let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None, by)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 
@@ -204,20 +207,26 @@ calls! {
     TryLock(v1::TryLockRequest) -> v1::LockResponse, Needs::Write => {
         let wait = request.wait_ms.to_le_bytes();
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
-        service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, once)?).await
+        service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, by)?).await
     }
 
     Unlock(v1::UnlockRequest) -> v1::WriteResponse, Needs::Write => {
-        let write = owned(Op::new(Kind::Unlock, &request.key, b""), &request.session, &request.guard, once)?;
+        let write = owned(Op::new(Kind::Unlock, &request.key, b""), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
     UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, Needs::Write => {
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
-        service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, once)?).await
+        service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, by)?).await
+    }
+
+    // For HTTP: `hold_ms` counts only if the caller does not hold the lock.
+    RenewLock(v1::UpdateLeaseRequest) -> v1::LockResponse, Needs::Write => {
+        let hold_ms = service.current_hold_ms(deadline, request).await?.unwrap_or(request.hold_ms);
+        UpdateLease::run(service, &v1::UpdateLeaseRequest { hold_ms, ..request.clone() }, deadline, by).await
     }
 
     Txn(v1::TxnRequest) -> v1::TxnResponse, Needs::Write => {
-        service.transact(deadline, request, once).await
+        service.transact(deadline, request, by).await
     }
 }

@@ -23,6 +23,7 @@ mod query;
 mod read;
 mod reply;
 mod routes;
+mod tokens;
 mod tree_node;
 mod txn;
 mod write_key;
@@ -30,7 +31,7 @@ mod write_options;
 
 use crate::service::Service;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request, Response};
+use axum::http::{HeaderValue, Method, Request, Response, Uri};
 use axum::response::IntoResponse;
 use body::Incoming;
 use exchange::Exchange;
@@ -46,6 +47,16 @@ const PROTECTION: [(&str, &str); 5] = [
     ("x-content-type-options", "nosniff"),
 ];
 
+/// Whether a request can stay open for longer than the usual timeout.
+pub(crate) fn may_last(uri: &Uri) -> bool {
+    let lasting = [parameters::WATCH.name, parameters::WAIT.name, parameters::TIMEOUT.name];
+    uri.query()
+        .unwrap_or_default()
+        .split('&')
+        .filter_map(|pair| pair.split('=').next())
+        .any(|name| lasting.contains(&name))
+}
+
 impl Service {
     /// Answers a request that is not gRPC.
     pub(crate) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
@@ -54,6 +65,7 @@ impl Service {
         let (head, body) = request.into_parts();
         let mut body = Incoming::new(&head.headers, body);
         let is_health = head.uri.path() == health::PATH;
+        let source = events::Source::of(&head);
         let reply = if is_health {
             health::check(&self, &head.method, is_late)
         } else if is_late && let Err(failure) = self.check_late() {
@@ -62,7 +74,7 @@ impl Service {
             self.dispatch(head, &mut body).await
         };
         body.discard().await;
-        let mut response = reply.into_response();
+        let mut response = reply.or_else(|problem| events::keep_trying(source, problem)).into_response();
         for (name, value) in PROTECTION {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
@@ -73,11 +85,11 @@ impl Service {
     }
 
     async fn dispatch(&self, head: Parts, body: &mut Incoming) -> HttpResult {
-        let file = console::file(&head);
-        browser::check(&head, file.is_some(), |host| self.has_name(host))?;
-        if let Some(file) = file {
+        // These files are public, and the console can then show why its calls are refused.
+        if let Some(file) = console::file(&head) {
             return Ok(file);
         }
+        browser::check(&head, |host| self.has_name(host))?;
         let route = routes::find(&head.method, head.uri.path())?;
         (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await
     }

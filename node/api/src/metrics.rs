@@ -1,6 +1,7 @@
 //! Metrics of the service. The labels are methods and reasons, which are fixed sets.
 
 pub(crate) mod latency;
+pub(crate) mod traffic;
 
 use crate::admission::Access;
 use crate::errors;
@@ -15,6 +16,7 @@ use prometheus::{
 };
 use std::sync::Arc;
 use std::time::Instant;
+use traffic::Traffic;
 
 /// Buckets from 50 us to 10 s.
 const SECONDS: [f64; 14] =
@@ -27,6 +29,7 @@ pub struct ServiceMetrics {
     request_seconds: HistogramVec,
     frames: [FrameMetrics; 2],
     frames_refused: IntCounterVec,
+    pub(crate) traffic: Arc<Traffic>,
     streams: IntGauge,
     forwarded: IntCounterVec,
     /// Time from forwarding a unary call to its answer.
@@ -128,6 +131,7 @@ impl ServiceMetrics {
                 "Frames that got no answer from the store, by reason.",
                 &["reason"],
             ),
+            traffic: Arc::default(),
             streams: gauge("dtkv_service_streams", "Open frame streams."),
             forwarded: counters(
                 "dtkv_service_forwarded_total",
@@ -197,7 +201,8 @@ impl ServiceMetrics {
     }
 
     /// Counts an answered frame.
-    pub fn frame(&self, access: Access, count: u32, started: Instant, failure: Option<&Failure>) {
+    pub fn frame(&self, group: u32, access: Access, count: u32, started: Instant, failure: Option<&Failure>) {
+        self.traffic.add(group, count, failure);
         if let Some(failure) = failure {
             self.frames_refused.with_label_values(&[errors::label(failure.reason)]).inc();
             return;
@@ -251,8 +256,8 @@ mod tests {
         call.ended(&Ok::<(), Failure>(()));
         drop(call);
         drop(metrics.call("Put"));
-        metrics.frame(Access::Read, 64, clock::now(), None);
-        metrics.frame(Access::Write, 64, clock::now(), Some(&Failure::overloaded("full", 1)));
+        metrics.frame(1, Access::Read, 64, clock::now(), None);
+        metrics.frame(1, Access::Write, 64, clock::now(), Some(&Failure::overloaded("full", 1)));
         let _stream = metrics.stream();
         let text = String::from_utf8(render(&registry)).expect("text");
         for line in [

@@ -125,6 +125,7 @@ impl Service {
     async fn serve_http1(self, connection: Connection) {
         let (origin, is_late) = (connection.connect_info(), connection.is_late());
         let answer = service_fn(|mut request: hyper::Request<Incoming>| {
+            origin.presence.set_ends_with_input(crate::http::may_last(request.uri()));
             request.extensions_mut().insert(origin.clone());
             self.clone().answer_http(request.map(Body::new), is_late).map(Ok::<_, Infallible>)
         });
@@ -133,6 +134,7 @@ impl Service {
             .header_read_timeout(if is_late { LATE_AGE_MAX } else { HTTP1_IDLE_MAX })
             .max_buf_size(HTTP1_HEAD_BYTES_MAX)
             .keep_alive(!is_late)
+            .half_close(true)
             .serve_connection(TokioIo::new(connection), answer);
         let mut served = std::pin::pin!(served);
         let until_stopped = async {

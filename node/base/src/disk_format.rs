@@ -11,7 +11,7 @@ pub use record::{
 
 /// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
 /// rolled back until then.
-pub const FORMAT_VERSION: u32 = FORMAT_PINNED_SESSIONS;
+pub const FORMAT_VERSION: u32 = FORMAT_ANNOTATIONS;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -30,6 +30,10 @@ pub const FORMAT_PINNED_SESSIONS: u32 = 5;
 /// Since this format, an entry says by how much expiries are delayed. Earlier releases would store it without that,
 /// and their logs would seem to differ.
 pub const FORMAT_DELAY_IN_ENTRY: u32 = 5;
+
+/// Since this format, leaders add the label and the rights of the caller to operations, and records keep the label. Also,
+/// a repeated try-lock leaves the index of its entry alone. Earlier releases would reach another state.
+pub const FORMAT_ANNOTATIONS: u32 = 6;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.

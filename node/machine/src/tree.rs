@@ -46,6 +46,7 @@ pub use node::{ListedNode, Meta, NodeView};
 pub use record::{BadRecord, NodeRecord};
 pub use scan::{ScanPage, ScanQuery};
 pub use spare::Spares;
+pub use ttl::annotation::Annotation;
 pub use ttl::owner::OwnedQuery;
 pub use ttl::{ClientId, Due, Ttl};
 
@@ -310,7 +311,7 @@ impl Tree {
                 slot
             }
         };
-        self.events.written(&self.slab[slot].key, value, 0);
+        self.events.written(&self.slab[slot], value, 0);
         self.touch(at, parent);
         slot
     }
@@ -365,7 +366,7 @@ impl Tree {
         let prev_index = std::mem::replace(&mut node.meta.update_index, at.index);
         node.meta.update_time_ms = at.time_ms;
         let (parent, after) = (node.parent, node.heap_bytes());
-        self.events.written(&self.slab[slot].key, Some(value), prev_index);
+        self.events.written(&self.slab[slot], Some(value), prev_index);
         self.bytes = self.bytes - before + after;
         self.touch(at, parent);
     }

@@ -74,6 +74,8 @@ pub struct KeyState {
     pub presence: Presence,
     /// The index since which it is there.
     pub index: u64,
+    /// Whether it is a lock or an entry in one.
+    pub lock: bool,
 }
 
 impl KeyState {
@@ -81,9 +83,9 @@ impl KeyState {
     pub fn of(tree: &Tree, key: &[u8]) -> KeyState {
         if let Ok(node) = tree.get(key) {
             let presence = node.value().map_or(Presence::Directory, |value| Presence::Value(value.clone()));
-            return KeyState { presence, index: node.meta().update_index };
+            return KeyState { presence, index: node.meta().update_index, lock: node.is_lock() };
         }
-        KeyState { presence: Presence::NotExists, index: tree.nearest(key).meta().update_index }
+        KeyState { presence: Presence::NotExists, index: tree.nearest(key).meta().update_index, lock: false }
     }
 }
 

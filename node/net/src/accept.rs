@@ -9,10 +9,12 @@ mod connection;
 mod entrance;
 mod origin;
 mod plaintext;
+mod presence;
 
 pub use connection::Connection;
 pub use entrance::Entrance;
 pub use origin::{CallerCertificate, EXPIRY_GRACE_SECONDS, Origin};
+pub use presence::Presence;
 
 use crate::tls::PortKind;
 use dtkv_host::network::{Accepted, Listener};

@@ -35,6 +35,10 @@ pub struct Line {
     pub verb: &'static str,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub call: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub op: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,6 +84,7 @@ struct HeldLines {
     /// The lines for single writes in this second.
     singles: Mutex<usize>,
     lost: IntCounter,
+    problem: Mutex<Option<String>>,
 }
 
 impl Audit {
@@ -100,10 +105,15 @@ impl Audit {
     fn new(registry: &Registry) -> (Audit, Receiver<Task>) {
         let lost =
             IntCounter::new("dtkv_audit_lines_lost_total", "Lines of the audit that were not written.");
-        let (refusals, summaries, singles) = Default::default();
-        let held = HeldLines { refusals, summaries, singles, lost: registered(registry, lost) };
+        let (refusals, summaries, singles, problem) = Default::default();
+        let held = HeldLines { refusals, summaries, singles, problem, lost: registered(registry, lost) };
         let (queue, tasks) = crossbeam_channel::bounded(QUEUE_LINES);
         (Audit { queue, held: Arc::new(held) }, tasks)
+    }
+
+    /// Why the last line could not be written.
+    pub fn problem(&self) -> Option<String> {
+        self.held.problem.lock().clone()
     }
 
     /// Writes a line.
@@ -180,6 +190,7 @@ impl HeldLines {
             let due = self.end_second(flush.is_some() || second.is_multiple_of(SUMMARY_SECONDS));
             due.iter().for_each(|line| sink.write(clock::wall_ms(), line));
             sink.end_second();
+            self.problem.lock().clone_from(&sink.problem);
         }
     }
 

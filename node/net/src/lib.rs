@@ -2,5 +2,6 @@
 
 pub mod accept;
 pub mod audit;
+pub mod peer_access;
 pub mod tls;
 pub mod transport;

@@ -1,9 +1,10 @@
 //! The certificate of this node. New files replace it only if they are valid, and no error here stops the node.
 
 use dtkv_contract::v1;
+use dtkv_credentials::chain::check_times;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::names::{Name, Role, cluster_label};
-use dtkv_credentials::{CA, CERTIFICATE, ClientCertificate, Credentials, Files, Problem};
+use dtkv_credentials::{CERTIFICATE, ClientCertificate, Credentials, Files, Problem};
 use dtkv_node_base::clock;
 use dtkv_node_base::config::{Config, TlsConfig, TlsMode};
 use dtkv_node_base::reload::LastReading;
@@ -12,7 +13,7 @@ use prometheus::{IntCounter, IntGaugeVec, Opts, Registry};
 use rustls::ServerConfig;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::watch;
 
 /// The purpose of a port.
@@ -54,8 +55,10 @@ pub struct Loaded {
     pub credentials: Credentials,
     /// The cluster that the certificate names.
     pub cluster: String,
-    certificate: Certificate,
-    issuer: Certificate,
+    /// The certificate, and then its CAs.
+    path: Vec<Certificate>,
+    /// The fingerprint of the trusted CA.
+    issuer: String,
     /// By [`PortKind`].
     ports: [Arc<ServerConfig>; 3],
 }
@@ -69,7 +72,7 @@ impl Tls {
         );
         let not_after = Opts::new(
             "dtkv_tls_not_after_timestamp_seconds",
-            "When the loaded certificate, or its CA, expires.",
+            "When the loaded certificate, or the first of its CAs, expires.",
         );
         Tls {
             config: config.tls.clone(),
@@ -113,27 +116,34 @@ impl Tls {
     fn load(&self, directory: &Path, cluster_id: &str) -> Result<(), Problem> {
         // Even if the files are the same, because they may have expired.
         let loaded = Loaded::new(Files { token: None, ..Files::read(directory)? }, self.node, cluster_id)?;
-        if self.loaded().is_none_or(|old| old.credentials.files() != loaded.credentials.files()) {
-            for (what, certificate) in [("certificate", &loaded.certificate), ("ca", &loaded.issuer)] {
-                self.not_after.with_label_values(&[what]).set(not_after(certificate) as i64);
+        // Handshakes ignore the end of a trusted CA. So such files are used, unless they would replace valid ones.
+        let validity = loaded.check_expiry();
+        let is_better = |old: Arc<Loaded>| {
+            (old.credentials.files() != loaded.credentials.files() || old.path != loaded.path)
+                && (validity.is_ok() || old.check_expiry().is_err())
+        };
+        if self.loaded().is_none_or(is_better) {
+            for (what, links) in [("certificate", &loaded.path[..1]), ("ca", &loaded.path[1..])] {
+                let end = links.iter().map(not_after).min().unwrap_or_default();
+                self.not_after.with_label_values(&[what]).set(end as i64);
             }
-            let (certificate, cas) =
-                (&loaded.certificate.fingerprint, loaded.credentials.authorities().len());
+            let (certificate, cas) = (&loaded.path[0].fingerprint, loaded.credentials.authorities().len());
             tracing::info!(certificate, cas, "loaded the certificate");
             self.loaded.send_replace(Some(Arc::new(loaded)));
         }
-        Ok(())
+        validity
     }
 
     /// Whether this node has the certificate that its mode needs.
     pub fn is_ready(&self) -> bool {
-        let is_valid = |loaded: Arc<Loaded>| clock::wall_seconds() <= not_after(&loaded.certificate);
-        self.config.mode == TlsMode::Off || self.loaded().is_some_and(is_valid)
+        self.config.mode == TlsMode::Off || self.loaded().is_some_and(|loaded| loaded.check_expiry().is_ok())
     }
 
     /// Why the current files are not in use.
     pub fn problem(&self) -> Option<String> {
-        self.reading.problem()
+        self.reading
+            .problem()
+            .or_else(|| Some(format!("cannot use its certificate: {}", self.loaded()?.check_expiry().err()?)))
     }
 
     /// What is loaded, without the connections.
@@ -141,11 +151,13 @@ impl Tls {
         let (mode, problem) = (self.config.mode.name().to_owned(), self.problem().unwrap_or_default());
         let state = v1::TlsState { mode, problem, ..v1::TlsState::default() };
         let Some(loaded) = self.loaded() else { return state };
+        let first = loaded.first_to_expire();
         v1::TlsState {
             cluster: loaded.cluster.clone(),
-            not_after: not_after(&loaded.certificate),
-            certificate: loaded.certificate.fingerprint.clone(),
-            issuer: loaded.issuer.fingerprint.clone(),
+            not_after: not_after(first),
+            expiring_ca: if *first == loaded.path[0] { String::new() } else { first.subject.clone() },
+            certificate: loaded.path[0].fingerprint.clone(),
+            issuer: loaded.issuer.clone(),
             authorities: loaded.credentials.authorities().to_vec(),
             ..state
         }
@@ -174,16 +186,23 @@ impl Loaded {
                 credentials.names()
             )));
         };
-        let issuer = credentials.issuer_of(credentials.chain())?;
-        let mut authorities =
-            Certificate::all(CA, credentials.files().ca.as_deref().unwrap_or_default())?.into_iter();
         Ok(Loaded {
             cluster: name.cluster,
-            certificate: Certificate::from_der(&credentials.chain()[0])?,
-            issuer: authorities.find(|ca| ca.fingerprint == issuer).expect("the issuer comes from this file"),
+            path: credentials.path()?,
+            issuer: credentials.issuer_of(credentials.chain())?.to_owned(),
             credentials,
             ports,
         })
+    }
+
+    /// Of links that expire together, the highest: renewing the others would not help.
+    fn first_to_expire(&self) -> &Certificate {
+        self.path.iter().rev().min_by_key(|link| link.not_after).expect("a path has the certificate")
+    }
+
+    fn check_expiry(&self) -> Result<(), Problem> {
+        let now = UNIX_EPOCH + Duration::from_secs(clock::wall_seconds());
+        if now <= self.first_to_expire().not_after { Ok(()) } else { check_times(&self.path, now) }
     }
 
     /// The configuration of a port.

@@ -35,6 +35,7 @@ use crate::tls::PortKind;
 use bytes::Bytes;
 use dtkv_host::network::Listener;
 use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
@@ -152,6 +153,10 @@ impl Transport {
         book: AddressBook,
         metrics: TransportMetrics,
     ) -> Transport {
+        options
+            .entrance
+            .peers
+            .remove(book.list().iter().filter(|entry| entry.tombstone).map(|entry| entry.node));
         let shared = Arc::new(Shared {
             identity: RwLock::new(identity),
             own_format: AtomicU32::new(0),
@@ -475,7 +480,8 @@ impl Shared {
 
     /// The hello with which a stream of batches begins.
     fn hello(&self, identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hello {
-        pb::Hello { your_disk: self.disks.remembered(to), ..hello::hello(identity, to, lane) }
+        let access = Some(self.options.entrance.peers.report());
+        pb::Hello { your_disk: self.disks.remembered(to), access, ..hello::hello(identity, to, lane) }
     }
 
     /// Checks a hello and stores what is new in it.
@@ -485,6 +491,10 @@ impl Shared {
         let node = NodeId(theirs.node_id);
         if let Some(remembered) = &theirs.your_disk {
             self.disks.check(node, remembered);
+        }
+        // The hello of a snapshot has no report, whatever the release.
+        if theirs.access.is_some() || theirs.data_format < FORMAT_ANNOTATIONS {
+            self.options.entrance.peers.hear(node, theirs.access.as_ref());
         }
         self.heard(node);
         if let Some(peer) = self.peer(node) {

@@ -285,6 +285,16 @@ impl Group {
         self.read_with(request.consistency(), deadline, page).await
     }
 
+    /// Adds the label of its owner to a node that was just read, unless the node has changed hands since.
+    pub fn add_label(&self, node: &mut v1::Node) {
+        let Some((owner, Ok(state))) = node.owner.as_ref().map(|owner| (owner, self.0.replica.state()))
+        else {
+            return;
+        };
+        let ttl = state.machine.tree.get(&node.key).ok().and_then(|found| found.ttl());
+        node.owner_label = ttl.filter(|ttl| ttl.owner == owner[..]).and_then(|ttl| ttl.owner_label());
+    }
+
     /// Calls `read` with the tree and the group clock. Returns its result, the applied index, and the lag of a stale
     /// read.
     ///

@@ -5,29 +5,62 @@ use dtkv_node_base::clock;
 use dtkv_node_base::config::{Config, TlsMode};
 use dtkv_node_net::accept::Entrance;
 use dtkv_node_raft::store::Store;
+use dtkv_node_raft::store::identity::NodeIdentity;
 use prometheus::Registry;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Lets loopback keep the right that it had under an earlier release, unless a setting decides. Returns a warning then.
+pub(super) fn settle_loopback(config: &mut Config, identity: &NodeIdentity) -> Option<String> {
+    let access = &mut config.access;
+    if identity.guards_loopback || !access.loopback_operates || access.loopback_overrides_rules.is_some() {
+        return None;
+    }
+    access.loopback_overrides_rules = Some(true);
+    let notice = "any process on this machine can destroy groups without credentials, even under enforced rules; set \
+                  access.loopback_operates = false and use the certificate of a node or of the operator, or set it to true \
+                  to keep this";
+    access.file.is_some().then(|| notice.to_owned())
+}
+
 /// Reads certificate and rules for the first time.
-pub(super) fn open(config: &Config, cluster_id: &str, registry: &Registry) -> Arc<AccessControl> {
+pub(super) fn open(config: &Config, identity: &NodeIdentity, registry: &Registry) -> Arc<AccessControl> {
     let access = AccessControl::new(config, Arc::new(Entrance::new(config, registry)), registry);
-    access.entrance.tls.reload(cluster_id);
+    access.entrance.peers.recall(&identity.access);
+    access.entrance.tls.reload(&identity.cluster_id);
     access.reload();
     Arc::new(access)
 }
 
 /// Reloads them periodically.
 pub(super) async fn keep_reading(config: &Config, access: Arc<AccessControl>, store: Store) -> Infallible {
-    let entrance = access.entrance.clone();
+    let (entrance, peers) = (access.entrance.clone(), follow_peers(access.clone(), store.clone()));
     let certificate = every(config.tls.reload_interval_ms, move || {
         entrance.tls.reload(&store.cluster_id());
         entrance.check_connections(clock::wall_seconds());
     });
     tokio::select! {
         never = certificate => never,
+        never = peers => never,
         never = every(config.access.reload_interval_ms, move || access.reload()) => never,
+    }
+}
+
+/// Acts on what the other nodes report, and stores it for the next start.
+async fn follow_peers(access: Arc<AccessControl>, store: Store) -> Infallible {
+    let mut changes = access.entrance.peers.changes();
+    loop {
+        access.follow_peers();
+        if let Some(peer) = access.entrance.peers.stricter_peer() {
+            tracing::error!(
+                "access.file is not set, but {peer} enforces rules; this node serves no keys until it has them too"
+            );
+        }
+        if let Err(failure) = store.save_known_access().await {
+            tracing::warn!(%failure, "cannot store what the other nodes report about access");
+        }
+        changes.changed().await.expect("this function keeps the sender alive");
     }
 }
 

@@ -165,7 +165,7 @@ pub struct RestoreArgs {
     /// Remove these nodes for good, because their data is gone; all others must answer
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub lost: Vec<u64>,
-    /// Number of voters of each group; default: as many as it had, or all nodes if there are fewer
+    /// Number of voters of each group, unless an operator manages the nodes; default: as many as it had, or all nodes if there are fewer
     #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
     pub replicas: Option<u8>,
     /// Give each group one voter, and leave the others to the operator

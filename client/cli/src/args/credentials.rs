@@ -34,7 +34,8 @@ Examples:
     #[command(after_help = "\
 DIR is the node's tls.dir. The certificate is valid for loopback and each --host; name the host of
 listen.advertised_client and every other one that clients use. Run the command again to renew it:
-without --host it keeps its hosts, and the node loads it without a restart.
+without --host it keeps its hosts, and the node loads it without a restart. Loopback names that
+the name constraints of the CA forbid are left out.
 
 Examples:
   dtkv cert node n1 --ca ca --id 1 --host n1.example.com --host 10.0.0.1

@@ -1,6 +1,6 @@
 //! Arguments of the commands for temporary nodes, locks and transactions.
 
-use super::values::{GuardBy, OwnerId, parse_duration, write_duration};
+use super::values::{GuardBy, Owner, parse_duration, write_duration};
 use clap::Args;
 use std::time::Duration;
 
@@ -32,9 +32,9 @@ pub struct KeepAliveArgs {
 
 #[derive(Args, Debug)]
 pub struct OwnedArgs {
-    /// Id of the owner, 32 hex digits; default: --owner
+    /// Id of the owner, 32 hex digits, or the name of one of yours; default: --owner
     #[arg(value_name = "ID")]
-    pub id: Option<OwnerId>,
+    pub id: Option<Owner>,
     /// Also show indexes and times
     #[arg(short, long)]
     pub long: bool,

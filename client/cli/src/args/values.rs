@@ -79,17 +79,34 @@ pub fn write_duration(time: Duration) -> String {
     format!("{}s", time.as_secs_f64())
 }
 
-/// A client id: 32 hex digits, with or without dashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnerId(pub [u8; 16]);
+/// An owner: a client id of 32 hex digits, with or without dashes, or a name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    Id([u8; 16]),
+    Name(String),
+}
 
-impl FromStr for OwnerId {
+impl FromStr for Owner {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<OwnerId, String> {
+    fn from_str(text: &str) -> Result<Owner, String> {
         let bytes = parse_hex(&text.replace('-', "")).ok();
-        let id = bytes.and_then(|bytes| bytes.as_ref().try_into().ok());
-        id.map(OwnerId).ok_or_else(|| "an owner's id has 32 hex digits".into())
+        match bytes.and_then(|bytes| bytes.as_ref().try_into().ok()) {
+            Some(id) => Ok(Owner::Id(id)),
+            None if text.is_empty() => {
+                Err("the owner is empty; give a name, or an id of 32 hex digits".into())
+            }
+            None => Ok(Owner::Name(text.to_owned())),
+        }
+    }
+}
+
+impl std::fmt::Display for Owner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Owner::Id(id) => write!(f, "{:032x}", u128::from_be_bytes(*id)),
+            Owner::Name(name) => f.write_str(name),
+        }
     }
 }
 
@@ -101,7 +118,7 @@ impl FromStr for GuardBy {
     type Err = String;
 
     fn from_str(text: &str) -> Result<GuardBy, String> {
-        let token = text.rsplit_once(':').and_then(|(lock, token)| Some((lock, token.parse().ok()?)));
+        let token = dtkv_client::url_token::read_guard(text.as_bytes());
         let (lock, token) = token.ok_or("use LOCK:TOKEN: the key of the lock and the fencing token")?;
         Ok(GuardBy(LockToken::new(lock, token)))
     }
@@ -131,12 +148,13 @@ mod tests {
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("1.5s"), Ok(Duration::from_millis(1500)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        assert_eq!(parse_duration("1d1h30m"), Ok(Duration::from_secs(91_800)));
         assert_eq!(parse_duration("1h"), Ok(Duration::from_secs(3600)));
         assert_eq!(
             parse_duration(&write_duration(Duration::from_millis(1500))),
             Ok(Duration::from_millis(1500))
         );
-        for bad in ["", "5", "s", "5 s", "5d", "-1s", "1.2.3s"] {
+        for bad in ["", "5", "s", "5 s", "5w", "1h30", "-1s", "1.2.3s"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
     }
@@ -152,10 +170,10 @@ mod tests {
     #[test]
     fn owners_and_guards_are_read_or_refused() {
         let id = "000102030405060708090a0b0c0d0e0f";
-        let OwnerId(bytes) = id.parse().unwrap();
+        let Ok(Owner::Id(bytes)) = id.parse() else { panic!("{id} is an id") };
         assert_eq!((bytes[1], bytes[15]), (1, 15));
-        assert_eq!("00010203-0405-0607-0809-0a0b0c0d0e0f".parse(), Ok(OwnerId(bytes)));
-        assert!("00".parse::<OwnerId>().is_err() && "zz".repeat(16).parse::<OwnerId>().is_err());
+        assert_eq!("00010203-0405-0607-0809-0a0b0c0d0e0f".parse(), Ok(Owner::Id(bytes)));
+        assert_eq!(["00", ""].map(|text| text.parse().ok()), [Some(Owner::Name("00".into())), None]);
         assert_eq!("a:b:7".parse(), Ok(GuardBy(LockToken::new("a:b", 7))));
         assert!("a".parse::<GuardBy>().is_err() && "a:x".parse::<GuardBy>().is_err());
     }

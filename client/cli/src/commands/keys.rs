@@ -8,6 +8,7 @@ use crate::output::{self, Report};
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::text::slash_hint;
 use dtkv_client::v1::Code;
 use dtkv_client::{CasOutcome, Expect, ListOptions, MkdirOptions, New, PutOptions, RemoveOptions};
 use std::io::IsTerminal;
@@ -26,6 +27,9 @@ pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError>
     };
     let owner = args.ttl.map(|_| context.client.client_id());
     context.print(&Done::new(&args.key, what, code, written.index).owned_by(owner))?;
+    if written.created {
+        hint_at_slashes(&args.key);
+    }
     Ok(Exit::Done)
 }
 
@@ -44,6 +48,7 @@ pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, CommandError>
     if context.is_for_people() {
         for read in reads.iter().filter(|read| read.node.is_none()) {
             eprintln!("dtkv: NOT_FOUND: no node has the key {}; check the key, or create it first", read.key);
+            hint_at_slashes(&read.key);
         }
     }
     Ok(if missing { Exit::Refused } else { Exit::Done })
@@ -51,13 +56,25 @@ pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, CommandError>
 
 async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, CommandError> {
     let group = context.group();
-    if let [key] = args.keys.as_slice() {
-        let answer = group.read(&key.0).await?;
-        return Ok(vec![Read::new(&key.0, answer.index, answer.lag_ms, answer.node)]);
+    let (index, lag_ms, nodes) = match args.keys.as_slice() {
+        [key] => group.read(&key.0).await.map(|read| (read.index, read.lag_ms, vec![read.node]))?,
+        keys => group
+            .batch_get(keys.iter().map(|key| &key.0))
+            .await
+            .map(|read| (read.index, read.lag_ms, read.nodes))?,
+    };
+    let mut views = context.views(nodes.iter().flatten().cloned().collect(), args.meta).await.into_iter();
+    let mut reads: Vec<_> =
+        args.keys.iter().zip(nodes).map(|(key, node)| Read::new(&key.0, index, lag_ms, node)).collect();
+    reads.iter_mut().filter(|read| read.node.is_some()).for_each(|read| read.node = views.next());
+    Ok(reads)
+}
+
+/// Scripts get no hint, because some take any error output for a failure.
+fn hint_at_slashes(key: &str) {
+    if let Some(hint) = slash_hint(key.as_bytes()).filter(|_| std::io::stderr().is_terminal()) {
+        eprintln!("dtkv: {hint}");
     }
-    let answer = group.batch_get(args.keys.iter().map(|key| &key.0)).await?;
-    let read = |(key, node): (&crate::args::Rooted, _)| Read::new(&key.0, answer.index, answer.lag_ms, node);
-    Ok(args.keys.iter().zip(answer.nodes).map(read).collect())
 }
 
 pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
@@ -74,7 +91,7 @@ pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
         let page = group.list(&args.dir.0, options.clone()).await?;
         listing.index = page.index;
         listing.lag_ms = page.lag_ms;
-        listing.nodes.extend(page.nodes.into_iter().map(Into::into));
+        listing.nodes.extend(context.views(page.nodes, args.long).await);
         options.continuation = page.continuation.clone();
         let is_full = args.limit.is_some_and(|limit| listing.nodes.len() as u32 >= limit);
         if is_full || page.continuation.is_none() {
@@ -121,6 +138,7 @@ pub async fn mkdir(context: &Context, args: MkdirArgs) -> Result<Exit, CommandEr
     };
     let owner = args.ttl.map(|_| context.client.client_id());
     context.print(&Done::new(&args.key, what, code, made.index).owned_by(owner))?;
+    hint_at_slashes(&args.key);
     Ok(Exit::Done)
 }
 

@@ -7,7 +7,6 @@ mod processes;
 
 use crate::args::LockArgs;
 use crate::context::Context;
-use crate::output;
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
@@ -104,7 +103,7 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
     let number = token.fencing_token();
     let mut command = Command::new(program);
     command
-        .envs(context.settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner))))
+        .envs(context.settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string())))
         .envs(context.settings.credentials.variable())
         .args(arguments)
         .env("DTKV_LOCK", &args.key)
@@ -142,7 +141,7 @@ fn is_front_gone() -> bool {
 pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, CommandError> {
     // An interrupt from the terminal also reaches the command, which decides what to do with it.
     let _interrupts = unix::signal(SignalKind::interrupt())?;
-    let owner = settings.owner.map(|owner| ("DTKV_OWNER", output::hex(&owner)));
+    let owner = settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string()));
     let mut program = tokio::process::Command::new(std::env::current_exe()?);
     program.envs(settings.credentials.variable());
     Ok(ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))

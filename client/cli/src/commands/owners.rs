@@ -1,6 +1,6 @@
 //! The commands for what a client owns: ttl, keep-alive, owned and drop-owner.
 
-use crate::args::{KeepAliveArgs, OwnedArgs, OwnerId, TtlArgs};
+use crate::args::{KeepAliveArgs, OwnedArgs, Owner, TtlArgs};
 use crate::context::Context;
 use crate::output::keys::{Done, Listing};
 use crate::output::{self, Report, count};
@@ -71,9 +71,9 @@ async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> Com
     }
 }
 
-pub async fn drop_owner(context: &Context, id: Option<OwnerId>) -> Result<Exit, CommandError> {
+pub async fn drop_owner(context: &Context, id: Option<Owner>) -> Result<Exit, CommandError> {
     let context = match id {
-        Some(id) => &context.as_owner(id.0).await?,
+        Some(id) => &context.as_owner(id).await?,
         None => context,
     };
     let owner = context.named_owner()?;
@@ -83,14 +83,18 @@ pub async fn drop_owner(context: &Context, id: Option<OwnerId>) -> Result<Exit, 
 }
 
 pub async fn owned(context: &Context, args: OwnedArgs) -> Result<Exit, CommandError> {
-    let owner = args.id.map_or_else(|| context.named_owner(), |id| Ok(id.0))?;
+    let owner = match args.id {
+        Some(Owner::Id(id)) => id,
+        Some(name) => context.as_owner(name).await?.named_owner()?,
+        None => context.named_owner()?,
+    };
     let group = context.group();
     let mut listing = Listing { long: args.long, keys_only: args.keys_only, ..Listing::default() };
     let mut options = ListOptions { keys_only: args.keys_only, ..ListOptions::default() };
     loop {
         let page = group.owned(owner, options.clone()).await?;
         (listing.index, listing.lag_ms) = (page.index, page.lag_ms);
-        listing.nodes.extend(page.nodes.into_iter().map(Into::into));
+        listing.nodes.extend(context.views(page.nodes, args.long).await);
         options.continuation = page.continuation;
         if options.continuation.is_none() {
             break;

@@ -33,7 +33,7 @@ enum Line {
 pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> {
     let mut context = runtime.block_on(Context::connect(settings, false))?;
     // All lines have the same owner, so that one can renew what an earlier one created.
-    context.settings.owner = Some(context.client.client_id());
+    context.settings.owner.get_or_insert(crate::args::Owner::Id(context.client.client_id()));
     let mut input = Input::open()?;
     if context.is_for_people() {
         eprintln!("Connected. `help` lists the commands, `use N` selects a group, Ctrl-D exits.");

@@ -3,7 +3,7 @@
 use crate::output::{self, Report, age, json_bytes_option, show, show_short, table, time};
 use bytes::Bytes;
 use dtkv_client::Node;
-use dtkv_client::v1::Code;
+use dtkv_client::v1::{Code, OwnerLabel};
 use serde::Serialize;
 
 /// Maximum number of characters of a value in a table.
@@ -57,6 +57,15 @@ pub struct NodeView {
     ttl_remaining_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
+    #[serde(serialize_with = "json_label", skip_serializing_if = "Option::is_none")]
+    owner_label: Option<OwnerLabel>,
+}
+
+fn json_label<S: serde::Serializer>(label: &Option<OwnerLabel>, to: S) -> Result<S::Ok, S::Error> {
+    let parts = label
+        .iter()
+        .flat_map(|label| [("name", &label.name), ("identity", &label.identity), ("host", &label.host)]);
+    to.collect_map(parts.filter(|(_, part)| !part.is_empty()))
 }
 
 impl From<Node> for NodeView {
@@ -72,6 +81,7 @@ impl From<Node> for NodeView {
             child_count: node.dir.then_some(node.child_count),
             temp: node.temp,
             ttl_remaining_ms: node.ttl_remaining_ms,
+            owner_label: None,
             owner: node.owner.map(|owner| output::hex(&owner)),
         }
     }
@@ -86,6 +96,10 @@ fn kind(node: &Node) -> &'static str {
 }
 
 impl NodeView {
+    pub fn labelled(self, owner_label: Option<OwnerLabel>) -> NodeView {
+        NodeView { owner_label, ..self }
+    }
+
     pub fn value(&self) -> &[u8] {
         self.value.as_deref().unwrap_or_default()
     }
@@ -129,6 +143,7 @@ impl NodeView {
         if let Some(owner) = &self.owner {
             rows.push(("owner", owner.clone()));
         }
+        rows.extend(self.owner_label.as_ref().map(|label| ("label", label.to_string())));
         output::pairs(&rows)
     }
 }
@@ -245,6 +260,7 @@ impl Report for Listing {
 
 fn long_table<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> String {
     let nodes: Vec<&NodeView> = nodes.collect();
+    let has_labels = nodes.iter().any(|node| node.owner_label.is_some());
     let has_owners = nodes.iter().any(|node| node.owner.is_some());
     let row = |node: &NodeView| {
         let mut row = vec![
@@ -259,6 +275,9 @@ fn long_table<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> String {
             row.push(node.ttl_remaining_ms.map_or_else(|| "-".into(), age));
             row.push(node.owner.clone().unwrap_or_else(|| "-".into()));
         }
+        if has_labels {
+            row.push(node.owner_label.as_ref().map_or_else(|| "-".into(), OwnerLabel::to_string));
+        }
         row.push(node.summary());
         row
     };
@@ -266,6 +285,7 @@ fn long_table<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> String {
     if has_owners {
         header.extend(["LEFT", "OWNER"]);
     }
+    header.extend(has_labels.then_some("LABEL"));
     header.push("VALUE");
     table(&header, &[3, 5], nodes.into_iter().map(row))
 }

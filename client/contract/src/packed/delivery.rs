@@ -37,6 +37,7 @@ impl DeliveryKind {
 }
 
 const DIR: u8 = 1;
+const LOCK: u8 = 2;
 
 /// One delivery without its watches, borrowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,17 +67,22 @@ const WATCHES_MAX: usize = u16::MAX as usize;
 impl Delivery<'_> {
     /// Appends the packed form for these watches, once for every 65,535 of them.
     pub fn pack(&self, watches: &[u32], out: &mut Vec<u8>) {
-        watches.chunks(WATCHES_MAX).for_each(|watches| self.pack_one(watches, out));
+        self.pack_marked(false, watches, out);
     }
 
-    fn pack_one(&self, watches: &[u32], out: &mut Vec<u8>) {
+    /// Like [`Delivery::pack`], with a mark if the node is a lock or an entry in one.
+    pub fn pack_marked(&self, is_lock: bool, watches: &[u32], out: &mut Vec<u8>) {
+        watches.chunks(WATCHES_MAX).for_each(|watches| self.pack_one(is_lock, watches, out));
+    }
+
+    fn pack_one(&self, is_lock: bool, watches: &[u32], out: &mut Vec<u8>) {
         out.reserve(DELIVERY_BYTES + 4 * watches.len() + self.key.len() + self.value.len());
         out.extend_from_slice(&(watches.len() as u16).to_le_bytes());
         for id in watches {
             out.extend_from_slice(&id.to_le_bytes());
         }
         out.push(self.kind as u8);
-        out.push(if self.dir { DIR } else { 0 });
+        out.push(if self.dir { DIR } else { 0 } | if is_lock { LOCK } else { 0 });
         out.extend_from_slice(&(self.key.len() as u16).to_le_bytes());
         out.extend_from_slice(&(self.value.len() as u32).to_le_bytes());
         out.extend_from_slice(&self.index.to_le_bytes());
@@ -101,14 +107,20 @@ impl WatchIds<'_> {
 /// Iterates over packed deliveries; ends after the first error.
 pub struct Deliveries<'a> {
     reader: Reader<'a>,
+    is_lock: bool,
 }
 
 /// Reads packed deliveries.
 pub fn deliveries(bytes: &[u8]) -> Deliveries<'_> {
-    Deliveries { reader: Reader { bytes, at: 0 } }
+    Deliveries { reader: Reader { bytes, at: 0 }, is_lock: false }
 }
 
 impl<'a> Deliveries<'a> {
+    /// Whether the last delivery was about a lock or an entry in one.
+    pub fn is_lock(&self) -> bool {
+        self.is_lock
+    }
+
     fn read(&mut self) -> Option<(WatchIds<'a>, Delivery<'a>)> {
         let reader = &mut self.reader;
         let count = reader.u16()? as usize;
@@ -120,6 +132,7 @@ impl<'a> Deliveries<'a> {
         let (index, time_ms, prev_index) = (reader.u64()?, reader.u64()?, reader.u64()?);
         let (key, value) = (reader.take(key_len)?, reader.take(value_len)?);
         let dir = flags & DIR != 0;
+        self.is_lock = flags & LOCK != 0;
         Some((ids, Delivery { kind, dir, index, time_ms, prev_index, key, value }))
     }
 }

@@ -104,6 +104,8 @@ pub enum FindingKind {
     GroupsUnknown,
     /// The cluster has no groups.
     NoGroups,
+    /// A node has other access rules than the rest, or none.
+    RulesDiffer,
 }
 
 impl FindingKind {

@@ -4,7 +4,7 @@ use super::FindingKind::*;
 use super::finding::Fault;
 use super::{NodeReport, Reports, WAIT_MS_MAX};
 use crate::text::{age, count, size};
-use crate::v1::{IdentityResponse, NodeHealth};
+use crate::v1::{AccessState, IdentityResponse, NodeHealth, TlsState};
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -28,7 +28,7 @@ pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) ->
     if identity.states_set_aside > 0 {
         faults.push(Fault::new(StatesSetAside, [node], count(identity.states_set_aside as usize, "state")));
     }
-    let expiry = identity.tls.as_ref().zip(now).and_then(|(tls, now)| expiry(tls.not_after, now));
+    let expiry = identity.tls.as_ref().zip(now).and_then(|(tls, now)| expiry(tls, now));
     faults.extend(expiry.map(|expiry| Fault::new(CertificateExpires, [node], expiry)));
     faults
 }
@@ -50,6 +50,7 @@ pub(super) fn of_health(node: u64, health: &NodeHealth) -> Vec<Fault> {
     let all = [
         stated(UnusableFile, &health.certificate_problem),
         stated(UnusableFile, &health.rules_problem),
+        stated(UnusableFile, &health.rules_warning),
         health.stopping.then(|| Fault::new(Stopping, [node], "")),
         is_stalled(health).then(|| Fault::new(DiskStalled, [node], age(health.disk_wait_ms))),
         (gone_back > 0).then(|| Fault::new(ReplicaWentBack, [node], gone_back.to_string())),
@@ -63,13 +64,39 @@ pub(super) fn is_stalled(health: &NodeHealth) -> bool {
     health.disk_stalled || health.disk_wait_ms > WAIT_MS_MAX
 }
 
-fn expiry(not_after: u64, now: SystemTime) -> Option<String> {
+fn expiry(TlsState { not_after, expiring_ca, .. }: &TlsState, now: SystemTime) -> Option<String> {
+    let link = if expiring_ca.is_empty() { "that".to_owned() } else { format!("whose CA {expiring_ca:?}") };
     match not_after.saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()) {
-        _ if not_after == 0 => None,
+        _ if *not_after == 0 => None,
         CERTIFICATE_SECONDS_MIN.. => None,
-        0 => Some("has expired".to_owned()),
-        left => Some(format!("expires in {}", age(left * 1000))),
+        0 => Some(format!("{link} has expired")),
+        left => Some(format!("{link} expires in {}", age(left * 1000))),
     }
+}
+
+/// The nodes whose rules differ from the usual ones. Enforced rules count as those, even if few nodes have them.
+pub(super) fn with_other_rules(reports: &Reports) -> Vec<Fault> {
+    let all =
+        reports.nodes.iter().filter_map(|(id, report)| Some((*id, report.identity()?.access.as_ref()?)));
+    // A file that has never been read is another fault.
+    let all: Vec<_> = all.filter(|(_, rules)| rules.mode == "off" || !rules.file_hash.is_empty()).collect();
+    let is_same = |a: &AccessState, b: &AccessState| {
+        a.mode == b.mode && (a.mode == "off" || a.file_hash == b.file_hash)
+    };
+    let weight = |rules: &AccessState| {
+        (rules.mode == "enforce", all.iter().filter(|(_, other)| is_same(rules, other)).count())
+    };
+    let Some((model, usual)) = all.iter().rev().max_by_key(|(_, rules)| weight(rules)) else {
+        return Vec::new();
+    };
+    let describe = |rules: &AccessState| match rules.file_hash.as_str() {
+        "" => "no access.file".to_owned(),
+        hash => format!("mode {} with SHA-256 {hash:.8}", rules.mode),
+    };
+    let fault = |(node, rules): &(u64, &AccessState)| {
+        Fault::new(RulesDiffer, [*node], format!("{}, but n{model} has {}", describe(rules), describe(usual)))
+    };
+    all.iter().filter(|(_, rules)| !is_same(rules, usual)).map(fault).collect()
 }
 
 pub(super) fn of_cluster(reports: &Reports) -> Option<Fault> {

@@ -84,7 +84,7 @@ fn a_lost_node_is_one_finding_and_groups_that_cannot_serve_come_first() {
     let mut cluster = Cluster::new();
     cluster.check(true, &[]);
     cluster.lose(3, NodeReport::Silent("refused".into()));
-    let down = (NodeDown, "n3 does not respond, which leaves 100 groups one replica short: refused.");
+    let down = (NodeDown, "n3 does not respond, which affects 100 groups: refused.");
     let health = cluster.check(true, &[down]);
     assert_eq!((&health.findings[0].nodes, health.findings[0].groups.len()), (&vec![3], 100));
     assert_eq!(health.node_warnings[&3], ["does not answer: refused"]);

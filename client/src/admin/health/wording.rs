@@ -103,7 +103,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         NodeDown => warning(
             match groups {
                 "" => format!("{node} does not respond{cause}"),
-                _ => format!("{node} does not respond, which leaves {groups} one replica short{cause}"),
+                _ => format!("{node} does not respond, which affects {groups}{cause}"),
             },
             "check its process or pod, and the network. If its disk is lost, replace the node",
         )
@@ -127,8 +127,12 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         Stopping => of_node("is stopping".to_owned(), "other nodes take over its groups until it is started again"),
         UnusableFile => of_node(detail.clone(), "correct the file, which the node then loads by itself"),
         CertificateExpires => of_node(
-            format!("has a certificate that {detail}"),
-            "renew it with `dtkv cert node`, or on Kubernetes see `kubectl dtkv status`",
+            format!("has a certificate {detail}"),
+            "renew it with `dtkv cert node` and a CA that lasts longer, or on Kubernetes see `kubectl dtkv status`",
+        ),
+        RulesDiffer => of_node(
+            format!("has other access rules{cause}"),
+            "give every node the same access file. A difference is normal only while a change reaches the nodes",
         ),
         StatesSetAside => of_node(
             format!("keeps {detail} set aside by a repair, which may have keys that the other replicas have lost"),

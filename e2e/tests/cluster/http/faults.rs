@@ -80,7 +80,7 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     watch.line().await?;
     cluster.node_mut(follower).terminate(PATIENCE).await?;
     ensure!(watch.event().await?["code"] == "STOPPING");
-    shows("/v1/status", &format!("n{follower} does not respond, which leaves g1 one replica short")).await?;
+    shows("/v1/status", &format!("n{follower} does not respond, which affects g1")).await?;
 
     let third = cluster.running().find(|node| *node != leader).context("a third node")?;
     curl.expect("-d v", "keys/awake", 201).await?;

@@ -6,6 +6,7 @@ use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use serde_json::Value;
+use std::io::Write;
 
 async fn until_waiting(curl: &Curl, count: usize) -> Result<()> {
     wait_until("the queue", PATIENCE, async || {
@@ -60,5 +61,37 @@ async fn contenders_get_the_lock_in_order_and_one_that_has_gone_loses_its_place(
         );
         grant = granted;
     }
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_waiter_whose_machine_vanishes_loses_its_place_and_watches_see_only_that() -> Result<()> {
+    let cluster = Cluster::share("http-vanished", 1).await?;
+    cluster.wait_for_labels().await?;
+    let curl = Curl::new(&cluster, 1).await?;
+    let grant = curl.expect("-X POST", "locks/l?hold=1h", 200).await?.json;
+    let mut watch = curl.start("", &format!("keys/l?watch&from={}", grant["index"]))?;
+    let mut socket = std::net::TcpStream::connect(cluster.node(1).client_address())?;
+    write!(
+        socket,
+        "POST /v1/groups/{}/locks/l?wait=1h&hold=1h HTTP/1.1\r\nHost: x\r\n\r\n",
+        cluster.group()
+    )?;
+    until_waiting(&curl, 1).await?;
+    // The program "return 0", with which this socket drops all packets.
+    socket2::SockRef::from(&socket).attach_filter(&[socket2::SockFilter::new(6, 0, 0, 0)])?;
+    until_waiting(&curl, 0).await?;
+    for (event, kind, ticket, token) in [
+        ("mkdir", "lock", None, &Value::Null),
+        ("put", "lock_entry", Some(1), &grant["fencing_token"]),
+        ("put", "lock_entry", Some(2), &Value::Null),
+        ("expire", "lock_entry", None, &Value::Null),
+    ] {
+        let seen = watch.event().await?;
+        ensure!(seen["event"] == event && seen["kind"] == kind && seen["value_base64"].is_null(), "{seen}");
+        ensure!(seen["ticket"].as_u64() == ticket && seen["fencing_token"] == *token, "{seen}");
+    }
+    ensure!(curl.start("", "keys/l?watch=state")?.event().await?["kind"] == "lock");
     Ok(())
 }

@@ -4,6 +4,8 @@ use super::curl::Curl;
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 #[tokio::test]
 async fn a_wrong_request_changes_nothing_and_learns_why() -> Result<()> {
@@ -74,4 +76,47 @@ async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
     drop(watches);
     wait_until("a free connection", PATIENCE, async || curl.expect("", "keys", 200).await.map(drop)).await?;
     cluster.finish()
+}
+
+#[tokio::test]
+async fn a_malformed_request_is_never_taken_for_another_one() -> Result<()> {
+    let cluster = Cluster::share("http-malformed", 1).await?;
+    let curl = Curl::new(&cluster, 1).await?;
+    let index = &curl.expect("-d first", "keys/k", 201).await?.json["index"];
+    for list in [r#": \"*\""#, ": '*'", ": garbage", ": 0", ": *, 1", ";"] {
+        curl.steps(&[(&format!("-d v -H \"If-None-Match{list}\""), "keys/k", 400, "If-None-Match must be")])
+            .await?;
+    }
+    curl.steps(&[
+        ("-d v -H 'If-None-Match: *' -H 'If-None-Match: *'", "keys/k", 412, ""),
+        (&format!("-d v -H 'If-Match: W/\"{index}\"'"), "keys/k", 412, "weak ETag"),
+        ("-d v -H 'Transfer-Encoding: gzip, chunked'", "keys/k", 501, ""),
+        ("-d v", "keys/k?timeout=0s", 400, "at least 1ms"),
+        ("-d v", "keys/k?guard=.a", 400, "guard must be"),
+        ("", "keys/?after=.a", 400, "damaged"),
+        ("", "keys/k?count", 400, "need a directory"),
+        ("", "keys/k", 200, "first"),
+        ("-d v", "keys/a/b", 201, "dots make levels"),
+        ("", "keys/a/?recursive", 404, "dots make levels"),
+        (r#"-d '{"items": [{"key": "b", "value_base64": "YWJj\nZA==\n"}]}'"#, "batch/put", 200, ""),
+    ])
+    .await
+}
+
+#[tokio::test]
+async fn a_client_that_has_finished_sending_gets_its_answer() -> Result<()> {
+    let cluster = Cluster::share("http-half-close", 1).await?;
+    for (body, status) in [("v", "400"), ("vv", "201"), ("vv", "200")] {
+        let (mut socket, mut answer) =
+            (TcpStream::connect(cluster.node(1).client_address()).await?, String::new());
+        let request = format!(
+            "\r\nPUT /v1/groups/{}/keys/k HTTP/1.1\r\nContent-Length: 2\r\n\r\n{body}",
+            cluster.group()
+        );
+        socket.write_all(request.as_bytes()).await?;
+        socket.shutdown().await?;
+        socket.read_to_string(&mut answer).await?;
+        ensure!(answer.split(' ').nth(1) == Some(status), "{answer:?}");
+    }
+    Ok(())
 }

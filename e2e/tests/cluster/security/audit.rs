@@ -1,9 +1,11 @@
 //! The audit of a node.
 
-use super::callers::{client, kv, refused, rules};
+use super::callers::{bearer, client, kv, refused, rules};
+use crate::cluster::http::curl::Curl;
 use crate::cluster::plain_client::put;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason::Forbidden;
+use dtkv_client::{Compare, Relation, RemoveOptions, TxnOp};
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use serde_json::{Value, json};
@@ -69,10 +71,83 @@ async fn a_full_disk_under_the_audit_stops_no_write() -> Result<()> {
     let lost = async || Ok(cluster.metric(1, "dtkv_audit_lines_lost_total").await? >= 100.0);
     wait_until("100 lost lines", PATIENCE, lost).await?;
     ensure!(cluster.node(1).log().contains("No space left"));
+    let is_reported =
+        async || Ok(cluster.admin(1).identity().await?.problems.concat().contains("audit.file"));
+    wait_until("a problem in the status", PATIENCE, is_reported).await?;
     std::fs::remove_file(&file)?;
     wait_until("a line about the loss", PATIENCE, async || {
         Ok(std::fs::read_to_string(&file)?.contains(r#""outcome":"lost""#))
     })
     .await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_line_has_the_kind_and_the_outcome_of_its_own_operation() -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    let (mut cluster, text) = start(file.path()).await?;
+    cluster.set_rules(&text.replace(r#"["write"]"#, r#"["read", "write"]"#)).await?;
+    let group = client(&cluster, "app").await?.group(1);
+    group.mkdir("secret").await?;
+    group.batch_put([("secret.a", "v"), ("secret.no.parent", "v")]).await?;
+    let never = group.txn().when(Compare::value("secret.a", Relation::Equal, "other"));
+    never.then(TxnOp::put("secret.approved", "v")).or_else(TxnOp::remove("secret.a")).commit().await?;
+    let failing = group.txn().then(TxnOp::put("secret.undone", "v")).then(TxnOp::put("secret", "v"));
+    ensure!(failing.commit().await.is_err());
+
+    let curl = Curl::with_tls(&cluster, 1).await?;
+    let app = curl.with(&format!("-H 'Authorization: {}'", bearer(&cluster, "app")?));
+    let put = |key| json!({"op": "put", "key": key, "value": "v"});
+    let items =
+        json!({"items": [{"key": "secret.a", "value": "v"}, {"key": "secret.no.parent", "value": "v"}]});
+    let never = json!({
+        "if": [{"key": "secret.a", "value": "other"}],
+        "then": [put("secret.approved")],
+        "else": [{"op": "remove", "key": "secret.a"}],
+    });
+    let failing = json!({"then": [put("secret.undone"), put("secret")]});
+    for (body, path) in [(items, "batch/put"), (never, "txn"), (failing, "txn")] {
+        app.send(&format!("-d '{body}'"), path).await?;
+    }
+    let owner = app.expect("-X POST", "locks/secret.lock", 200).await?.header("dtkv-owner").to_owned();
+    let as_admin = format!("-X DELETE -H 'Authorization: {}'", bearer(&cluster, "admin")?);
+    curl.expect(&as_admin, &format!("owners/{owner}"), 200).await?;
+    let operator = cluster.client().group(1);
+    operator.put("plain", "v").await?;
+    operator.remove_with("secret", RemoveOptions { recursive: true, expect_index: None }).await?;
+    cluster.set_rules("mode = 'off'").await?;
+    cluster.node_mut(1).terminate(PATIENCE).await?;
+
+    let text = std::fs::read_to_string(file.path())?;
+    let lines: Vec<Value> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let short = |line: &Value| {
+        Vec::from_iter(
+            ["op", "key", "owner", "outcome", "detail"].iter().filter_map(|name| line[name].as_str()),
+        )
+        .join(" ")
+    };
+    let by_each_client = [
+        "put secret.a ok SUCCESS",
+        "put secret.no.parent did_not_happen PARENT_DIR_NOT_EXISTS",
+        "remove secret.a ok SUCCESS",
+        "put secret did_not_happen DIR_EXISTS",
+    ];
+    let last = [
+        "lock secret.lock ok SUCCESS",
+        &format!("drop_owner {owner} ok SUCCESS"),
+        "remove_recursive secret ok SUCCESS",
+    ];
+    let expected = [&["mkdir secret ok SUCCESS"], &by_each_client[..], &by_each_client, &last].concat();
+    ensure!(
+        Vec::from_iter(lines.iter().filter(|line| line["op"].is_string()).map(short)) == expected,
+        "{text}"
+    );
+    let sums = lines
+        .iter()
+        .filter(|line| line["rule"] == "read, write secret")
+        .filter_map(|line| line["count"].as_u64());
+    ensure!(sums.sum::<u64>() == 6, "{text}");
+    let change = lines.iter().rfind(|line| line["verb"] == "rules").map(short).unwrap_or_default();
+    ensure!(change.starts_with("ok mode off") && change.contains("before: mode enforce"), "{text}");
     cluster.finish()
 }

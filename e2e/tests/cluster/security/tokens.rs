@@ -66,7 +66,8 @@ async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Re
         (issuer.token("exp", Value::Null), Unauthenticated, "neither"),
         (issuer.token("nbf", now + 3_600), Unauthenticated, "not valid yet"),
         (issuer.token("aud", "billing"), Unauthenticated, "ask for one for orders"),
-        (issuer.token("iss", "https://other.example"), Unauthenticated, "not signed"),
+        (issuer.token("iss", "https://other.example"), Unauthenticated, "under https://api.example"),
+        (format!("{}.{}.", encode(r#"{"alg":"ES512"}"#), parts[1]), Unauthenticated, "way (ES512)"),
         (issuer.token("sub", "cert:operator"), Unauthenticated, "not a ServiceAccount"),
         (Issuer::new().token("nbf", 0), Unauthenticated, "not signed"),
         (format!("{}.{}.", encode(r#"{"alg":"none"}"#), parts[1]), Unauthenticated, "not signed"),
@@ -97,6 +98,10 @@ async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Re
     })
     .await?;
     promise!(!cluster.node(1).log().contains(parts[2]), "the log has a token");
+
+    cluster.set_rules(&format!("{allowed}{}", issuer.section().replace("P-256", "P-521"))).await?;
+    let status = cluster.dtkv(&["status"]).await?;
+    ensure!(status.stdout.contains("cannot use any key of the issuer https://api.example"), "{status:?}");
     cluster.finish()
 }
 

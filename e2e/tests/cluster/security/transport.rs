@@ -23,7 +23,7 @@ async fn a_refused_connection_is_a_definite_failure_that_says_why() -> Result<()
     keys.store("unknown", &Files { ca, ..foreign.files(Role::Operator, SystemTime::now())? })?;
     let tunnel = cluster.builder().address_map([("other.example:1", address.as_str())]);
     for (builder, endpoint, words) in [
-        (cluster.builder_as("unknown"), address.as_str(), "the node refused tls.crt"),
+        (cluster.builder_as("unknown"), address.as_str(), "tls.crt: it is not signed by a CA that the node"),
         (cluster.builder_as("foreign/anyone"), &address, "not signed by a CA in ca.crt"),
         (tunnel, "other.example:1", "other.example"),
         (Client::builder().without_credentials(), &address, "this port wants TLS"),

@@ -2,10 +2,12 @@
 
 /** @import { Caller } from "./api/types.js" */
 /** @import { Route } from "./route.js" */
+import { statusListeners } from "./api/cluster.js";
 import { forgetToken, storedToken } from "./api/token.js";
+import { clusterName } from "./cluster/name.js";
 import { showKey } from "./lib/key.js";
-import { href } from "./route.js";
-import { button, h, patch } from "./ui/dom.js";
+import { currentRoute, href } from "./route.js";
+import { button, fill, h, patch } from "./ui/dom.js";
 
 const PAGES = new Map([
   ["cluster", "Cluster"],
@@ -17,25 +19,37 @@ export function createHeader() {
   const links = h("nav", { "aria-label": "Pages" });
   const account = h("div", { class: "account" });
   const brand = h("span", { class: "brand" }, h("img", { src: "logo.svg", alt: "" }), h("span", {}, "DtKV"));
+  const cluster = h("strong", { class: "clipped" });
+  const badge = h("div", { class: "cluster-name", hidden: true }, h("span", { class: "muted" }, "Cluster "), cluster);
+  /** @param {Route} route */
+  function setTitle({ key = "", page }) {
+    document.title = [showKey(key), PAGES.get(page), cluster.textContent, "DtKV"].filter(Boolean).join(" · ");
+  }
+  statusListeners.add((status) => {
+    patch(cluster, clusterName(status));
+    badge.title = status.cluster_id ?? "";
+    badge.hidden = !cluster.textContent;
+    setTitle(currentRoute());
+  });
   return {
-    element: h("header", { class: "top" }, brand, links, account),
+    element: h("header", { class: "top" }, brand, links, badge, account),
     /** @param {Route} route @param {Caller} [caller] */
     show(route, caller) {
-      document.title = [showKey(route.key ?? ""), PAGES.get(route.page), "DtKV"].filter(Boolean).join(" · ");
+      setTitle(route);
       patch(
         links,
         [...PAGES].map(([page, name]) =>
           h("a", { href: href({ page }), "aria-current": page === route.page && "page" }, name),
         ),
       );
-      account.replaceChildren(...(caller ? accountOf(caller) : []));
+      fill(account, caller && accountOf(caller));
     },
   };
 }
 
 /** @param {Caller} caller */
 function accountOf({ identity, mode }) {
-  const name = h("span", { class: "muted clipped", title: identity }, identity !== "anyone" && identity);
+  const name = identity !== "anyone" && h("span", { class: "muted clipped", title: identity }, identity);
   if (storedToken()) return [name, button("Sign out", signOut)];
   return mode === "off" ? [name] : [name, h("a", { class: "button", href: href({ page: "sign-in" }) }, "Sign in")];
 }

@@ -2,8 +2,8 @@
 
 /** @import { Caller } from "./api/types.js" */
 /** @import { Page, Route } from "./route.js" */
-import { readCaller } from "./api/cluster.js";
-import { ApiError } from "./api/http.js";
+import { readCaller, refreshStatus } from "./api/cluster.js";
+import { ApiError, hasCode } from "./api/http.js";
 import { takeTokenFromAddress } from "./api/token.js";
 import { clusterPage } from "./cluster/page.js";
 import { createHeader } from "./header.js";
@@ -11,7 +11,7 @@ import { keysPage } from "./keys/page.js";
 import { latestOnly, poll } from "./lib/tasks.js";
 import { locksPage } from "./locks/page.js";
 import { currentRoute } from "./route.js";
-import { signInPage } from "./sign-in.js";
+import { foreignOriginPage, signInPage } from "./sign-in.js";
 import { h } from "./ui/dom.js";
 import { Notice } from "./ui/notice.js";
 
@@ -28,7 +28,9 @@ let shown;
 
 /** @param {Route} route @param {Caller | ApiError} caller @param {AbortSignal} signal @returns {Page} */
 function createPage(route, caller, signal) {
-  if (caller instanceof ApiError) return signInPage(followCaller, caller);
+  if (caller instanceof ApiError) {
+    return caller.code === "FOREIGN_ORIGIN" ? foreignOriginPage(caller) : signInPage(followCaller, caller);
+  }
   // Without credentials, a caller on the node's own machine may see the cluster but no key.
   const needsToken = route.page !== "cluster" && caller.identity === "anyone" && caller.rights.length === 0;
   if (route.page === "sign-in" || needsToken) return signInPage(followCaller);
@@ -43,7 +45,7 @@ function render() {
   header.show(route, accepted);
   if (!caller) return;
   // A page lives as long as these stay the same, so that it keeps its scroll position and focus.
-  const id = JSON.stringify([route.page, route.group, accepted]);
+  const id = JSON.stringify([route.page, route.group, accepted ?? hasCode(caller, "FOREIGN_ORIGIN")]);
   if (shown?.id !== id) {
     shown = { id, page: createPage(route, caller, nextPage()) };
     main.replaceChildren(shown.page.element);
@@ -57,7 +59,8 @@ function render() {
 async function refreshCaller(signal) {
   const before = JSON.stringify(caller);
   caller = await readCaller(signal).catch((error) => {
-    if (error instanceof ApiError && ["UNAUTHENTICATED", "FORBIDDEN"].includes(error.code)) return error;
+    if (error instanceof ApiError && ["UNAUTHENTICATED", "FORBIDDEN", "FOREIGN_ORIGIN"].includes(error.code))
+      return error;
     throw error;
   });
   if (JSON.stringify(caller) !== before) render();
@@ -85,3 +88,5 @@ takeTokenFromAddress();
 document.body.append(header.element, connection.element, main);
 render();
 followCaller();
+// Every page needs it, and asking now saves a round trip.
+refreshStatus();

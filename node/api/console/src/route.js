@@ -8,7 +8,7 @@ import { decodeKey, encodeKey } from "./lib/key.js";
  * @property {string} page
  * @property {number} [group]
  * @property {Key} [key]
- * @property {Key} [search] A part of a key.
+ * @property {Key} [search] A part of a key or, among locks, of an owner.
  * @property {Key} [below] The directory of the search.
  * @property {string} [view] The format of the value.
  * @property {string} [groups] The range in the picture of the cluster, like "201-400".

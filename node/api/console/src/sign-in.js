@@ -1,4 +1,4 @@
-// The page that asks for a token.
+// The pages for a caller that the node refuses.
 
 /** @import { Page } from "./route.js" */
 import { request } from "./api/http.js";
@@ -40,4 +40,13 @@ export function signInPage(onSignedIn, refusal) {
     element: h("div", { class: "card stack sign-in" }, h("h1", {}, "Sign in"), content),
     show: () => input.focus(),
   };
+}
+
+/** @param {Error} refusal @returns {Page} */
+export function foreignOriginPage(refusal) {
+  const notice = new Notice();
+  notice.fail(refusal);
+  const title = h("h1", {}, "The node refuses this address");
+  const address = h("p", {}, "You opened the console at ", h("code", {}, location.origin), ".");
+  return { element: h("div", { class: "card stack sign-in" }, title, address, notice.element), show() {} };
 }

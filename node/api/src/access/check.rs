@@ -1,13 +1,12 @@
 //! Checks a call against the caller's rights.
 
-use super::grants::Grant;
-use super::{Need, Pass, Writes};
+use super::bar::Bar;
+use super::{Need, Pass};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_credentials::owner;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::audit::{Line, shortened};
-use std::sync::Arc;
 
 /// The check of one call or frame.
 pub(super) struct Check<'p> {
@@ -19,11 +18,6 @@ pub(super) struct Check<'p> {
     denied: u64,
     /// Whether the current operation has one.
     is_denied: bool,
-    /// Position of the current operation.
-    at: usize,
-    /// The rules that allow its writes, with the keys for those that audit each.
-    allowed: Vec<(&'p Arc<Grant>, Option<String>)>,
-    writes: Writes,
 }
 
 struct Denial {
@@ -44,7 +38,7 @@ impl Pass {
         let mut check = Check::new(self, group);
         check.need(need);
         check.end_operation();
-        check.finish().1.map_or(Ok(()), Err)
+        check.finish()
     }
 
     /// Checks a call on keys, which `needs` describes.
@@ -55,28 +49,24 @@ impl Pass {
         &self,
         group: u32,
         needs: impl FnOnce(&mut dyn FnMut(Need<'_>)),
-    ) -> Result<Writes, Failure> {
+    ) -> Result<(), Failure> {
         if self.mode == Mode::Off {
-            return Ok(Writes::default());
+            return Ok(());
         }
         let mut check = Check::new(self, group);
         needs(&mut |need| check.need(need));
         check.end_operation();
-        let (writes, refusal) = check.finish();
-        refusal.map_or(Ok(writes), Err)
+        check.finish()
     }
 
-    pub(super) fn may_act_as(&self, client: &[u8]) -> bool {
-        let is_own =
-            self.holder.owner_prefix.map_or(!owner::is_bound(client), |prefix| client.starts_with(&prefix));
-        is_own || self.holder.grants.may_operate()
+    pub(super) fn is_own(&self, client: &[u8]) -> bool {
+        self.holder.owner_prefix.map_or(!owner::is_bound(client), |prefix| client.starts_with(&prefix))
     }
 }
 
 impl<'p> Check<'p> {
     pub fn new(pass: &'p Pass, group: u32) -> Check<'p> {
-        let (denial, denied, is_denied, at, allowed, writes) = Default::default();
-        Check { pass, group, denial, denied, is_denied, at, allowed, writes }
+        Check { pass, group, denial: None, denied: 0, is_denied: false }
     }
 
     /// Notes a need of the current operation.
@@ -85,21 +75,18 @@ impl<'p> Check<'p> {
         let (pass, group, grants) = (self.pass, self.group, &self.pass.holder.grants);
         let is_met = match need {
             Need::Read(key) => grants.find(Verb::Read, group, key).is_some(),
-            Need::Write(key) => {
-                let found = grants.find(Verb::Write, group, key);
-                self.allowed.extend(found.map(|grant| (grant, grant.audits_each.then(|| shortened(key)))));
-                found.is_some()
-            }
+            Need::Write(key) => grants.find(Verb::Write, group, key).is_some(),
+            Need::AnyWrite => grants.writing(group).next().is_some() || grants.may_operate(),
             Need::AnyRule => !grants.all().is_empty() || pass.has_right_to_operate(),
             Need::Group => grants.any_in(group).is_some() || grants.may_operate(),
-            Need::Owner(client) => pass.may_act_as(client),
+            Need::Owner(client) => pass.is_own(client) || grants.may_operate(),
             Need::Owned(client) => {
                 let is_own = pass.holder.owner_prefix.is_some_and(|prefix| client.starts_with(&prefix));
                 (is_own && grants.any_in(group).is_some()) || grants.find(Verb::Read, group, b"").is_some()
             }
             Need::Operate => pass.has_right_to_operate(),
         };
-        if !is_met {
+        if !pass.bar.map_or(is_met, |bar| bar.lets_pass(pass, need)) {
             self.is_denied = true;
             self.denial.get_or_insert_with(|| Denial::new(pass, group, need));
         }
@@ -109,20 +96,20 @@ impl<'p> Check<'p> {
     #[inline]
     pub fn end_operation(&mut self) -> bool {
         self.denied += u64::from(self.is_denied);
-        let is_refused = std::mem::take(&mut self.is_denied) && self.pass.mode == Mode::Enforce;
-        for (grant, key) in self.allowed.drain(..).filter(|_| !is_refused) {
-            self.writes.add(grant, 1, key.map(|key| (self.at, key)));
-        }
-        self.at += 1;
-        is_refused
+        std::mem::take(&mut self.is_denied) && self.pass.mode == Mode::Enforce
     }
 
-    /// Records a denial. Returns the writes that were allowed, and the failure for the first refused operation.
-    pub fn finish(self) -> (Writes, Option<Failure>) {
-        let writes = self.writes.by(self.pass, self.group);
-        let Some(Denial { line, message, is_refused }) = self.denial else { return (writes, None) };
-        self.pass.record_refusal(Line { count: self.denied, ..line });
-        (writes, is_refused.then(|| Failure::new(Reason::Forbidden, message)))
+    /// Records a denial. Returns the failure for the first refused operation.
+    pub fn finish(self) -> Result<(), Failure> {
+        let Some(Denial { line, message, is_refused }) = self.denial else { return Ok(()) };
+        let barred = self.pass.bar.map(Bar::failure);
+        let detail = barred.as_ref().map(|failure| failure.message.clone()).or(line.detail);
+        self.pass.record_refusal(Line { count: self.denied, detail, ..line });
+        if is_refused {
+            Err(barred.unwrap_or_else(|| Failure::new(Reason::Forbidden, message)))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -135,6 +122,7 @@ impl Denial {
             Need::Write(key) => ("write", Some(shortened(key))),
             Need::Owned(_) => ("read", Some(String::new())),
             Need::AnyRule | Need::Group => ("use", None),
+            Need::AnyWrite => ("write", None),
             Need::Owner(_) => ("own", None),
             Need::Operate => ("operate", None),
         };
@@ -142,6 +130,7 @@ impl Denial {
         let what = match (need, key.as_deref()) {
             (_, Some("")) => format!("{verb} every key of g{group}; {rules}"),
             (_, Some(key)) => format!("{verb} {key:.200} in g{group}; {rules}"),
+            (Need::AnyWrite, _) => format!("write in g{group}; {rules}"),
             (Need::Group, _) => format!("use g{group}; {rules}"),
             (Need::Owner(_), _) if has_credentials => {
                 "use this client id; begin it with the owner_prefix of WhoAmI".to_owned()
@@ -152,16 +141,20 @@ impl Denial {
                  with a rule for operate",
                 pass.call
             ),
+            _ if has_credentials => {
+                "use this cluster, because no rule names it; add one to the access file, or a DtKvAccess on Kubernetes".to_owned()
+            }
             _ => "use this cluster, because no rule names it; give --credentials that have one".to_owned(),
         };
         let who = if has_credentials { pass.identity() } else { "a caller without credentials" };
         let is_refused = pass.mode == Mode::Enforce || (need == Need::Operate && !pass.may_operate());
         let group = (!matches!(need, Need::AnyRule | Need::Operate)).then_some(group);
         let outcome = if is_refused { "forbidden" } else { "logged" };
-        Denial {
-            line: Line { group, key, outcome, ..pass.line(verb) },
-            message: format!("{who} may not {what}"),
-            is_refused,
-        }
+        let detail = pass.nameless_certificate();
+        let message = match &detail {
+            Some(cause) => format!("{cause}. Without one, it may not {what}"),
+            None => format!("{who} may not {what}"),
+        };
+        Denial { line: Line { group, key, outcome, detail, ..pass.line(verb) }, message, is_refused }
     }
 }

@@ -1,15 +1,19 @@
-//! Checks the packed operations of a frame.
+//! Checks and audits the packed operations of a frame.
 
 use super::check::Check;
-use super::{Need, Pass, Writes, needs};
-use dtkv_contract::packed;
+use super::effects::{self, Effects, Report, TxnEnd};
+use super::{Need, Pass, needs};
+use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::packed::txn::{Txn, TxnResult};
+use dtkv_contract::packed::{self, Kind, Op, PackedResult};
+use dtkv_contract::v1::Code;
 use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_node_base::failure::Failure;
+use dtkv_node_raft::group::reply::FrameResult;
 
 impl Pass {
-    /// Checks `count` well-formed operations that follow this scope. Returns the allowed writes, and the positions of
-    /// the operations that are refused.
+    /// Checks `count` well-formed operations that follow this scope. Returns the positions of those that are refused.
     ///
     /// # Errors
     /// `FORBIDDEN`, if the frame is refused as a whole.
@@ -20,21 +24,16 @@ impl Pass {
         ops: &[u8],
         count: u32,
         is_read: bool,
-    ) -> Result<(Writes, Vec<usize>), Failure> {
+    ) -> Result<Vec<usize>, Failure> {
         let grants = &self.holder.grants;
         let reads_all = || grants.find(Verb::Read, group, b"").is_some();
         if self.mode == Mode::Off || (is_read && reads_all()) {
-            return Ok(Default::default());
+            return Ok(Vec::new());
         }
         if let Some(scope) = scope {
             self.require(group, Need::Owner(&scope.client_id))?;
-            let audits_each =
-                grants.all().iter().any(|grant| grant.audits_each && grant.has(Verb::Write, group));
-            if let Some(grant) = grants.find(Verb::Write, group, b"").filter(|_| reads_all() && !audits_each)
-            {
-                let mut writes = Writes::default();
-                writes.add(grant, count.into(), None);
-                return Ok((writes.by(self, group), Vec::new()));
+            if grants.find(Verb::Write, group, b"").is_some() && reads_all() {
+                return Ok(Vec::new());
             }
         }
         let (mut check, mut refused) = (Check::new(self, group), Vec::new());
@@ -51,11 +50,70 @@ impl Pass {
             || self.holder.owner_prefix.is_none()
             || scope.is_some_and(|scope| scope.is_retry);
         match check.finish() {
-            (writes, Some(failure)) if is_whole => {
-                writes.discard();
-                Err(failure)
-            }
-            (writes, _) => Ok((writes, refused)),
+            Err(failure) if is_whole => Err(failure),
+            _ => Ok(refused),
         }
+    }
+}
+
+/// The well-formed operations of a frame, with their scope.
+pub(crate) struct FrameOps {
+    pub ops: Bytes,
+    /// The positions of those that were refused, which the audit has recorded already.
+    pub forbidden: Vec<usize>,
+}
+
+impl Effects for FrameOps {
+    type Answer = FrameResult;
+
+    fn index(answer: &FrameResult) -> u64 {
+        answer.index
+    }
+
+    fn effects(&self, answer: Option<&FrameResult>, report: &mut impl Report) {
+        let mut ops = packed::ops(&self.ops).flatten().peekable();
+        let session = ops.next_if(|op| op.kind == Kind::Scope).and_then(|scope| scope.session);
+        let mut results = packed::results(answer.map_or(&[], |answer| &answer.results));
+        for (at, op) in ops.enumerate() {
+            let result = results.next(op.kind).ok();
+            if !self.forbidden.contains(&at) {
+                of_op(&Op { session: op.session.or(session), ..op }, result, report);
+            }
+        }
+    }
+}
+
+#[inline]
+fn of_op(op: &Op<'_>, result: Option<PackedResult<'_>>, report: &mut impl Report) {
+    let inside = |ops| packed::ops(ops).flatten();
+    match (op.kind, result) {
+        (Kind::Batch, Some(PackedResult::Batch(code, codes))) => {
+            let codes = codes.iter().map_while(|code| Code::try_from(i32::from(*code)).ok());
+            effects::of_batch(inside(op.value), Some((code, codes)), report);
+        }
+        (Kind::Batch, _) => inside(op.value).for_each(|item| report(&item, None, 1)),
+        (Kind::Txn, _) => {
+            let Ok(txn) = Txn::read(op.value) else { return };
+            let end = if let Some(PackedResult::Txn(end)) = result { Some(end) } else { None };
+            let end = end.map(|TxnResult { code, succeeded, failed_op, results }| {
+                let mut results = packed::results(results);
+                let codes =
+                    txn.branch(succeeded).flatten().map_while(|op| results.next(op.kind).ok().map(code_of));
+                TxnEnd { code, succeeded, failed_op: failed_op.map(usize::from), codes: codes.collect() }
+            });
+            effects::of_txn([txn.then_ops, txn.else_ops].map(inside), end, report);
+        }
+        (_, Some(PackedResult::Count(code, count))) => report(op, Some(code), count),
+        _ => report(op, result.map(code_of), 1),
+    }
+}
+
+#[inline]
+fn code_of(result: PackedResult<'_>) -> Code {
+    use PackedResult::{Batch, Count, Node, Token, Txn};
+    match result {
+        PackedResult::Code(code) | Token(code, _) | Count(code, _) | Batch(code, _) => code,
+        Txn(end) => end.code,
+        Node(_) => Code::Success,
     }
 }

@@ -68,6 +68,12 @@ impl Grant {
             && self.groups.as_ref().is_none_or(|groups| groups.binary_search(&group).is_ok())
     }
 
+    /// Whether a write of this key, or the removal of all below it, reaches a key that the rule may write.
+    pub fn is_touched(&self, group: u32, key: &[u8]) -> bool {
+        let is_above = self.prefix.strip_prefix(key).is_some_and(|rest| rest.starts_with(b"."));
+        self.has(Verb::Write, group) && (is_above || self.covers(key))
+    }
+
     /// Compares single bytes first, because this runs for every rule and operation.
     #[inline]
     fn covers(&self, key: &[u8]) -> bool {
@@ -101,6 +107,18 @@ impl Grants {
     /// The first rule for any keys of the group.
     pub fn any_in(&self, group: u32) -> Option<&Arc<Grant>> {
         self.0.iter().find(|grant| grant.has(Verb::Read, group) || grant.has(Verb::Write, group))
+    }
+
+    /// The rules for writes in the group.
+    pub fn writing(&self, group: u32) -> impl Iterator<Item = &Arc<Grant>> {
+        self.0.iter().filter(move |grant| grant.has(Verb::Write, group))
+    }
+
+    /// Their prefixes, separated by blanks; None if one covers every key.
+    pub fn writable_prefixes(&self, group: u32) -> Option<Vec<u8>> {
+        let prefixes =
+            self.writing(group).map(|grant| (!grant.prefix.is_empty()).then_some(&grant.prefix[..]));
+        Some(prefixes.collect::<Option<Vec<_>>>()?.join(&b' '))
     }
 
     pub fn may_operate(&self) -> bool {

@@ -11,6 +11,8 @@ pub enum Need<'a> {
     AnyRule,
     /// Any rule for keys of the group, because even an operation without a key costs a log entry.
     Group,
+    /// Any rule for writes in the group, to renew or drop what it covers.
+    AnyWrite,
     /// To read this key and all below it.
     Read(&'a [u8]),
     /// To write this key and all below it.
@@ -27,7 +29,7 @@ pub enum Need<'a> {
 #[inline]
 pub fn needs(op: &Op<'_>, need: &mut impl FnMut(Need<'_>)) {
     match op.kind.operation().right {
-        Right::None => need(Need::Group),
+        Right::None => need(Need::AnyWrite),
         Right::Read => need(Need::Read(op.key)),
         right @ (Right::Write | Right::Both) => {
             need(Need::Write(op.key));

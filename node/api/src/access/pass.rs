@@ -1,7 +1,8 @@
 //! Identifies a caller when its call begins, and again during a stream when the rules change.
 
+use super::bar::Bar;
 use super::policy::{Holder, Login, Policy};
-use super::{AccessControl, Right};
+use super::{AccessControl, Need, Right};
 use axum::http::HeaderValue;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -28,10 +29,13 @@ pub struct Pass {
     pub(super) holder: Arc<Holder>,
     /// None for a call that a peer has forwarded.
     pub(super) origin: Option<Arc<Origin>>,
-    authorization: Option<HeaderValue>,
+    pub(super) bar: Option<Bar>,
+    /// The name and the host that the caller has given.
+    pub(super) claims: Option<Arc<v1::OwnerLabel>>,
+    pub(super) authorization: Option<HeaderValue>,
     /// When the token expires, in seconds since the Unix epoch.
-    not_after: Option<u64>,
-    policies: watch::Receiver<Arc<Policy>>,
+    pub(super) not_after: Option<u64>,
+    pub(super) policies: watch::Receiver<Arc<Policy>>,
 }
 
 impl AccessControl {
@@ -62,19 +66,10 @@ impl AccessControl {
             identity != ANYONE && self.entrance.tls.loaded().is_some_and(|tls| tls.is_insider(identity));
         let holder = if is_insider { policy.insider(identity) } else { policy.holder(identity) };
         let (control, mode) = (self.clone(), policy.mode);
-        (
-            Pass {
-                control,
-                call,
-                mode,
-                holder,
-                origin: None,
-                authorization: None,
-                not_after: None,
-                policies,
-            },
-            policy,
-        )
+        let (origin, bar, claims, authorization, not_after) = Default::default();
+        let pass =
+            Pass { control, call, mode, holder, origin, bar, claims, authorization, not_after, policies };
+        (pass.barred(if is_insider { Bar::of_insider(self, identity) } else { None }), policy)
     }
 
     fn identify(
@@ -86,7 +81,12 @@ impl AccessControl {
     ) -> Result<Pass, Failure> {
         let certified = origin.certificate.as_ref().and_then(|shown| shown.identity.as_deref());
         let (pass, policy) = self.unchecked(call, certified.unwrap_or(ANYONE));
-        let token = authorization.as_ref().filter(|_| policy.mode != Mode::Off);
+        // Not for forwarded calls: the node where they entered has judged them.
+        let is_unjudged = self.file.is_none() && !pass.holder.is_insider && pass.bar.is_none();
+        let pass = pass.barred(
+            is_unjudged.then(|| self.entrance.peers.stricter_peer()).flatten().map(Bar::RulesMissing),
+        );
+        let token = authorization.as_ref().filter(|_| policy.mode != Mode::Off && pass.bar.is_none());
         let login = token.map(|token| log_in(&policy, &origin, token, grace_seconds));
         let pass = Pass { origin: Some(origin), authorization, ..pass };
         match login {
@@ -135,14 +135,62 @@ impl Pass {
         &self.holder.identity
     }
 
+    /// Why a caller that has shown a certificate still has no identity.
+    pub fn nameless_certificate(&self) -> Option<String> {
+        let shown = self.origin.as_ref()?.certificate.as_ref()?;
+        (shown.identity.is_none() && self.identity() == ANYONE).then(|| {
+            format!(
+                "the certificate \"{}\" has no DNS name, and a common name or URI is not an identity; issue it with \
+                 a DNS name in its subjectAltName",
+                shortened(shown.subject.as_bytes())
+            )
+        })
+    }
+
     /// Whether the current rules allow the caller to operate the cluster.
     pub fn may_operate(&self) -> bool {
         self.has_right_to_operate() || (self.mode != Mode::Enforce && self.control.is_operate_open)
     }
 
     pub(super) fn has_right_to_operate(&self) -> bool {
-        let is_local = self.origin.as_ref().is_some_and(|origin| origin.is_local());
-        self.holder.grants.may_operate() || (is_local && self.control.loopback_operates)
+        match self.bar {
+            Some(bar) => bar.lets_pass(self, Need::Operate),
+            None => self.holder.grants.may_operate() || self.operates_locally(),
+        }
+    }
+
+    pub(super) fn operates_locally(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin.is_local())
+            && self.control.loopback_operates
+            && (self.mode != Mode::Enforce || self.control.loopback_overrides_rules)
+    }
+
+    /// Whether the caller may use the client ids of other identities.
+    pub fn may_act_for_owners(&self) -> bool {
+        self.mode != Mode::Enforce || self.holder.grants.may_operate()
+    }
+
+    /// The prefixes within which the caller may renew and drop what an owner has, separated by blanks. None for all keys.
+    pub fn writable_prefixes(&self, group: u32) -> Option<Vec<u8>> {
+        if self.may_act_for_owners() { None } else { self.holder.grants.writable_prefixes(group) }
+    }
+
+    /// The connection of the caller. None for a call that a peer has forwarded.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.origin.as_deref()
+    }
+
+    /// With a bar, no rule applies, in any mode.
+    fn barred(self, bar: Option<Bar>) -> Pass {
+        match bar {
+            None => self,
+            _ => Pass {
+                bar,
+                mode: Mode::Enforce,
+                holder: Arc::new(Holder::new(self.identity(), Vec::new())),
+                ..self
+            },
+        }
     }
 
     fn is_outdated(&self) -> bool {
@@ -169,12 +217,13 @@ impl Pass {
         if !self.is_outdated() {
             return Ok(false);
         }
-        *self = match self.origin.clone() {
+        let renewed = match self.origin.clone() {
             Some(origin) => {
                 self.control.identify(self.call, origin, self.authorization.clone(), EXPIRY_GRACE_SECONDS)?
             }
             None => self.control.vouched(self.call, self.identity()),
         };
+        *self = Pass { claims: self.claims.take(), ..renewed };
         Ok(true)
     }
 

@@ -19,6 +19,8 @@ pub(super) struct Holder {
     pub grants: Grants,
     /// A node or the operator.
     pub is_insider: bool,
+    /// For those: the rules of others that audit each write.
+    pub audited: Vec<Arc<Grant>>,
 }
 
 /// The holder of a token, and when the token expires, in seconds since the Unix epoch.
@@ -31,16 +33,25 @@ pub(super) struct Policy {
     /// The identities that rules name.
     holders: HashMap<String, Arc<Holder>>,
     anyone: Arc<Holder>,
+    /// The rules that audit each write.
+    audited: Vec<Arc<Grant>>,
     tokens: BTreeMap<String, Hashes>,
     issuers: Vec<Issuer>,
+    doubtful_rules: Vec<String>,
     /// By the hash of the token.
     verified: Mutex<HashMap<[u8; 32], Login>>,
 }
 
 impl Holder {
-    fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Holder {
+    pub fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Holder {
         let owner_prefix = (identity != ANYONE).then(|| owner::prefix(identity));
-        Holder { identity: identity.to_owned(), owner_prefix, grants: Grants::new(grants), is_insider: false }
+        Holder {
+            identity: identity.to_owned(),
+            owner_prefix,
+            grants: Grants::new(grants),
+            is_insider: false,
+            audited: Vec::new(),
+        }
     }
 }
 
@@ -51,9 +62,11 @@ impl Policy {
             mode,
             hash,
             holders,
+            audited: Vec::new(),
             anyone: Arc::new(Holder::new(ANYONE, Vec::new())),
             tokens,
             issuers,
+            doubtful_rules: Vec::new(),
             verified,
         }
     }
@@ -61,8 +74,10 @@ impl Policy {
     pub fn new(file: AccessFile, hash: String) -> Result<Policy, Problem> {
         let issuers = file.issuer.iter().map(Issuer::new).collect::<Result<_, _>>()?;
         let mut named: HashMap<&str, Vec<Arc<Grant>>> = HashMap::new();
+        let mut audited = Vec::new();
         for rule in file.allow.iter().filter(|_| file.mode != Mode::Off) {
             let grant = Arc::new(Grant::new(rule));
+            audited.extend(grant.audits_each.then(|| grant.clone()));
             rule.who.iter().for_each(|who| named.entry(who).or_default().push(grant.clone()));
         }
         let public = named.remove(ANYONE).unwrap_or_default();
@@ -76,10 +91,20 @@ impl Policy {
             hash,
             holders,
             anyone,
+            audited,
+            doubtful_rules: file.warnings(),
             tokens: file.tokens,
             issuers,
             verified: Mutex::default(),
         })
+    }
+
+    pub fn unusable_issuers(&self) -> impl Iterator<Item = String> {
+        self.issuers.iter().filter_map(Issuer::warning)
+    }
+
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.unusable_issuers().chain(self.doubtful_rules.iter().cloned())
     }
 
     pub fn holder(&self, identity: &str) -> Arc<Holder> {
@@ -96,7 +121,7 @@ impl Policy {
         let everything =
             Arc::new(Grant::new(&Rule { verbs, prefix: Some(String::new()), ..Rule::default() }));
         let grants = [&[everything], self.holder(identity).grants.all()].concat();
-        Arc::new(Holder { is_insider: true, ..Holder::new(identity, grants) })
+        Arc::new(Holder { is_insider: true, audited: self.audited.clone(), ..Holder::new(identity, grants) })
     }
 
     /// Checks everything about a token except its expiry.

@@ -1,77 +1,160 @@
-//! The writes of a call or frame, kept for the audit until their outcome is known.
+//! Audits the writes of a call or frame once their outcome is known.
 
 use super::Pass;
+use super::effects::Effects;
 use super::grants::Grant;
+use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
+use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_node_base::failure::Failure;
-use dtkv_node_net::audit::Line;
+use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
 
-/// Writes that rules have allowed.
-#[derive(Default)]
-pub struct Writes {
-    /// None if there are none.
-    caller: Option<Box<(Pass, u32)>>,
-    counts: Vec<(Arc<Grant>, u64)>,
-    /// The writes that get an audit line of their own: the position of the operation, and its key.
-    singles: Vec<(usize, String)>,
+/// A request that the rules have allowed, with its caller and group. None if there is nothing to record.
+pub(crate) struct Writes<E: Effects>(Option<Box<(Pass, u32, E)>>);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Outcome {
+    Ok,
+    /// The caller waits for the lock.
+    Queued,
+    DidNotHappen,
+    Unknown,
 }
 
-impl Writes {
+impl Outcome {
     #[inline]
-    pub(super) fn add(&mut self, grant: &Arc<Grant>, count: u64, single: Option<(usize, String)>) {
-        match self.counts.iter_mut().find(|(known, _)| Arc::ptr_eq(known, grant)) {
-            Some((_, sum)) => *sum += count,
-            None => self.counts.push((grant.clone(), count)),
-        }
-        self.singles.extend(single);
-    }
-
-    pub(super) fn by(mut self, pass: &Pass, group: u32) -> Writes {
-        self.caller = (!self.counts.is_empty()).then(|| Box::new((pass.clone(), group)));
-        self
-    }
-
-    /// Whether [`Writes::record`] will ask for the codes.
-    pub fn needs_codes(&self) -> bool {
-        !self.singles.is_empty()
-    }
-
-    /// Records the writes with the index of their answer, unless they did not happen. `codes` returns those of all
-    /// operations.
-    pub fn record(mut self, index: Result<u64, &Failure>, codes: impl FnOnce() -> Vec<Code>) {
-        match index {
-            Ok(index @ 1..) => {
-                self.write(Some(index), &if self.needs_codes() { codes() } else { Vec::new() })
+    fn of(op: &Op<'_>, code: Option<Code>) -> Outcome {
+        match (op.kind, code) {
+            (_, Some(Code::Success | Code::SuccessOverwrite | Code::LockBySelf)) => Outcome::Ok,
+            (_, None | Some(Code::SessionExpired)) => Outcome::Unknown,
+            // That renews a temporary directory.
+            (Kind::Mkdir, Some(Code::DirExists)) if op.ttl_ms.is_some() => Outcome::Ok,
+            (Kind::TryLock, Some(Code::LockByOther)) if op.value.iter().any(|byte| *byte != 0) => {
+                Outcome::Queued
             }
-            Err(failure) if failure.outcome_unknown => self.write(None, &[]),
-            _ => self.discard(),
+            _ => Outcome::DidNotHappen,
         }
     }
 
-    /// Records nothing, because the writes did not happen or another node records them.
-    pub fn discard(mut self) {
-        self.caller = None;
-    }
-
-    fn write(&mut self, index: Option<u64>, codes: &[Code]) {
-        let Some((pass, group)) = self.caller.take().map(|caller| *caller) else { return };
-        let (audit, indexes) = (&pass.control.entrance.audit, index.map(|index| [index; 2]));
-        let outcome = if index.is_some() { "ok" } else { "unknown" };
-        let line = || Line { group: Some(group), indexes, outcome, ..pass.line("write") };
-        for (at, key) in self.singles.drain(..) {
-            let detail = || codes.get(at).map(|code| code.as_str_name().to_owned());
-            audit.single_write(|| Line { key: Some(key), detail: detail(), ..line() });
-        }
-        for (grant, count) in self.counts.drain(..) {
-            audit.summarize(Line { rule: Some(grant.text.clone()), count, call: "", ..line() });
+    fn name(self) -> &'static str {
+        match self {
+            Outcome::Ok => "ok",
+            Outcome::Queued => "queued",
+            Outcome::DidNotHappen => "did_not_happen",
+            Outcome::Unknown => "unknown",
         }
     }
 }
 
-impl Drop for Writes {
+impl<E: Effects> Writes<E> {
+    /// Without a pass, nothing is recorded: the request only reads, or another node audits it.
+    pub fn new(pass: Option<&Pass>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
+        Writes(
+            pass.filter(|pass| pass.mode != Mode::Off).map(|pass| Box::new((pass.clone(), group, request()))),
+        )
+    }
+
+    /// Records the writes, unless the request has definitely failed.
+    pub fn record(mut self, result: Result<&E::Answer, &Failure>) {
+        match result {
+            Err(failure) if !failure.outcome_unknown => self.0 = None,
+            _ => self.write(result.ok()),
+        }
+    }
+
+    fn write(&mut self, answer: Option<&E::Answer>) {
+        let Some((pass, group, request)) = self.0.take().map(|all| *all) else { return };
+        let index = answer.map(E::index).filter(|index| *index != 0);
+        let mut lines = Lines { pass: &pass, group, index, sums: Vec::new() };
+        request.effects(answer, &mut |op: &Op<'_>, code, count| lines.add(op, code, count));
+        for (grant, outcome, count) in &lines.sums {
+            let sum =
+                Line { rule: Some(grant.text.clone()), count: *count, call: "", ..lines.line(*outcome) };
+            pass.control.entrance.audit.summarize(sum);
+        }
+    }
+}
+
+impl<E: Effects> Drop for Writes<E> {
     /// A caller cannot hide a write by hanging up.
     fn drop(&mut self) {
-        self.write(None, &[]);
+        self.write(None);
+    }
+}
+
+/// The lines of one request.
+struct Lines<'p> {
+    pass: &'p Pass,
+    group: u32,
+    index: Option<u64>,
+    sums: Vec<(&'p Arc<Grant>, Outcome, u64)>,
+}
+
+impl Lines<'_> {
+    #[inline]
+    fn add(&mut self, op: &Op<'_>, code: Option<Code>, count: u32) {
+        match op.kind {
+            Kind::Get => return,
+            Kind::KeepAlive | Kind::DropOwner => return self.add_owner(op, code, count),
+            _ => {}
+        }
+        let (holder, outcome) = (&self.pass.holder, Outcome::of(op, code));
+        // Without a rule, the write has been logged as a refusal.
+        let Some(grant) = holder.grants.find(Verb::Write, self.group, op.key) else { return };
+        if grant.audits_each || holder.audited.iter().any(|other| other.is_touched(self.group, op.key)) {
+            let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };
+            self.pass.control.entrance.audit.single_write(line);
+        }
+        match self.sums.iter_mut().find(|sum| Arc::ptr_eq(sum.0, grant) && sum.1 == outcome) {
+            Some((.., sum)) => *sum += 1,
+            None if outcome == Outcome::DidNotHappen => {}
+            None => self.sums.push((grant, outcome, 1)),
+        }
+    }
+
+    /// These operations name no key. Their `count` is the number of nodes.
+    fn add_owner(&self, op: &Op<'_>, code: Option<Code>, count: u32) {
+        let Some((owner, _)) = op.session else { return };
+        let (audit, line) =
+            (&self.pass.control.entrance.audit, Line { count: count.into(), ..self.single(op, code) });
+        let with_owner = |line| Line { owner: Some(format!("{:032x}", u128::from_be_bytes(owner))), ..line };
+        match op.kind {
+            Kind::KeepAlive if count == 0 => {}
+            Kind::KeepAlive => audit.summarize(Line { call: "", detail: None, ..line }),
+            // An act of administration, which no flood of single writes may crowd out.
+            _ if !self.pass.is_own(&owner) && self.pass.holder.grants.may_operate() => {
+                audit.write(with_owner(line))
+            }
+            _ => audit.single_write(|| with_owner(line)),
+        }
+    }
+
+    fn single(&self, op: &Op<'_>, code: Option<Code>) -> Line {
+        let detail = code.map(|code| code.as_str_name().to_owned());
+        Line { op: name(op), detail, ..self.line(Outcome::of(op, code)) }
+    }
+
+    fn line(&self, outcome: Outcome) -> Line {
+        let (group, indexes) = (Some(self.group), self.index.map(|index| [index; 2]));
+        Line { group, indexes, outcome: outcome.name(), ..self.pass.line("write") }
+    }
+}
+
+fn name(op: &Op<'_>) -> &'static str {
+    match op.kind {
+        Kind::Put => "put",
+        Kind::Remove if op.recursive => "remove_recursive",
+        Kind::Remove => "remove",
+        Kind::Mkdir => "mkdir",
+        Kind::CompareAndSet if op.has_new_value => "compare_and_set",
+        Kind::CompareAndSet => "compare_and_remove",
+        Kind::UpdateTtl => "update_ttl",
+        Kind::TryLock => "lock",
+        Kind::Unlock => "unlock",
+        Kind::UpdateLease => "renew_lock",
+        Kind::KeepAlive => "keep_alive",
+        Kind::DropOwner => "drop_owner",
+        Kind::Get | Kind::Batch | Kind::Txn | Kind::Expire | Kind::Scope => "",
     }
 }

@@ -2,12 +2,12 @@
 //! here or by a peer.
 
 use super::forward::{Hop, Route, Target};
-use super::rights::Audited;
 use super::{Call, Needs};
-use crate::access::Pass;
+use crate::access::{Pass, Writes};
 use crate::admission::Access;
-use crate::caller::{Caller, Once, margin};
+use crate::caller::{Author, Caller, margin};
 use crate::service::Service;
+use bytes::Bytes;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -26,7 +26,9 @@ impl Service {
         let mut call = self.0.metrics.call(C::METHOD);
         let result = self.answer_allowed::<C>(caller, pass, request).await;
         call.ended(&result);
-        call.access = result.is_ok().then(|| Access::of(C::destination(request).1 != Needs::Write));
+        let (group, needs) = C::destination(request);
+        self.0.metrics.traffic.add(group.0, 1, result.as_ref().err());
+        call.access = result.is_ok().then(|| Access::of(needs != Needs::Write));
         result
     }
 
@@ -37,10 +39,11 @@ impl Service {
         pass: &Pass,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
-        let writes = C::check(pass, request)?;
-        let result = self.answer::<C>(caller, pass.identity(), request).await;
-        let written = result.as_ref().map(Audited::written);
-        writes.record(written.map(|(index, _)| index), || written.iter().map(|(_, code)| *code).collect());
+        C::check(pass, request)?;
+        let (group, needs) = C::destination(request);
+        let writes = Writes::new((needs == Needs::Write).then_some(pass), group.0, || request);
+        let result = self.answer::<C>(caller, pass, request).await;
+        writes.record(result.as_ref());
         result
     }
 
@@ -48,7 +51,7 @@ impl Service {
     async fn answer<C: Call>(
         &self,
         caller: Caller,
-        identity: &str,
+        pass: &Pass,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
@@ -56,14 +59,17 @@ impl Service {
         let mut target = route.first().await?;
         loop {
             let result = match target {
-                Target::Here => self.answer_here::<C>(request, deadline, caller.once).await,
+                Target::Here => {
+                    self.answer_here::<C>(request, deadline, Author { pass, once: caller.once }).await
+                }
                 Target::Peer(to) => {
                     let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
                     let left = deadline.saturating_duration_since(clock::now());
                     let hop = Hop {
                         to,
                         method: C::METHOD,
-                        identity,
+                        identity: pass.identity(),
+                        label: if needs == Needs::Write { pass.label() } else { Bytes::new() },
                         group,
                         once: caller.once,
                         is_write: needs == Needs::Write,
@@ -85,10 +91,10 @@ impl Service {
         &self,
         request: &C::Request,
         deadline: Instant,
-        once: Once,
+        by: Author<'_>,
     ) -> Result<C::Response, Failure> {
         // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
-        let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, once)).await;
+        let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, by)).await;
         answer.unwrap_or_else(|_| Err(late(C::destination(request))))
     }
 }

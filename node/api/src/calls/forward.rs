@@ -12,6 +12,7 @@ pub(crate) use route::{Route, Target, may_retry};
 use crate::caller::{Caller, Forwarding, Once};
 use crate::errors;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -28,6 +29,8 @@ pub(crate) struct Hop<'a> {
     pub method: &'static str,
     /// The identity of the caller.
     pub identity: &'a str,
+    /// For a write: its encoded label.
+    pub label: Bytes,
     pub group: GroupId,
     pub once: Once,
     /// A write cannot be sent twice, so the lane is checked first.
@@ -42,7 +45,17 @@ impl Hop<'_> {
     /// A question of this node, rather than of a client.
     fn own(to: NodeId, method: &'static str, group: GroupId, timeout: Duration) -> Hop<'static> {
         let deadline = clock::now() + timeout;
-        Hop { to, method, identity: "", group, once: None, is_write: false, timeout, deadline }
+        Hop {
+            to,
+            method,
+            identity: "",
+            label: Bytes::new(),
+            group,
+            once: None,
+            is_write: false,
+            timeout,
+            deadline,
+        }
     }
 }
 
@@ -70,6 +83,7 @@ impl Service {
             method: hop.method.to_owned(),
             request: request.encode_to_vec().into(),
             identity: hop.identity.to_owned(),
+            owner_label: hop.label,
             once: hop.once.into_iter().flatten().collect(),
             timeout_us: hop.timeout.as_micros() as u64,
             onward: way.map(|node| node.0).collect(),

@@ -2,9 +2,9 @@
 
 use super::dispatch::late;
 use super::forward::{Hop, Route, Target};
-use super::submit::{Submission, unknown_consistency};
+use super::submit::{Judged, Submission, unknown_consistency};
 use super::{Needs, decode};
-use crate::access::Pass;
+use crate::access::{FrameOps, Pass, Writes};
 use crate::admission::{self, Access, scope};
 use crate::caller::{Caller, margin};
 use crate::service::Service;
@@ -29,7 +29,7 @@ const CALL: &str = "Pipe";
 struct ForwardedFrame {
     #[prost(message, required, tag = "1")]
     frame: Frame,
-    /// See [`Submission::forbidden_at_entry`].
+    /// See [`Judged::AtEntry`].
     #[prost(uint32, repeated, tag = "2")]
     forbidden: Vec<u32>,
 }
@@ -80,7 +80,7 @@ impl Service {
             consistency,
             generation: frame.generation,
             has_other_owner: false,
-            forbidden_at_entry: None,
+            judged: Judged::Here,
         })
     }
 
@@ -95,13 +95,18 @@ impl Service {
         admission::check_count(frame.count)?;
         admission::check(&frame.ops, frame.count, Access::of(frame.read))?;
         let (scope, ops) = scope::take(&frame.ops, frame.count)?;
-        let (writes, forbidden) = pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)?;
-        let request =
-            ForwardedFrame { frame, forbidden: forbidden.into_iter().map(|at| at as u32).collect() };
+        let forbidden = pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)?;
+        let request = ForwardedFrame { frame, forbidden: forbidden.iter().map(|at| *at as u32).collect() };
+        let Frame { group_id, read, ref ops, .. } = request.frame;
+        let writes =
+            Writes::new((!read).then_some(pass), group_id, || FrameOps { ops: ops.clone(), forbidden });
         let result = self.route_frame(caller, pass, &request, deadline).await;
-        let codes =
-            || result.iter().flat_map(|reply| admission::codes(&request.frame.ops, &reply.results)).collect();
-        writes.record(result.as_ref().map(|reply| reply.index), codes);
+        let answer = result.as_ref().map(|reply| FrameResult {
+            index: reply.index,
+            results: reply.results.clone(),
+            lag_ms: None,
+        });
+        writes.record(answer.as_ref().map_err(|failure| *failure));
         result
     }
 
@@ -123,8 +128,18 @@ impl Service {
                     let left = deadline.saturating_duration_since(clock::now());
                     let (identity, is_write) = (pass.identity(), needs == Needs::Write);
                     let timeout = left - margin(left);
-                    let hop =
-                        Hop { to, method: METHOD, identity, group, once: None, is_write, timeout, deadline };
+                    let label = if is_write { pass.label() } else { Bytes::new() };
+                    let hop = Hop {
+                        to,
+                        method: METHOD,
+                        identity,
+                        label,
+                        group,
+                        once: None,
+                        is_write,
+                        timeout,
+                        deadline,
+                    };
                     match self.forward(hop, request).await {
                         // The peer's release takes frames only from clients.
                         Err(failure)
@@ -143,14 +158,14 @@ impl Service {
         }
     }
 
-    /// Answers a frame that a peer has forwarded for this identity.
+    /// Answers a frame that a peer has forwarded for this caller.
     pub(crate) async fn answer_peers_frame(
         &self,
-        identity: &str,
+        pass: Pass,
         request: Bytes,
         timeout: Duration,
     ) -> Result<Vec<u8>, Failure> {
-        let pass = self.0.access.vouched(CALL, identity);
+        let pass = pass.for_call(CALL);
         Ok(self.answer_frame(&pass, &decode(request)?, self.deadline(Some(timeout))).await?.encode_to_vec())
     }
 
@@ -162,10 +177,9 @@ impl Service {
         deadline: Instant,
     ) -> Result<FrameReply, Failure> {
         let head = self.head_of(&request.frame);
-        let forbidden_at_entry = Some(request.forbidden.iter().map(|at| *at as usize).collect());
-        let submission =
-            Submission { deadline, forbidden_at_entry, ..self.read_frame(request.frame.clone())? };
-        let answer = tokio::time::timeout_at(deadline.into(), self.ask(submission, Some(pass))).await;
+        let judged = Judged::AtEntry(request.forbidden.iter().map(|at| *at as usize).collect());
+        let submission = Submission { deadline, judged, ..self.read_frame(request.frame.clone())? };
+        let answer = tokio::time::timeout_at(deadline.into(), self.ask(submission, pass)).await;
         let (answer, _hold) = answer.map_err(|_| late(request.destination()))??;
         Ok(self.frame_reply(head, answer))
     }

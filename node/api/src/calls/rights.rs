@@ -2,10 +2,10 @@
 
 use crate::access::{Need, needs};
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
-use crate::calls::scan::{ScanRequest, ScanResponse};
+use crate::calls::scan::ScanRequest;
 use crate::calls::txn::read_op;
 use dtkv_contract::packed::{Kind, Op};
-use dtkv_contract::v1::{self, Code};
+use dtkv_contract::v1;
 
 /// What the gate checks before it reads a request. Calls on keys are checked again once their keys are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,8 +80,8 @@ guarded! {
     UpdateTtlRequest [guard, session] => needs(&update_ttl_op(request), need);
     BatchPutRequest [items, guard, session] => need(Need::Group);
     BatchRemoveRequest [guard, session] => request.keys.iter().for_each(|key| need(Need::Write(key)));
-    KeepAliveRequest [session] => need(Need::Group);
-    DropOwnerRequest [session] => need(Need::Group);
+    KeepAliveRequest [session] => need(Need::AnyWrite);
+    DropOwnerRequest [session] => need(Need::AnyWrite);
     TryLockRequest [session] => needs(&Op::new(Kind::TryLock, &request.key, &request.wait_ms.to_le_bytes()), need);
     UnlockRequest [guard, session] => need(Need::Write(&request.key));
     UpdateLeaseRequest [guard, session] => need(Need::Write(&request.key));
@@ -93,31 +93,6 @@ impl Guarded for ScanRequest {
         need(Need::Read(&self.key));
     }
 }
-
-/// The response of a unary call, as the audit sees it.
-pub(crate) trait Audited {
-    /// The index and the code of a write.
-    fn written(&self) -> (u64, Code) {
-        (0, Code::Success)
-    }
-}
-
-impl Audited for ScanResponse {}
-impl Audited for v1::GetResponse {}
-impl Audited for v1::ListResponse {}
-impl Audited for v1::BatchGetResponse {}
-
-macro_rules! audited {
-    ($($message:ident),*) => {$(
-        impl Audited for v1::$message {
-            fn written(&self) -> (u64, Code) {
-                (self.index, self.code())
-            }
-        }
-    )*};
-}
-
-audited!(WriteResponse, BatchWriteResponse, OwnedResponse, LockResponse, TxnResponse);
 
 #[cfg(test)]
 mod tests {

@@ -1,11 +1,13 @@
 //! Admits packed operations and passes them to their group. Every read and write of keys comes through here.
 
-use crate::access::{Pass, Writes};
+use crate::access::{FrameOps, Pass, Writes};
+use crate::admission::annotate::annotate;
 use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::{Code, Consistency};
+use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::Group;
@@ -26,29 +28,37 @@ pub(crate) struct Submission {
     pub generation: u64,
     /// The only operation names another client than its scope, which frames must not do; see `caller::Once`.
     pub has_other_owner: bool,
-    /// For a forwarded frame: the operations that the rules of the node where it entered forbid. That node audits it.
-    pub forbidden_at_entry: Option<Vec<usize>>,
+    pub judged: Judged,
+}
+
+/// Where the rights of the caller are checked, and its writes audited.
+pub(crate) enum Judged {
+    /// Both here.
+    Here,
+    /// Both in `dispatch`.
+    AsCall,
+    /// For a forwarded frame. The node where it entered audits it, and forbids these operations; the rules here apply too.
+    AtEntry(Vec<usize>),
 }
 
 impl Service {
-    /// Passes operations to their group. `reply` is called exactly once, with the memory reserved for the
-    /// answer. Without a pass, the caller's rights have already been checked.
-    pub(crate) fn submit<F>(&self, submission: Submission, pass: Option<&Pass>, reply: F)
+    /// Passes operations to their group. `reply` is called exactly once, with the memory reserved for the answer.
+    pub(crate) fn submit<F>(&self, mut submission: Submission, pass: &Pass, reply: F)
     where
         F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
     {
-        match self.admit(&submission, pass) {
-            Ok((_, group, _, writes)) if has_invalid_sequence(&submission, &group) => {
-                writes.discard();
+        match self.admit(&mut submission, pass) {
+            Ok((_, group, ..)) if has_invalid_sequence(&submission, &group) => {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
-            Ok((checked, group, hold, writes)) => {
-                let ops = if writes.needs_codes() { submission.ops.clone() } else { Bytes::new() };
+            Ok((checked, group, hold, forbidden)) => {
+                let is_audited =
+                    submission.access == Access::Write && matches!(submission.judged, Judged::Here);
+                let ops = || FrameOps { ops: submission.ops.clone(), forbidden };
+                let writes = Writes::new(is_audited.then_some(pass), submission.group.0, ops);
                 pass_to_group(submission, checked, &group, hold, move |answer, hold| {
-                    let codes =
-                        || answer.iter().flat_map(|answer| admission::codes(&ops, &answer.results)).collect();
-                    writes.record(answer.as_ref().map(|answer| answer.index), codes);
+                    writes.record(answer.as_ref());
                     reply(answer, hold);
                 });
             }
@@ -56,36 +66,37 @@ impl Service {
         }
     }
 
+    /// Also returns the positions of the operations that are forbidden.
     fn admit(
         &self,
-        submission: &Submission,
-        pass: Option<&Pass>,
-    ) -> Result<(Checked, Group, Hold, Writes), Failure> {
+        submission: &mut Submission,
+        pass: &Pass,
+    ) -> Result<(Checked, Group, Hold, Vec<usize>), Failure> {
         let Submission { ref ops, count, access, .. } = *submission;
         let group = self.0.store.group(submission.group)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
-        let (mut checked, mut writes) = (admission::check(&ops[from..], count, access)?, Writes::default());
+        let (mut checked, mut forbidden) = (admission::check(&ops[from..], count, access)?, Vec::new());
         // Check rights first: a refusal because of cost reveals something about the values that the request names.
-        if let Some(pass) = pass {
+        if !matches!(submission.judged, Judged::AsCall) {
             let (scope, covered) = scope::take(ops, count)?;
-            let mut forbidden;
-            (writes, forbidden) =
+            forbidden =
                 pass.check_frame(submission.group.0, scope, covered, count, access == Access::Read)?;
-            if let Some(at_entry) = &submission.forbidden_at_entry {
-                std::mem::take(&mut writes).discard();
+            if let Judged::AtEntry(at_entry) = &submission.judged {
                 forbidden.extend(at_entry);
             }
             if !forbidden.is_empty() {
                 checked = Checked::Partly(admission::split(covered, scope, access, &forbidden));
             }
         }
-        match self.reserve(submission, &checked, &group) {
-            Ok(hold) => Ok((checked, group, hold, writes)),
-            Err(failure) => {
-                writes.discard();
-                Err(failure)
-            }
+        if access == Access::Write && self.0.engine.format() >= FORMAT_ANNOTATIONS {
+            let proceeding = match &mut checked {
+                Checked::All => &mut submission.ops,
+                Checked::Partly(partly) => &mut partly.ops,
+            };
+            annotate(proceeding, pass, group.id().0, self.0.options.request_bytes_max)?;
         }
+        let hold = self.reserve(submission, &checked, &group)?;
+        Ok((checked, group, hold, forbidden))
     }
 
     /// Reserves memory for a request, and for what its writes will probably create and read.
@@ -125,7 +136,7 @@ impl Service {
     pub(super) async fn ask(
         &self,
         submission: Submission,
-        pass: Option<&Pass>,
+        pass: &Pass,
     ) -> Result<(FrameResult, Option<Hold>), Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
         self.submit(submission, pass, move |answer, hold| {

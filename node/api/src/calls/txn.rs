@@ -1,6 +1,6 @@
 //! The unary call of a transaction: converts between messages and packed operations.
 
-use crate::caller::Once;
+use crate::caller::Author;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::unary::{node, not_a_result, owned};
 use crate::service::Service;
@@ -20,7 +20,7 @@ impl Service {
         &self,
         deadline: Instant,
         request: &v1::TxnRequest,
-        once: Once,
+        by: Author<'_>,
     ) -> Result<v1::TxnResponse, Failure> {
         self.0.store.group(GroupId(request.group_id))?;
         let numbers: Vec<[u8; 8]> = request.compares.iter().map(number).collect();
@@ -30,7 +30,7 @@ impl Service {
             .collect::<Result<_, _>>()?;
         let then_ops = read_ops("then", request.group_id, &request.then_ops)?;
         let else_ops = read_ops("else", request.group_id, &request.else_ops)?;
-        let mut write = owned(Op::new(Kind::Txn, b"", b""), &request.session, &request.guard, once)?;
+        let mut write = owned(Op::new(Kind::Txn, b"", b""), &request.session, &request.guard, by)?;
         let caller = write.op.session.map(|(client, _)| client);
         // Checked before packing, because the layout cannot hold every key.
         if let Err(code) = check::check_rules(&write.op) {

@@ -1,19 +1,22 @@
 //! How unary calls work: the request becomes packed operations, which take the same path as a frame, and the
 //! packed results become the response.
 
+use crate::access::Pass;
 use crate::admission::scope;
 use crate::admission::{Access, Hold};
-use crate::caller::Once;
-use crate::calls::submit::{Submission, unknown_consistency};
+use crate::caller::Author;
+use crate::calls::submit::{Judged, Submission, unknown_consistency};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::check;
 use dtkv_contract::limits::check_key_or_root;
+use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_machine::tree::Tree;
 use dtkv_node_raft::group::reply::FrameResult;
 use std::time::Instant;
 
@@ -23,6 +26,7 @@ pub(crate) struct Write<'a> {
     pub(crate) scope: Option<Scope>,
     /// Generation of the group for which the sequence was issued; 0: not known.
     generation: u64,
+    pass: &'a Pass,
 }
 
 impl Write<'_> {
@@ -159,9 +163,9 @@ impl Service {
             deadline,
             generation: write.generation,
             has_other_owner: write.has_other_owner(),
-            forbidden_at_entry: None,
+            judged: Judged::AsCall,
         };
-        self.ask(submission, None).await
+        self.ask(submission, write.pass).await
     }
 
     pub(crate) async fn read(
@@ -170,6 +174,7 @@ impl Service {
         deadline: Instant,
         keys: &[Bytes],
         consistency: i32,
+        by: Author<'_>,
     ) -> Result<HeldResult, Failure> {
         let consistency = Consistency::try_from(consistency).map_err(|_| unknown_consistency(consistency))?;
         let mut ops = Vec::new();
@@ -186,20 +191,21 @@ impl Service {
             deadline,
             generation: 0,
             has_other_owner: false,
-            forbidden_at_entry: None,
+            judged: Judged::AsCall,
         };
-        self.ask(submission, None).await
+        self.ask(submission, by.pass).await
     }
 
     pub(crate) async fn read_batch(
         &self,
         deadline: Instant,
         request: &v1::BatchGetRequest,
+        by: Author<'_>,
     ) -> Result<v1::BatchGetResponse, Failure> {
         check_keys(&request.keys)?;
         let (answer, _hold) =
-            self.read(request.group_id, deadline, &request.keys, request.consistency).await?;
-        batch_get_response(&answer, &request.keys, request.keys.len())
+            self.read(request.group_id, deadline, &request.keys, request.consistency, by).await?;
+        self.batch_get_response(&answer, request, request.keys.len())
     }
 
     pub(crate) async fn read_batch_page(
@@ -212,7 +218,45 @@ impl Service {
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
         let _hold = self.0.budget.take(bytes + REQUEST_OVERHEAD_BYTES)?;
         let (count, answer) = group.get_page(request, deadline).await?;
-        batch_get_response(&answer, &request.keys, count)
+        self.batch_get_response(&answer, request, count)
+    }
+
+    /// The response for an answer to the first `count` keys.
+    fn batch_get_response(
+        &self,
+        answer: &FrameResult,
+        request: &v1::BatchGetRequest,
+        count: usize,
+    ) -> Result<v1::BatchGetResponse, Failure> {
+        let mut items = items(answer, &request.keys[..count])?;
+        self.add_labels(request.group_id, items.iter_mut().flat_map(|(_, node)| node));
+        let items =
+            items.into_iter().map(|(code, node)| v1::BatchGetItem { code: code.into(), node }).collect();
+        let remaining = (request.keys.len() - count) as u32;
+        Ok(v1::BatchGetResponse { index: answer.index, items, lag_ms: answer.lag_ms, remaining })
+    }
+
+    /// Packed results have no labels, because released clients could not skip them.
+    pub(crate) fn add_labels<'n>(&self, group_id: u32, nodes: impl Iterator<Item = &'n mut v1::Node>) {
+        for node in nodes.filter(|node| node.owner.is_some()) {
+            self.0.store.group(GroupId(group_id)).iter().for_each(|group| group.add_label(node));
+        }
+    }
+
+    /// The hold of the caller's grant, or that of its last renewal if that is longer.
+    pub(crate) async fn current_hold_ms(
+        &self,
+        deadline: Instant,
+        request: &v1::UpdateLeaseRequest,
+    ) -> Result<Option<u64>, Failure> {
+        let Some(session) = &request.session else { return Ok(None) };
+        let key = entry_key(&request.key, &scope::of_session(session)?.0);
+        let hold = |tree: &Tree, _| {
+            let node = tree.get(&key).ok().filter(|node| node.is_lock())?;
+            Some(LockEntry::read(node.value()?)?.hold_ms.max(node.ttl()?.ttl_ms))
+        };
+        let group = self.0.store.group(GroupId(request.group_id))?;
+        Ok(group.read_tree(Consistency::Linearizable, deadline, hold).await?.0)
     }
 
     pub(crate) async fn list_page(
@@ -252,7 +296,7 @@ pub(crate) fn owned<'a>(
     op: Op<'a>,
     session_of: &Option<v1::Session>,
     guard: &'a Option<v1::Guard>,
-    once: Once,
+    Author { pass, once }: Author<'a>,
 ) -> Result<Write<'a>, Failure> {
     let (session, scope) = match session_of.as_ref().map(scope::of_session).transpose()? {
         None => (None, None),
@@ -263,7 +307,7 @@ pub(crate) fn owned<'a>(
     let scope = once.map(only_write).or(scope);
     let guard = guard.as_ref().map(|guard| (guard.fencing_token, guard.lock.as_ref()));
     let generation = session_of.as_ref().map_or(0, |session| session.generation);
-    Ok(Write { op: Op { session, guard, ..op }, scope, generation })
+    Ok(Write { op: Op { session, guard, ..op }, scope, generation, pass })
 }
 
 pub(crate) fn put_item(item: &v1::KeyValue, create_parents: bool) -> Op<'_> {
@@ -299,18 +343,6 @@ fn check_keys(keys: &[Bytes]) -> Result<usize, Failure> {
     Ok(bytes)
 }
 
-/// The response for an answer to the first `count` keys.
-fn batch_get_response(
-    answer: &FrameResult,
-    keys: &[Bytes],
-    count: usize,
-) -> Result<v1::BatchGetResponse, Failure> {
-    let items = items(answer, &keys[..count])?.into_iter();
-    let items = items.map(|(code, node)| v1::BatchGetItem { code: code.into(), node }).collect();
-    let remaining = (keys.len() - count) as u32;
-    Ok(v1::BatchGetResponse { index: answer.index, items, lag_ms: answer.lag_ms, remaining })
-}
-
 /// Converts packed results of gets into messages. Values stay slices of the answer.
 pub(crate) fn items(answer: &FrameResult, keys: &[Bytes]) -> Result<Vec<(Code, Option<v1::Node>)>, Failure> {
     let mut results = packed::results(&answer.results);
@@ -335,6 +367,7 @@ pub(crate) fn node(key: &Bytes, node: &PackedNode<'_>, results: &Bytes) -> v1::N
         lock: node.lock,
         child_count: node.child_count,
         ttl_remaining_ms: node.lease.map(|(ttl, _)| ttl),
+        owner_label: None,
         owner: node.lease.map(|(_, owner)| Bytes::copy_from_slice(&owner)),
     }
 }
@@ -346,6 +379,8 @@ pub(crate) fn not_a_result() -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::AccessControl;
+    use std::sync::Arc;
 
     #[test]
     fn refused_items_of_a_batch_take_their_place_among_the_codes() {
@@ -363,8 +398,13 @@ mod tests {
     #[test]
     fn a_session_needs_16_bytes() {
         let session = Some(v1::Session { client_id: Bytes::from_static(b"short"), ..Default::default() });
-        let failure = owned(put(), &session, &None, None).err().expect("must be refused");
+        let failure = owned(put(), &session, &None, anyone()).err().expect("must be refused");
         assert!(failure.message.contains("5 bytes"), "{failure}");
+    }
+
+    fn anyone() -> Author<'static> {
+        let control = AccessControl::new(&Default::default(), Arc::default(), &prometheus::Registry::new());
+        Author { pass: Box::leak(Box::new(Arc::new(control).vouched("", ""))), once: None }
     }
 
     fn put() -> Op<'static> {
@@ -375,11 +415,11 @@ mod tests {
     fn a_request_with_a_sequence_gets_a_scope_of_its_own() {
         let client_id = Bytes::from_static(&[1; 16]);
         let session = v1::Session { client_id, retry: true, ..Default::default() };
-        let write = owned(put(), &Some(session.clone()), &None, None).expect("a write");
+        let write = owned(put(), &Some(session.clone()), &None, anyone()).expect("a write");
         assert!(write.scope.is_none());
         assert_eq!(packed::ops(&write.pack()).next(), Some(Ok(Op { session: Some(([1; 16], 0)), ..put() })));
         let session = v1::Session { sequence: 7, acknowledged_below: 6, ..session };
-        let write = owned(put(), &Some(session.clone()), &None, None).expect("a write");
+        let write = owned(put(), &Some(session.clone()), &None, anyone()).expect("a write");
         let scope =
             Scope { client_id: [1; 16], sequence: 7, acknowledged_below: 6, operations: 1, is_retry: true };
         assert_eq!(write.scope, Some(scope));
@@ -387,7 +427,7 @@ mod tests {
         let ops: Vec<_> = packed::ops(&packed).map(|op| op.expect("well formed")).collect();
         assert_eq!((Scope::read(&ops[0]), ops[1], ops.len()), (Some(scope), put(), 2));
         let session = v1::Session { acknowledged_below: 8, ..session };
-        let failure = owned(put(), &Some(session), &None, None).err().expect("must be refused");
+        let failure = owned(put(), &Some(session), &None, anyone()).err().expect("must be refused");
         assert!(failure.message.contains("acknowledged_below is 8"), "{failure}");
     }
 }

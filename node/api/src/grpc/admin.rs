@@ -32,8 +32,7 @@ impl Admin for Service {
         let [plaintext, encrypted] =
             [false, true].map(|is_tls| Some(entrance.census.clients(is_tls, may_operate)));
         let tls = identity.tls.map(|tls| v1::TlsState { plaintext, encrypted, ..tls });
-        let access = Some(self.0.access.state());
-        Ok(Response::new(v1::IdentityResponse { address, tls, access, ..identity }))
+        Ok(Response::new(v1::IdentityResponse { address, tls, ..identity }))
     }
 
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> CallResult<v1::WhoAmIResponse> {

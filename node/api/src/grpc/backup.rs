@@ -116,13 +116,16 @@ impl Service {
     ) -> Result<Option<v1::RestoreGroupRequest>, Failure> {
         let next = self.0.stopping.run_until_cancelled(timeout(SILENCE_MAX, messages.message())).await;
         let next = next.ok_or_else(|| Failure::stopping("this node"))?.map_err(|_| silent())?;
-        // A status with details is the gate's refusal for lack of memory, which is worth another attempt.
-        next.map_err(|status| match status.details().is_empty() {
-            true => self.unreadable(&status),
-            false => Failure::new(
-                Reason::GroupNotReady,
-                format!("the records did not arrive: {}", status.message()),
-            ),
+        // A status with details is the gate's refusal for lack of memory, and one with a source a broken connection. Both are
+        // worth another attempt.
+        next.map_err(|status| {
+            match status.details().is_empty() && std::error::Error::source(&status).is_none() {
+                true => self.unreadable(&status),
+                false => Failure::new(
+                    Reason::GroupNotReady,
+                    format!("the records did not arrive: {}", status.message()),
+                ),
+            }
         })
     }
 }

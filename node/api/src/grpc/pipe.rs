@@ -135,9 +135,9 @@ impl Service {
         replies: UnboundedSender<QueuedReply>,
     ) {
         let (head, count, access) = (self.head_of(&frame), frame.count, Access::of(frame.read));
-        let (service, started) = (self.clone(), clock::now());
+        let (service, started, group) = (self.clone(), clock::now(), frame.group_id);
         let answer = move |answer: Result<FrameResult, Failure>, hold: Option<Hold>| {
-            service.0.metrics.frame(access, count, started, answer.as_ref().err());
+            service.0.metrics.frame(group, access, count, started, answer.as_ref().err());
             let reply = match answer {
                 Ok(answer) => service.frame_reply(head, answer),
                 Err(failure) => {
@@ -148,7 +148,7 @@ impl Service {
             let _ = replies.send(QueuedReply { reply, _hold: hold, _place: place });
         };
         match pass.and_then(|pass| Ok((pass, self.read_frame(frame)?))) {
-            Ok((pass, submission)) => self.submit(submission, Some(pass), answer),
+            Ok((pass, submission)) => self.submit(submission, pass, answer),
             Err(failure) => answer(Err(failure), None),
         }
     }
@@ -178,7 +178,7 @@ impl Service {
                 service.forward_frame(caller, &pass, frame, deadline).await
             };
             let result = forward.await;
-            service.0.metrics.frame(Access::of(is_read), count, started, result.as_ref().err());
+            service.0.metrics.frame(group, Access::of(is_read), count, started, result.as_ref().err());
             let reply = result.unwrap_or_else(|failure| service.failed_frame(id, failure));
             let hold = service.0.budget.force(reply.results.len() + REQUEST_OVERHEAD_BYTES);
             // The client may be gone.

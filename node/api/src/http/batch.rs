@@ -8,6 +8,7 @@ use super::reply::{self, Headers, HttpResult};
 use super::tree_node::ItemResult;
 use crate::calls;
 use bytes::Bytes;
+use dtkv_contract::limits::BATCH_ITEMS_MAX;
 use dtkv_contract::v1::{self, Code};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,12 +19,14 @@ use serde::{Deserialize, Serialize};
 pub struct Batch<T> {
     /// 1 to 1,024.
     #[serde(deserialize_with = "bounded")]
+    #[schemars(length(min = 1, max = BATCH_ITEMS_MAX))]
     items: Vec<T>,
 }
 
 /// A key, either as text or in base64.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(transform = input::needs_key)]
 pub struct Key {
     key: Option<String>,
     key_base64: Option<String>,
@@ -32,6 +35,7 @@ pub struct Key {
 /// A key and a value, each either as text or in base64.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(transform = input::needs_key)]
 pub struct KeyValue {
     key: Option<String>,
     key_base64: Option<String>,

@@ -50,6 +50,14 @@ impl Incoming {
             let detail = "send the body whole and as it is, without Content-Range and Content-Encoding";
             return Err(ProblemDetails::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "INVALID_ARGUMENT", detail));
         }
+        if headers
+            .get_all("transfer-encoding")
+            .iter()
+            .any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"))
+        {
+            let detail = "the only Transfer-Encoding is chunked; send the body as it is";
+            return Err(ProblemDetails::new(StatusCode::NOT_IMPLEMENTED, "INVALID_ARGUMENT", detail));
+        }
         check_size(service, takes, self.announced)?;
         self.is_arriving = true;
         let collect = async {

@@ -9,8 +9,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use std::net::IpAddr;
 
-/// Other sites may link to a request that `is_public`.
-pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemDetails> {
+pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemDetails> {
     let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let (origin, site) = (header("origin"), header("sec-fetch-site"));
     if origin.is_none()
@@ -22,22 +21,32 @@ pub fn check(head: &Parts, is_public: bool, is_own: impl Fn(&str) -> bool) -> Re
     let refuse = |detail: String| Err(ProblemDetails::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
     let authority =
         header("host").or(head.uri.authority().map(|authority| authority.as_str())).unwrap_or_default();
-    let name = host(authority);
-    if name.parse::<IpAddr>().is_err() && !name.eq_ignore_ascii_case("localhost") && !is_own(name) {
-        return refuse(format!(
-            "browsers may not use this node under the name {name:.255}; use its IP address or `dtkv console`, or add \
-             the name to the setting access.browser_hosts"
-        ));
-    }
     // Any scheme, because a proxy may have ended TLS.
-    let is_here =
-        |origin: &str| origin.split_once("://").is_some_and(|(_, from)| from.eq_ignore_ascii_case(authority));
-    if !origin.is_none_or(is_here) || !is_public && !matches!(site, None | Some("same-origin" | "none")) {
+    let page = origin.map(|origin| origin.split_once("://").unwrap_or(("", origin)));
+    let is_same_page = match (site, page) {
+        // Only the browser sets this, and unlike `Host`, proxies leave it alone.
+        (Some("same-origin"), _) | (None | Some("none"), None) => true,
+        (None | Some("none"), Some((scheme, from))) => {
+            let usual_port = if scheme == "https" { ":443" } else { ":80" };
+            from.eq_ignore_ascii_case(authority.strip_suffix(usual_port).unwrap_or(authority))
+        }
+        _ => false,
+    };
+    if !is_same_page {
         return refuse(
-            "pages of other sites may not use this node; a proxy must pass on the header Host".to_owned(),
+            "pages of other sites may not use this node; a proxy must pass on the header Host with its port"
+                .to_owned(),
         );
     }
-    Ok(())
+    let is_known =
+        |name: &str| name.parse::<IpAddr>().is_ok() || name.eq_ignore_ascii_case("localhost") || is_own(name);
+    match page.map(|(_, from)| from).into_iter().chain([authority]).map(host).find(|name| !is_known(name)) {
+        Some(name) => refuse(format!(
+            "browsers may not use this node under the name {name:.255}; use its IP address or `dtkv console`, or add \
+             the name to the setting access.browser_hosts"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Without port and brackets.
@@ -68,6 +77,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn behind_a_proxy_that_replaces_the_host_the_name_of_the_page_must_be_known() {
+        for (origin, site, is_allowed) in [
+            ("https://kv.example:8443", "same-origin", true),
+            ("https://kv.example:8443", "same-site", false),
+            ("https://any.example", "same-origin", false),
+            ("null", "same-origin", false),
+        ] {
+            let request =
+                axum::http::Request::put("/").header("host", "10.0.0.1:9332").header("origin", origin);
+            let head = request.header("sec-fetch-site", site).body(()).unwrap().into_parts().0;
+            assert_eq!(check(&head, |name| name == "kv.example").is_ok(), is_allowed, "{origin}, {site}");
+        }
+    }
+
+    #[test]
     fn browsers_need_a_known_name_and_a_page_of_this_port() {
         for (host, name, value, is_allowed) in [
             ("any.example", "user-agent", "curl/8.5.0", true),
@@ -75,6 +99,8 @@ mod tests {
             ("any.example", "origin", "http://any.example", false),
             ("127.0.0.1.any.example", "sec-fetch-site", "same-origin", false),
             ("kv.example", "origin", "https://KV.example", true),
+            ("kv.example:443", "origin", "https://kv.example", true),
+            ("kv.example:443", "origin", "http://kv.example", false),
             ("[::1]:9332", "origin", "http://[::1]:9332", true),
             ("localhost:9332", "origin", "http://localhost:9332", true),
             ("localhost:9332", "origin", "http://localhost:8080", false),
@@ -83,7 +109,7 @@ mod tests {
             ("10.0.0.1:9332", "sec-fetch-site", "same-site", false),
         ] {
             let request = axum::http::Request::get("/").header("host", host).header(name, value);
-            let result = check(&request.body(()).unwrap().into_parts().0, false, |name| name == "kv.example");
+            let result = check(&request.body(()).unwrap().into_parts().0, |name| name == "kv.example");
             assert_eq!(result.is_ok(), is_allowed, "{host}, {name}: {value}");
         }
     }

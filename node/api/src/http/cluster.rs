@@ -17,10 +17,15 @@ pub struct Identity {
     /// `off`, `log` or `enforce`.
     mode: String,
     may_operate: bool,
+    /// The hex digits with which the ids of this identity's owners begin; absent without credentials.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    owner_prefix: String,
     /// When the credentials expire, in ms since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_ms: Option<u64>,
     rights: Vec<Right>,
+    /// Whether the caller may use `as_owner`, and drop the owners of others.
+    may_act_for_owners: bool,
 }
 
 /// Each idempotency key takes one session of its group.
@@ -50,9 +55,19 @@ pub async fn history(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn who_am_i(exchange: Exchange) -> HttpResult {
-    let v1::WhoAmIResponse { identity, mode, may_operate, not_after, .. } = exchange.pass.describe();
+    let v1::WhoAmIResponse { identity, mode, may_operate, not_after, owner_prefix, .. } =
+        exchange.pass.describe();
     let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
-    Ok(reply::json(&Identity { identity, mode, may_operate, expires_ms, rights: exchange.pass.rights() }))
+    let (owner_prefix, rights) = (super::tree_node::hex(&owner_prefix), exchange.pass.rights());
+    Ok(reply::json(&Identity {
+        may_act_for_owners: exchange.pass.may_act_for_owners(),
+        identity,
+        mode,
+        may_operate,
+        owner_prefix,
+        expires_ms,
+        rights,
+    }))
 }
 
 pub async fn limits(exchange: Exchange) -> HttpResult {

@@ -14,29 +14,53 @@ pub struct Conditions {
 
 enum Tags {
     Any,
-    /// Omits the tags that cannot match any node.
-    Indexes(Vec<u64>),
+    List(Vec<Tag>),
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Tag {
+    Index(u64),
+    /// In `If-Match`, which compares only strong ones.
+    Weak,
+    /// No node has it.
+    Foreign,
 }
 
 impl Tags {
     /// Quotes are optional, because shells remove them.
     fn read(list: &str, may_be_weak: bool) -> Tags {
-        let index = |tag: &str| {
-            tag.strip_prefix("W/").filter(|_| may_be_weak).unwrap_or(tag).trim_matches('"').parse().ok()
+        let read = |tag: &str| match tag.strip_prefix("W/") {
+            Some(_) if !may_be_weak => Tag::Weak,
+            strong => strong.unwrap_or(tag).trim_matches('"').parse().map_or(Tag::Foreign, Tag::Index),
         };
-        if list == "*" {
+        let tags: Vec<&str> = list.split(',').map(str::trim).filter(|tag| !tag.is_empty()).collect();
+        if !tags.is_empty() && tags.iter().all(|tag| *tag == "*") {
             Tags::Any
         } else {
-            Tags::Indexes(list.split(',').map(str::trim).filter_map(index).collect())
+            Tags::List(tags.into_iter().map(read).collect())
         }
     }
 
     fn contain(&self, index: u64) -> bool {
         match self {
             Tags::Any => true,
-            Tags::Indexes(indexes) => indexes.contains(&index),
+            Tags::List(tags) => tags.contains(&Tag::Index(index)),
         }
     }
+}
+
+/// The indexes that a node other than the root can have.
+fn indexes(tags: &[Tag]) -> Vec<u64> {
+    tags.iter()
+        .filter_map(|tag| if let Tag::Index(index @ 1..) = tag { Some(*index) } else { None })
+        .collect()
+}
+
+fn never_matches(tags: &[Tag]) -> ProblemDetails {
+    ProblemDetails::from(Code::CasMismatch).because(match tags.contains(&Tag::Weak) {
+        true => "If-Match has a weak ETag, as a compressing proxy makes it, and so never matches; send update_index, or leave out W/",
+        false => "If-Match names no ETag of a node; send the ETag or the update_index of a read",
+    })
 }
 
 impl Conditions {
@@ -60,12 +84,8 @@ impl Conditions {
         let mut all = match &self.one_of {
             None => Vec::new(),
             Some(Tags::Any) => vec![(Relation::NotEqual, 0)],
-            Some(Tags::Indexes(indexes)) => match indexes[..] {
-                [] | [0] => {
-                    return Err(
-                        ProblemDetails::from(Code::CasMismatch).at("If-Match names no ETag of a node")
-                    );
-                }
+            Some(Tags::List(tags)) => match indexes(tags)[..] {
+                [] => return Err(never_matches(tags)),
                 [index] => vec![(Relation::Equal, index)],
                 _ => return Err(ProblemDetails::invalid("a write takes only one ETag in If-Match")),
             },
@@ -73,9 +93,15 @@ impl Conditions {
         match &self.none_of {
             None => {}
             Some(Tags::Any) => all.push((Relation::Equal, 0)),
-            Some(Tags::Indexes(indexes)) => all.extend(
-                indexes.iter().filter(|index| **index != 0).map(|index| (Relation::NotEqual, *index)),
-            ),
+            // Ignoring it would make the write unconditional.
+            Some(Tags::List(tags)) if tags.is_empty() || indexes(tags).len() < tags.len() => {
+                return Err(ProblemDetails::invalid(
+                    "If-None-Match must be * without quotes, or ETags of nodes like \"15\"",
+                ));
+            }
+            Some(Tags::List(tags)) => {
+                all.extend(indexes(tags).into_iter().map(|index| (Relation::NotEqual, index)))
+            }
         }
         Ok(all)
     }

@@ -6,9 +6,11 @@ use super::parameters::{
 };
 use super::problem::ProblemDetails;
 use super::reply::{self, Headers, HttpResult};
-use super::tree_node::Content;
+use super::tree_node::{self, Content, Place};
 use crate::watch::plain::{Responses, StateWatch};
 use axum::body::Body;
+use axum::http::Method;
+use axum::http::request::Parts;
 use axum::response::Response;
 use dtkv_contract::v1::{self, Code, EventKind, WatchCursor};
 use futures::{StreamExt, stream};
@@ -23,7 +25,7 @@ pub struct Event {
     event: &'static str,
     #[serde(flatten)]
     content: Content,
-    /// `value` or `dir`. Absent in the state of a key that does not exist.
+    /// `value`, `dir`, `lock` or `lock_entry`. Absent in the state of a key that does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
     index: u64,
@@ -36,6 +38,36 @@ pub struct Event {
     /// Of a change: the leader's wall clock, in ms since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     time_ms: Option<u64>,
+    #[serde(flatten)]
+    place: Place,
+}
+
+/// How long an `EventSource` waits before it connects again.
+const RETRY_MS: u32 = 1_000;
+
+/// A request for `text/event-stream`, with the cursor that it has sent.
+pub struct Source(Option<WatchCursor>);
+
+impl Source {
+    pub fn of(head: &Parts) -> Option<Source> {
+        let header = |name: &str| head.headers.get(name)?.to_str().ok();
+        // Generated clients accept every type of the operation, also for reads.
+        let is_source = head.method == Method::GET
+            && header("accept")?.contains(reply::EVENTS)
+            && head.uri.query()?.split('&').any(|pair| pair.split('=').next() == Some(WATCH.name));
+        is_source.then(|| Source(header(LAST_EVENT_ID.name).and_then(|id| read_id(id).ok())))
+    }
+}
+
+/// An `EventSource` gives up at any status but 200. So it gets a problem that may pass as a stream of one event.
+pub fn keep_trying(source: Option<Source>, problem: ProblemDetails) -> HttpResult {
+    let Some(Source(cursor)) = source.filter(|_| problem.may_pass()) else { return Err(problem) };
+    let same_id = cursor.map(|cursor| block(cursor, None)).unwrap_or_default();
+    Ok(reply::typed(reply::EVENTS, format!("{same_id}retry: {RETRY_MS}\n{}", error_block(&problem))))
+}
+
+fn error_block(problem: &ProblemDetails) -> String {
+    format!("event: error\ndata: {}\n", reply::line(problem))
 }
 
 pub async fn watch(exchange: &Exchange) -> HttpResult {
@@ -69,9 +101,7 @@ async fn send<R: 'static>(
 ) -> HttpResult {
     let mut blocks = responses.map(move |response| show(response?));
     let first = blocks.next().await.transpose()?;
-    let rest = blocks.map(|block| {
-        block.unwrap_or_else(|problem| format!("event: error\ndata: {}\n", reply::line(&problem)))
-    });
+    let rest = blocks.map(|block| block.unwrap_or_else(|problem| error_block(&problem)));
     let body = Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, Infallible>));
     // Otherwise nginx holds events back.
     Ok(Response::new(body).with("content-type", reply::EVENTS).with("x-accel-buffering", "no"))
@@ -90,8 +120,9 @@ fn changes(cursor: &mut WatchCursor, response: v1::WatchEventsResponse) -> Resul
                 EventKind::EventExpire => "expire",
                 EventKind::EventPut | EventKind::EventUnspecified => "put",
             },
-            content: Content::new(&change.key, &change.value),
-            kind: Some(kind(change.dir)),
+            content: Content::new(&change.key, if change.lock { &[] } else { &change.value }),
+            place: Place::of(change.lock, &change.value),
+            kind: Some(tree_node::kind(change.lock, change.dir)),
             index: change.index,
             exists: None,
             prev_index: Some(change.prev_index),
@@ -108,18 +139,15 @@ fn states(response: v1::WatchStateResponse) -> Result<String, ProblemDetails> {
     let Some(state) = response.states.last() else { return Ok(":\n\n".to_owned()) };
     let event = Event {
         event: "state",
-        content: Content::new(&state.key, &state.value),
-        kind: state.exists.then_some(kind(state.dir)),
+        content: Content::new(&state.key, if state.lock { &[] } else { &state.value }),
+        place: Place::of(state.lock, &state.value),
+        kind: state.exists.then_some(tree_node::kind(state.lock, state.dir)),
         index: state.index,
         exists: Some(state.exists),
         prev_index: None,
         time_ms: None,
     };
     Ok(block(WatchCursor { index: state.index, skip: 0, generation: response.generation }, Some(&event)))
-}
-
-fn kind(is_dir: bool) -> &'static str {
-    if is_dir { "dir" } else { "value" }
 }
 
 fn check_end(end: Option<v1::WatchEnd>) -> Result<(), ProblemDetails> {

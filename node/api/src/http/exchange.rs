@@ -1,7 +1,7 @@
 //! An authenticated request, and the calls that are made on its behalf.
 
 use super::body::Incoming;
-use super::parameters::{IF_MATCH, IF_NONE_MATCH, Parameter, TIMEOUT};
+use super::parameters::{FORMAT, IF_MATCH, IF_NONE_MATCH, OWNER, Parameter, TIMEOUT};
 use super::problem::ProblemDetails;
 use super::query::{self, Query};
 use super::routes::Route;
@@ -59,6 +59,13 @@ impl Exchange {
                 )));
             }
         }
+        if query.number(TIMEOUT) == Some(0) {
+            return Err(ProblemDetails::invalid("timeout must be at least 1ms"));
+        }
+        let pass = match query.text(OWNER).filter(|owner| uuid::Uuid::try_parse_ascii(owner).is_err()) {
+            Some(name) => pass.introduced(&head.headers).named(&name),
+            None => pass.introduced(&head.headers),
+        };
         let (body, _holds) = body.read(&service, route.takes, &head.headers).await?;
         Ok(Exchange { service, pass, head, group_id, key, query, body, _holds })
     }
@@ -71,8 +78,11 @@ impl Exchange {
             .reduce(|all, line| all + "," + &line)
     }
 
-    /// Whether `Accept` names JSON, and prefers nothing else to it.
+    /// Whether `format` or else `Accept` names JSON, and prefers nothing else to it.
     pub fn wants_json(&self) -> bool {
+        if let Some(format) = self.query.text(FORMAT) {
+            return format == "json";
+        }
         let lines = self.head.headers.get_all(ACCEPT).iter().filter_map(|line| line.to_str().ok());
         let ranges = lines.flat_map(|line| line.split(',')).map(|range| {
             let mut parts = range.split(';').map(str::trim);
@@ -117,6 +127,7 @@ fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Pr
         ANYONE => {
             let detail =
                 "this cluster needs credentials; send `Authorization: Bearer TOKEN`, or a client certificate";
+            let detail = pass.nameless_certificate().unwrap_or_else(|| detail.to_owned());
             ProblemDetails::new(StatusCode::UNAUTHORIZED, failure.reason.as_str_name(), detail)
         }
         _ => failure.into(),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dtkv_contract::limits::BATCH_ITEMS_MAX;
 use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::json;
 
 /// Reads JSON in the encodings that editors write. Ignores the content type, because `curl -d` always declares a form.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ProblemDetails> {
@@ -30,7 +31,7 @@ pub fn optional_bytes(
 ) -> Result<Option<Bytes>, ProblemDetails> {
     match (text, base64) {
         (text, None) => Ok(text.map(Bytes::from)),
-        (None, Some(base64)) => match BASE64_STANDARD.decode(base64) {
+        (None, Some(base64)) => match BASE64_STANDARD.decode(base64.replace(['\r', '\n'], "")) {
             Ok(bytes) => Ok(Some(bytes.into())),
             Err(cause) => Err(ProblemDetails::invalid(format!("{name}_base64 is not base64: {cause}"))),
         },
@@ -40,6 +41,12 @@ pub fn optional_bytes(
 
 pub fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, ProblemDetails> {
     optional_bytes(name, text, base64)?.ok_or_else(|| ProblemDetails::invalid(format!("{name} is missing")))
+}
+
+/// Requires a key in a schema. With `anyOf`, generators would make two types of it.
+pub fn needs_key(schema: &mut schemars::Schema) {
+    schema.insert("if".into(), json!({"not": {"required": ["key_base64"]}}));
+    schema.insert("then".into(), json!({"required": ["key"]}));
 }
 
 /// Converts the items of a list. A problem names its item.

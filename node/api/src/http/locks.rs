@@ -1,10 +1,10 @@
 //! Locks. Unlike a gRPC call, a request can wait for its grant: the node keeps its place in the queue.
 
 use super::exchange::Exchange;
-use super::parameters::{HOLD, WAIT};
+use super::parameters::{AS_OWNER, HOLD, OWNER, WAIT};
 use super::problem::{ProblemDetails, accepted};
-use super::query::encode;
 use super::reply::{self, Headers, HttpResult};
+use super::tokens::fits_header;
 use super::tree_node::Node;
 use super::write_key::written;
 use super::write_options::Owner;
@@ -37,7 +37,7 @@ pub struct Grant {
     owner: String,
     /// Higher with every grant.
     fencing_token: u64,
-    /// For the parameter of this name, percent-encoded.
+    /// For the parameter of this name.
     guard: String,
 }
 
@@ -67,6 +67,8 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
     };
     let mut answer = exchange.write::<calls::TryLock>(&take).await?;
     if answer.code() == Code::LockByOther && !wait.is_zero() {
+        // A caller whose machine has vanished would get the lock for its whole hold.
+        let _probing = exchange.pass.origin().map(|origin| origin.presence.probe());
         wait_in_queue(&exchange, owner, &take, until).await?;
         answer = exchange.call::<calls::TryLock>(&take).await?;
         if answer.code() == Code::LockBySelf {
@@ -126,10 +128,20 @@ pub async fn renew(exchange: Exchange) -> HttpResult {
         session: owner.session(),
         guard,
     };
+    if exchange.query.number(HOLD).is_none() {
+        match exchange.write_or_fail::<calls::RenewLock>(&request).await {
+            // The release of the leader does not know this call.
+            Err(failure) if failure.reason == Reason::Precondition && !failure.outcome_unknown => {}
+            answer => return granted(&exchange, owner, answer?),
+        }
+    }
     granted(&exchange, owner, exchange.write::<calls::UpdateLease>(&request).await?)
 }
 
 pub async fn release(exchange: Exchange) -> HttpResult {
+    if exchange.query.text(OWNER).or(exchange.query.text(AS_OWNER)).is_none() {
+        return Err(ProblemDetails::invalid("this call needs ?owner="));
+    }
     let (group_id, key, session) = (exchange.group_id, exchange.key.clone(), exchange.owner()?.session());
     let done = exchange
         .write::<calls::Unlock>(&v1::UnlockRequest { group_id, key, session, guard: exchange.guard()? })
@@ -154,7 +166,7 @@ pub async fn show(exchange: Exchange) -> HttpResult {
         _ => accepted(page.code(), &exchange.key)?,
     }
     let mut entries: Vec<Node> = page.nodes.iter().map(Node::from).collect();
-    entries.sort_by_key(|entry| entry.ticket);
+    entries.sort_by_key(|entry| entry.place.ticket);
     let mut entries = entries.into_iter();
     Ok(reply::json(&Queue { holder: entries.next(), waiting: entries.collect() })
         .with("dtkv-index", page.index))
@@ -167,10 +179,10 @@ fn hold_ms(exchange: &Exchange) -> u64 {
 fn granted(exchange: &Exchange, owner: Owner, answer: v1::LockResponse) -> HttpResult {
     accepted(answer.code(), &exchange.key)?;
     let v1::LockResponse { index, fencing_token, .. } = answer;
-    let guard = format!("{}:{fencing_token}", encode(&exchange.key));
+    let guard = exchange.guard_token(fencing_token);
     let grant = Grant { code: answer.code().as_str_name(), index, owner: owner.text(), fencing_token, guard };
     Ok(reply::json(&grant)
         .with("dtkv-index", index)
         .with("dtkv-owner", grant.owner)
-        .with("dtkv-guard", grant.guard))
+        .with_any("dtkv-guard", fits_header(&grant.guard).then_some(grant.guard)))
 }

@@ -2,7 +2,7 @@
 
 use super::events::Event;
 use super::health;
-use super::parameters::{Kind, Parameter, WATCH};
+use super::parameters::{FORMAT, Kind, Parameter, WATCH};
 use super::problem::ProblemDetails;
 use super::reply::{BYTES, EVENTS, JSON, PROBLEM, TEXT};
 use super::routes::{ROUTES, Route, Takes};
@@ -14,15 +14,16 @@ use std::sync::LazyLock;
 pub static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
 
 /// The calls on a group return those that apply.
-const HEADERS: [(&str, &str); 8] = [
+const HEADERS: [(&str, &str); 9] = [
     ("ETag", "The update index of the node that was read, in quotes."),
     ("Link", "The next page, with `rel=\"next\"`."),
+    ("Dtkv-Next", "`body`, instead of `Link`, if the token of the next page is too long for a header."),
     ("Dtkv-Index", "The index that a read saw, or at which a write was applied."),
     ("Dtkv-Kind", "The kind of the node that was read."),
     ("Dtkv-Ttl-Ms", "The remaining TTL of the node that was read."),
     ("Dtkv-Owner", "The id of the owner."),
     ("Dtkv-Lag-Ms", "The highest possible age of the data of a stale read."),
-    ("Dtkv-Guard", "The guard of a lock that was granted."),
+    ("Dtkv-Guard", "The guard of a lock that was granted, unless it is too long for a header."),
 ];
 
 fn document() -> Value {
@@ -106,7 +107,12 @@ fn responses(route: &Route, schemas: &mut SchemaGenerator) -> Value {
 
 fn parameter(Parameter { name, kind, is_required, about }: Parameter) -> Value {
     let place = if kind == Kind::Header { "header" } else { "query" };
-    json!({"name": name, "in": place, "required": is_required, "description": about, "schema": schema(kind)})
+    let mut schema = schema(kind);
+    // Generated clients expect JSON. Those that do not ask for it in `Accept` send this default.
+    if name == FORMAT.name {
+        schema["default"] = json!("json");
+    }
+    json!({"name": name, "in": place, "required": is_required, "description": about, "schema": schema})
 }
 
 fn schema(kind: Kind) -> Value {
@@ -114,7 +120,7 @@ fn schema(kind: Kind) -> Value {
         Kind::Flag => json!({"type": "boolean"}),
         Kind::Number(from, u64::MAX) => json!({"type": "integer", "format": "uint64", "minimum": from}),
         Kind::Number(from, to) => json!({"type": "integer", "minimum": from, "maximum": to}),
-        Kind::Time => json!({"type": "string", "pattern": "^[0-9]+(\\.[0-9]+)?(ms|s|m|h)$"}),
+        Kind::Time => json!({"type": "string", "pattern": "^([0-9]+(\\.[0-9]+)?(ms|s|m|h|d))+$"}),
         Kind::Choice(words) => json!({"type": "string", "enum": words}),
         Kind::Text | Kind::Header => json!({"type": "string"}),
     }

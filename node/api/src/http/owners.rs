@@ -1,15 +1,14 @@
 //! Everything that one owner has in a group.
 
 use super::exchange::Exchange;
-use super::parameters::{AFTER, KEYS_ONLY};
+use super::parameters::KEYS_ONLY;
 use super::problem::{ProblemDetails, accepted};
-use super::query::encode;
-use super::read::{limit, link};
+use super::read::limit;
 use super::reply::{self, Headers, HttpResult};
 use super::tree_node::Node;
 use super::write_options::Owner;
 use crate::calls;
-use dtkv_contract::v1;
+use dtkv_contract::v1::{self, Code};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -18,7 +17,7 @@ use serde::Serialize;
 pub struct Owned {
     index: u64,
     nodes: Vec<Node>,
-    /// The `after` of the next page, percent-encoded. Absent on the last page.
+    /// The `after` of the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
@@ -44,22 +43,29 @@ pub async fn list(exchange: Exchange) -> HttpResult {
         client_id: owner(&exchange)?.0.to_vec().into(),
         consistency: exchange.query.consistency(),
         limit: limit(&exchange),
-        continuation: exchange.query.text(AFTER).unwrap_or_default(),
+        continuation: exchange.after()?,
         keys_only: exchange.query.flag(KEYS_ONLY),
     };
     let page = exchange.call::<calls::ListOwned>(&request).await?;
     accepted(page.code(), "")
         .map_err(|_| ProblemDetails::invalid("after must be `next` of the previous page"))?;
-    let next = (!page.continuation.is_empty()).then(|| encode(&page.continuation));
+    let next = exchange.next_token(&page.continuation);
     let owned = Owned { index: page.index, nodes: page.nodes.iter().map(Node::from).collect(), next };
-    Ok(reply::json(&owned)
-        .with("dtkv-index", page.index)
-        .with_any("link", owned.next.map(|next| link(&exchange, &next))))
+    Ok(exchange.point_to(owned.next.as_deref(), reply::json(&owned).with("dtkv-index", page.index)))
 }
 
 pub async fn renew(exchange: Exchange) -> HttpResult {
     let request = v1::KeepAliveRequest { group_id: exchange.group_id, session: owner(&exchange)?.session() };
-    counted(exchange.write::<calls::KeepAlive>(&request).await?)
+    let done = exchange.write::<calls::KeepAlive>(&request).await?;
+    if done.code() == Code::Success && done.count == 0 {
+        let detail = "this owner has no temporary node and holds no lock that you may write; they may have expired, so create them again";
+        let hint = exchange
+            .key
+            .contains(&b' ')
+            .then_some("In ?owner=, write a blank as %20, because + is a plus sign");
+        return Err(ProblemDetails::from(Code::NotFound).because(detail).with_hint(hint).at(&exchange.key));
+    }
+    counted(done)
 }
 
 pub async fn remove(exchange: Exchange) -> HttpResult {

@@ -41,6 +41,8 @@ parameters! {
     TIMEOUT = "timeout", Kind::Time;
     /// How fresh the read must be.
     CONSISTENCY = "consistency", Kind::Choice(&["linearizable", "lease", "stale"]);
+    /// JSON, or the value itself and a listing as text. If it is not sent, `Accept` decides.
+    FORMAT = "format", Kind::Choice(&["json", "raw"]);
     /// Omits the values from JSON, listings and events.
     KEYS_ONLY = "keys_only", Kind::Flag;
     /// Everything below the directory.
@@ -69,9 +71,11 @@ parameters! {
     TTL = "ttl", Kind::Time;
     /// The owner of temporary nodes and locks: a name, or an id of 32 hex digits.
     OWNER = "owner", Kind::Text;
-    /// `LOCK:TOKEN`: only while the lock is held with this fencing token.
+    /// Acts for the owner with this id, whatever its identity. Under enforced rules, this needs the right to operate.
+    AS_OWNER = "as_owner", Kind::Text;
+    /// Only while this grant holds its lock: the `guard` of the grant, or `LOCK:FENCING_TOKEN`.
     GUARD = "guard", Kind::Text;
-    /// How long the grant lasts unless it is renewed. Default: 30s.
+    /// How long the grant lasts unless it is renewed. Default: 30s, and for a renewal as long as before.
     HOLD = "hold", Kind::Time;
     /// How long to wait in the queue of the lock, up to 1h. Default: 0s.
     WAIT = "wait", Kind::Time;

@@ -69,6 +69,21 @@ impl ProblemDetails {
         }
     }
 
+    /// The same with a more exact detail.
+    pub fn because(self, detail: impl Into<Box<str>>) -> ProblemDetails {
+        ProblemDetails { detail: detail.into(), ..self }
+    }
+
+    pub fn with_hint(self, hint: Option<&str>) -> ProblemDetails {
+        let Some(hint) = hint else { return self };
+        ProblemDetails { detail: format!("{}. {hint}", self.detail).into(), ..self }
+    }
+
+    /// Whether the same request may succeed later.
+    pub fn may_pass(&self) -> bool {
+        matches!(self.status, 429 | 500 | 503 | 504)
+    }
+
     pub fn with_header(self, name: &'static str, value: String) -> ProblemDetails {
         ProblemDetails { header: Some((name, value.into())), ..self }
     }

@@ -96,7 +96,6 @@ impl Query {
         if let Value::Text(text) = self.get(parameter)? { Some(text.clone()) } else { None }
     }
 
-    /// Percent-encodes a key for use in a request.
     pub fn consistency(&self) -> i32 {
         match self.text(CONSISTENCY).as_deref() {
             Some(b"lease") => Consistency::Lease.into(),

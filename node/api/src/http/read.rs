@@ -3,15 +3,15 @@
 use super::conditions::Conditions;
 use super::events;
 use super::exchange::Exchange;
-use super::parameters::{AFTER, COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH};
+use super::parameters::{COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH};
 use super::problem::{ProblemDetails, accepted};
-use super::query::encode;
 use super::reply::{self, Headers, HttpResult};
 use super::tree_node::{self, Node};
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use dtkv_client::text::slash_hint;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::clock;
 use schemars::JsonSchema;
@@ -38,7 +38,7 @@ pub struct Found {
 #[derive(Serialize, JsonSchema)]
 struct Page {
     nodes: Vec<Node>,
-    /// The `after` of the next page, percent-encoded. Absent on the last page.
+    /// The `after` of the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
     /// Number of nodes that were examined for this page.
@@ -59,25 +59,36 @@ pub async fn get(exchange: Exchange) -> HttpResult {
     let found = exchange.call::<calls::Get>(&request).await?;
     let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
     // With the index, the caller can watch for the key from here on.
-    let missing = || ProblemDetails::from(code).at(key).with_header("dtkv-index", index.to_string());
+    let missing = || {
+        ProblemDetails::from(code)
+            .at(key)
+            .with_hint(slash_hint(key))
+            .with_header("dtkv-index", index.to_string())
+    };
     let mut node = node.ok_or_else(missing)?;
     let response = if Conditions::of(&exchange).is_unchanged(&node)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else if node.dir {
         return list(&exchange).await;
     } else {
-        value(&exchange, &mut node, index, lag_ms)
+        value(&exchange, &mut node, index, lag_ms)?
     };
     Ok(described(response, &node, index, lag_ms))
 }
 
-fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
+fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u64>) -> HttpResult {
+    // The caller would take the value for a number, or for a match.
+    if exchange.query.flag(COUNT) || exchange.query.text(SEARCH).is_some_and(|text| !text.is_empty()) {
+        return Err(
+            ProblemDetails::invalid("this is a value; count and search need a directory").at(&node.key)
+        );
+    }
     if exchange.wants_json() {
         node.value.take_if(|_| exchange.query.flag(KEYS_ONLY) && !node.lock);
-        return reply::json(&Found { node: Node::from(&*node), index, lag_ms, page: None });
+        return Ok(reply::json(&Found { node: Node::from(&*node), index, lag_ms, page: None }));
     }
     let value = node.value.take().unwrap_or_default();
-    reply::typed(if tree_node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value)
+    Ok(reply::typed(if tree_node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value))
 }
 
 fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
@@ -85,7 +96,7 @@ fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64
         .with("etag", format_args!("\"{}\"", node.update_index))
         .with("vary", "accept")
         .with("dtkv-index", index)
-        .with("dtkv-kind", tree_node::kind(node))
+        .with("dtkv-kind", tree_node::kind(node.lock, node.dir))
         .with_any("dtkv-ttl-ms", node.ttl_remaining_ms)
         .with_any("dtkv-owner", node.owner.as_deref().map(tree_node::hex))
         .with_any("dtkv-lag-ms", lag_ms)
@@ -95,12 +106,12 @@ async fn list(exchange: &Exchange) -> HttpResult {
     let ScanResponse { directory, index, lag_ms, nodes, next, scanned, discovered, matched, .. } =
         scan(exchange).await?;
     let mut directory = directory.ok_or(Code::NotFound)?;
-    let next = (!next.is_empty()).then(|| encode(&next));
+    let next = exchange.next_token(&next);
     // The directory may have changed since the get.
     let response = if Conditions::of(exchange).is_unchanged(&directory)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else if !directory.dir {
-        value(exchange, &mut directory, index, lag_ms)
+        value(exchange, &mut directory, index, lag_ms)?
     } else if exchange.wants_json() {
         let page = Page {
             nodes: nodes.iter().map(Node::from).collect(),
@@ -113,18 +124,11 @@ async fn list(exchange: &Exchange) -> HttpResult {
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
     } else {
-        reply::typed(reply::TEXT, tree_node::lines(&nodes))
+        let unlinked = next.as_ref().filter(|next| exchange.link(next).is_none());
+        let last_line = unlinked.map_or_else(String::new, |next| format!(".next\t{next}\n"));
+        reply::typed(reply::TEXT, tree_node::lines(&nodes) + &last_line)
     };
-    Ok(described(response, &directory, index, lag_ms)
-        .with_any("link", next.map(|next| link(exchange, &next))))
-}
-
-/// The header that points to the next page.
-pub fn link(exchange: &Exchange, next: &str) -> String {
-    let is_kept =
-        |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());
-    let kept = exchange.head.uri.query().unwrap_or_default().split('&').filter(is_kept);
-    format!("<?{}after={next}>; rel=\"next\"", kept.flat_map(|pair| [pair, "&"]).collect::<String>())
+    Ok(exchange.point_to(next.as_deref(), described(response, &directory, index, lag_ms)))
 }
 
 pub fn limit(exchange: &Exchange) -> u32 {
@@ -137,7 +141,7 @@ async fn scan(exchange: &Exchange) -> Result<ScanResponse, ProblemDetails> {
         group_id: exchange.group_id,
         consistency: query.consistency(),
         key: exchange.key.clone(),
-        after: query.text(AFTER).unwrap_or_default(),
+        after: exchange.after()?,
         recursive: query.flag(RECURSIVE),
         search: query.text(SEARCH).unwrap_or_default(),
         temporary: query.flag(TEMPORARY),
@@ -147,7 +151,9 @@ async fn scan(exchange: &Exchange) -> Result<ScanResponse, ProblemDetails> {
         bytes_before: 0,
     };
     if !request.after.is_empty() && request.query().path(&request.after).is_none() {
-        return Err(ProblemDetails::invalid("after must be a whole key below the directory"));
+        return Err(ProblemDetails::invalid(
+            "after must be a whole key below the directory, or `next` of the previous page",
+        ));
     }
     if let Some(skip @ 1..) = query.number(SKIP) {
         let skipped =

@@ -59,7 +59,7 @@ routes! {
     /// Reads a value or a page of a directory, or watches either. The empty key is the root.
     Get: GET "/v1/groups/{group}/keys/{key}"
         [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT, WATCH, FROM, IF_MATCH,
-         IF_NONE_MATCH, LAST_EVENT_ID]
+         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT]
         read::get, Takes::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
@@ -71,7 +71,8 @@ routes! {
     UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
         write_key::renew, Takes::Nothing => write_key::Written;
     /// Removes a value or a directory.
-    Remove: DELETE "/v1/groups/{group}/keys/{key}" [RECURSIVE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+    Remove: DELETE "/v1/groups/{group}/keys/{key}"
+        [RECURSIVE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, AS_OWNER]
         write_key::remove, Takes::Nothing => write_key::Written;
 
     /// Reads many nodes at the same index.
@@ -96,14 +97,14 @@ routes! {
     /// Renews a lock that the owner holds.
     RenewLock: PATCH "/v1/groups/{group}/locks/{key}" [HOLD, OWNER.required(), GUARD, IDEMPOTENCY_KEY]
         locks::renew, Takes::Nothing => locks::Grant;
-    /// Releases a lock.
-    Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER.required(), GUARD, IDEMPOTENCY_KEY]
+    /// Releases a lock. It needs `owner` or `as_owner`.
+    Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER, GUARD, IDEMPOTENCY_KEY, AS_OWNER]
         locks::release, Takes::Nothing => write_key::Written;
 
     /// Lists an owner's temporary nodes and lock entries.
     ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]
         owners::list, Takes::Nothing => owners::Owned;
-    /// Renews all temporary nodes and locks of an owner.
+    /// Renews all temporary nodes and locks of an owner. Returns 404 if it has none left.
     KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY]
         owners::renew, Takes::Nothing => owners::Counted;
     /// Removes all temporary nodes of an owner, and releases its locks.

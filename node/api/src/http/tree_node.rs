@@ -24,7 +24,37 @@ pub struct Node {
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    owner_label: Option<OwnerLabel>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     ttl_remaining_ms: Option<u64>,
+    #[serde(flatten)]
+    pub place: Place,
+}
+
+/// The caller that has last put a temporary node or requested a lock.
+#[derive(Serialize, JsonSchema)]
+struct OwnerLabel {
+    /// The name of the owner, as the caller has given it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    /// Like `sa:shop/cart`. This is the only part that the store has verified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identity: Option<String>,
+    /// From the header `Dtkv-Host` or `X-Forwarded-For`; otherwise the IP address of the caller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host: Option<String>,
+}
+
+impl From<&v1::OwnerLabel> for OwnerLabel {
+    fn from(label: &v1::OwnerLabel) -> OwnerLabel {
+        let [name, identity, host] =
+            [&label.name, &label.identity, &label.host].map(|part| (!part.is_empty()).then(|| part.clone()));
+        OwnerLabel { name, identity, host }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Place {
     /// Of a lock entry: its place in the queue. The lowest is first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ticket: Option<u64>,
@@ -81,10 +111,9 @@ impl Content {
 
 impl From<&v1::Node> for Node {
     fn from(node: &v1::Node) -> Node {
-        let entry = LockEntry::read(node.value()).filter(|_| node.lock);
         Node {
             content: Content::new(&node.key, if node.lock { &[] } else { node.value() }),
-            kind: kind(node),
+            kind: kind(node.lock, node.dir),
             create_index: node.create_index,
             create_time_ms: node.create_time_ms,
             update_index: node.update_index,
@@ -92,6 +121,17 @@ impl From<&v1::Node> for Node {
             child_count: node.dir.then_some(node.child_count),
             owner: node.owner.as_deref().map(hex),
             ttl_remaining_ms: node.ttl_remaining_ms,
+            owner_label: node.owner_label.as_ref().map(OwnerLabel::from),
+            place: Place::of(node.lock, node.value()),
+        }
+    }
+}
+
+impl Place {
+    /// Empty unless the value is that of a lock entry.
+    pub fn of(is_lock: bool, value: &[u8]) -> Place {
+        let entry = LockEntry::read(value).filter(|_| is_lock);
+        Place {
             ticket: entry.map(|entry| entry.ticket),
             hold_ms: entry.map(|entry| entry.hold_ms),
             fencing_token: entry.map(|entry| entry.token).filter(|token| *token != 0),
@@ -99,8 +139,8 @@ impl From<&v1::Node> for Node {
     }
 }
 
-pub fn kind(node: &v1::Node) -> &'static str {
-    match (node.lock, node.dir) {
+pub fn kind(is_lock: bool, is_dir: bool) -> &'static str {
+    match (is_lock, is_dir) {
         (false, false) => "value",
         (false, true) => "dir",
         (true, false) => "lock_entry",
@@ -133,7 +173,7 @@ pub fn lines(nodes: &[v1::Node]) -> String {
     text
 }
 
-/// `printf %b` undoes it.
+/// Bash's `printf %b` undoes it.
 fn escape(bytes: &[u8], text: &mut String) {
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {

@@ -7,6 +7,7 @@ use super::query::milliseconds;
 use super::reply::{self, Headers, HttpResult};
 use super::tree_node::ItemResult;
 use crate::calls;
+use dtkv_contract::limits::BATCH_ITEMS_MAX;
 use dtkv_contract::v1::compare::Target;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
@@ -18,16 +19,20 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct Transaction {
     #[serde(default, deserialize_with = "bounded", rename = "if")]
+    #[schemars(length(max = BATCH_ITEMS_MAX))]
     conditions: Vec<Condition>,
     #[serde(default, deserialize_with = "bounded")]
+    #[schemars(length(max = BATCH_ITEMS_MAX))]
     then: Vec<Operation>,
     #[serde(default, deserialize_with = "bounded", rename = "else")]
+    #[schemars(length(max = BATCH_ITEMS_MAX))]
     otherwise: Vec<Operation>,
 }
 
 /// Compares one property of a node. The numbers of a node that does not exist are 0.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(transform = input::needs_key)]
 struct Condition {
     key: Option<String>,
     key_base64: Option<String>,
@@ -41,6 +46,7 @@ struct Condition {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[schemars(extend("x-enum-varnames" = ["EQUAL", "NOT_EQUAL", "LESS", "GREATER"]))]
 enum Relation {
     #[serde(rename = "==")]
     Equal,
@@ -54,6 +60,7 @@ enum Relation {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(transform = input::needs_key)]
 struct Operation {
     op: Verb,
     key: Option<String>,
@@ -175,7 +182,8 @@ pub async fn commit(exchange: Exchange) -> HttpResult {
     let branch = if succeeded { "then" } else { "else" };
     accepted(done.code(), failed_op.map_or_else(String::new, |at| format!("{branch}[{at}]")))?;
     if !succeeded && request.else_ops.is_empty() {
-        return Err(ProblemDetails::from(Code::CasMismatch).at("a condition does not hold"));
+        return Err(ProblemDetails::from(Code::CasMismatch)
+            .because("a condition does not hold; read again before you retry"));
     }
     let results =
         done.results.iter().map(|result| ItemResult::new(result.code(), result.node.as_ref())).collect();

@@ -9,6 +9,7 @@ use super::write_options::Owner;
 use crate::calls;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use dtkv_client::text::slash_hint;
 use dtkv_contract::v1::compare::Relation;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
@@ -24,10 +25,18 @@ pub struct Written {
     /// Of a temporary node.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
+    /// Advice for people, if the key of a new node may not be what they meant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hint: Option<&'static str>,
 }
 
 pub fn written(done: v1::WriteResponse, owner: Option<Owner>) -> Response {
-    let body = Written { code: done.code().as_str_name(), index: done.index, owner: owner.map(Owner::text) };
+    hinted(done, owner, None)
+}
+
+fn hinted(done: v1::WriteResponse, owner: Option<Owner>, hint: Option<&'static str>) -> Response {
+    let body =
+        Written { code: done.code().as_str_name(), index: done.index, owner: owner.map(Owner::text), hint };
     reply::json(&body).with("dtkv-index", body.index).with_any("dtkv-owner", body.owner)
 }
 
@@ -53,14 +62,23 @@ pub async fn put(exchange: Exchange) -> HttpResult {
         accepted(done.code(), &exchange.key)?;
     }
     let status = if done.code() == Code::Success { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, written(done, owner)).into_response())
+    let hint = slash_hint(&exchange.key).filter(|_| status == StatusCode::CREATED);
+    Ok((status, hinted(done, owner, hint)).into_response())
 }
 
 pub async fn remove(exchange: Exchange) -> HttpResult {
     let (key, recursive) = (exchange.key.clone(), exchange.query.flag(RECURSIVE));
     let op = Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() });
     let done = apply(&exchange, op, Some(exchange.owner()?)).await?;
-    accepted(done.code(), &exchange.key).map(|()| written(done, None))
+    let obstacle = match done.code() {
+        Code::NotOwner if recursive => "another client owns this node or one below it",
+        Code::IsLockNode if recursive => "this node or one below it is a lock",
+        code => return accepted(code, &exchange.key).map(|()| written(done, None)),
+    };
+    let detail = format!(
+        "{obstacle}; ?recursive&temporary lists those below. Wait until they are gone, or act for their owners"
+    );
+    Err(ProblemDetails::from(done.code()).because(detail).at(&exchange.key))
 }
 
 pub async fn renew(exchange: Exchange) -> HttpResult {

@@ -1,14 +1,14 @@
-//! The options of all writes: an owner, a guard and an idempotency key.
+//! The options of all writes: an owner and an idempotency key.
 
 use super::exchange::Exchange;
-use super::parameters::{GUARD, IDEMPOTENCY_KEY, OWNER};
+use super::parameters::{AS_OWNER, IDEMPOTENCY_KEY, OWNER};
 use super::problem::ProblemDetails;
 use crate::caller::Caller;
 use crate::calls::Call;
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_credentials::sha256;
+use dtkv_credentials::owner;
 use dtkv_node_base::disk_format::FORMAT_SEPARATE_OWNER;
 use dtkv_node_base::failure::Failure;
 use prost::Message;
@@ -33,13 +33,8 @@ impl Owner {
 }
 
 impl Exchange {
-    /// Derives an id of the caller from these parts alone. Stored nodes contain such ids, so the derivation must never
-    /// change.
     fn id_of(&self, parts: &[&[u8]]) -> [u8; 16] {
-        let hash = sha256(&parts.iter().flat_map(|part| sha256(part)).collect::<Vec<u8>>());
-        self.pass.bind(
-            uuid::Builder::from_random_bytes(std::array::from_fn(|at| hash[at])).into_uuid().into_bytes(),
-        )
+        self.pass.bind(owner::derive(parts))
     }
 
     /// Like `dtkv --owner`, this ties an id to the caller.
@@ -49,12 +44,18 @@ impl Exchange {
             Err(_) if name.is_empty() => {
                 Err(ProblemDetails::invalid("the owner is empty; give a name or an id"))
             }
-            Err(_) => Ok(Owner(self.id_of(&[b"owner", name]))),
+            Err(_) => Ok(Owner(self.pass.bind(owner::named(name)))),
         }
     }
 
     /// All requests of an identity that name no owner share one, so that each can renew what another has created.
     pub fn owner(&self) -> Result<Owner, ProblemDetails> {
+        if let Some(id) = self.query.text(AS_OWNER) {
+            self.query.refuse(&[OWNER], "with as_owner")?;
+            let malformed =
+                |_| ProblemDetails::invalid("as_owner must have 32 hex digits, like `owner` of a read");
+            return Uuid::try_parse_ascii(&id).map(|id| Owner(id.into_bytes())).map_err(malformed);
+        }
         self.owner_named(self.query.text(OWNER).as_deref().unwrap_or(b"default"))
     }
 
@@ -68,22 +69,11 @@ impl Exchange {
         Ok(Owner(self.id_of(&[b"contender", unique.as_bytes()])))
     }
 
-    pub fn guard(&self) -> Result<Option<v1::Guard>, ProblemDetails> {
-        let Some(text) = self.query.text(GUARD) else { return Ok(None) };
-        let guard = text.iter().rposition(|byte| *byte == b':').and_then(|colon| {
-            let fencing_token = std::str::from_utf8(&text[colon + 1..]).ok()?.parse().ok()?;
-            Some(v1::Guard { lock: text.slice(..colon), fencing_token })
-        });
-        guard.map(Some).ok_or_else(|| {
-            ProblemDetails::invalid("guard must be LOCK:TOKEN, the key of a lock and its fencing token")
-        })
-    }
-
-    fn idempotency_key(&self) -> Result<Option<String>, ProblemDetails> {
+    fn idempotency_key(&self) -> Result<Option<String>, Failure> {
         let Some(key) = self.header(IDEMPOTENCY_KEY) else { return Ok(None) };
         let key = key.trim_matches('"');
         if !key.is_ascii() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
-            return Err(ProblemDetails::invalid(format!(
+            return Err(Failure::invalid(format!(
                 "Idempotency-Key must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} ASCII characters; use a UUID"
             )));
         }
@@ -93,6 +83,11 @@ impl Exchange {
     /// Makes a call that an idempotency key applies to. The request is part of the id that the group remembers, so a key
     /// that is used again for something else never returns the wrong answer.
     pub async fn write<C: Call>(&self, request: &C::Request) -> Result<C::Response, ProblemDetails> {
+        Ok(self.write_or_fail::<C>(request).await?)
+    }
+
+    /// The same, for a handler that examines the failure.
+    pub async fn write_or_fail<C: Call>(&self, request: &C::Request) -> Result<C::Response, Failure> {
         let id = |key: String| self.id_of(&[key.as_bytes(), C::METHOD.as_bytes(), &request.encode_to_vec()]);
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.
@@ -100,10 +95,10 @@ impl Exchange {
             if dtkv_node_base::clock::now() + 2 * FORMAT_INTERVAL >= self.service.deadline_of(caller) {
                 let message = "Idempotency-Key works once this node has seen all others run 0.9.0 or later; finish the \
                                upgrade, or leave the header out";
-                return Err(Failure::new(Reason::Precondition, message).into());
+                return Err(Failure::new(Reason::Precondition, message));
             }
             tokio::time::sleep(FORMAT_INTERVAL).await;
         }
-        Ok(self.call_as::<C>(caller, request).await?)
+        self.call_as::<C>(caller, request).await
     }
 }

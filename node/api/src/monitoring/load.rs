@@ -18,6 +18,7 @@ pub const METHOD: &str = "History";
 
 const INTERVAL_MS: u64 = 5_000;
 const SAMPLES_MAX: usize = 180;
+const BUSIEST_GROUPS: usize = 8;
 
 /// One interval on one node.
 #[derive(Clone, prost::Message)]
@@ -35,6 +36,12 @@ pub struct Sample {
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "6")]
     pub memory_bytes: u64,
+    /// Failed operations by reason. Nodes before 0.21.0 send neither these nor `groups`.
+    #[prost(btree_map = "string, uint64", tag = "7")]
+    pub failures: BTreeMap<String, u64>,
+    /// Answered operations of the busiest groups.
+    #[prost(btree_map = "uint32, uint64", tag = "8")]
+    pub groups: BTreeMap<u32, u64>,
 }
 
 /// The history of one node, oldest first.
@@ -77,6 +84,26 @@ struct Interval {
     disk_free_bytes: u64,
     /// Of the node with the most.
     memory_bytes: u64,
+    /// Attempts that the cluster could not serve. Wrong or forbidden requests and refusals of the store do not count.
+    failures_per_second: f64,
+    /// The same by reason, the most frequent first.
+    failures: Vec<FailureRate>,
+    /// At most 8, the busiest first. Each node contributes its 32 busiest.
+    busiest_groups: Vec<GroupRate>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct FailureRate {
+    /// Like `group_not_ready`, `timeout` or `overloaded`.
+    reason: String,
+    per_second: f64,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct GroupRate {
+    group: u32,
+    /// Reads and writes.
+    per_second: f64,
 }
 
 impl LoadHistory {
@@ -112,6 +139,8 @@ impl Service {
                 reads: self.0.metrics.latency(Access::Read).take(),
                 disk_free_bytes: self.0.store.identity().disk_free_bytes,
                 memory_bytes: self.0.memory.bytes(),
+                failures: self.0.metrics.traffic.take_failures(),
+                groups: self.0.metrics.traffic.take_groups(),
             };
             self.0.history.push(end, sample);
         }
@@ -156,6 +185,23 @@ fn merge(histories: Vec<(Samples, u64)>) -> Vec<Interval> {
     intervals.range(..=complete_ms).map(|(time_ms, samples)| Interval::of(*time_ms, samples)).collect()
 }
 
+fn rounded(rate: f64) -> f64 {
+    (rate * 10.0).round() / 10.0
+}
+
+/// Adds up the counts of several nodes as rates per second, the highest first.
+fn rates<K: Ord + Clone>(samples: &[Sample], counts: fn(&Sample) -> &BTreeMap<K, u64>) -> Vec<(K, f64)> {
+    let mut sums = BTreeMap::<K, f64>::new();
+    for sample in samples {
+        for (key, count) in counts(sample) {
+            *sums.entry(key.clone()).or_default() += *count as f64 * 1e3 / sample.length_ms.max(1) as f64;
+        }
+    }
+    let mut rates: Vec<_> = sums.into_iter().map(|(key, rate)| (key, rounded(rate))).collect();
+    rates.sort_by(|a, b| b.1.total_cmp(&a.1));
+    rates
+}
+
 impl Interval {
     fn of(time_ms: u64, samples: &[Sample]) -> Interval {
         let measure = |latency: fn(&Sample) -> &Vec<u32>| {
@@ -164,10 +210,12 @@ impl Interval {
             };
             let (per_ms, sum) =
                 (samples.iter().map(per_ms).sum::<f64>(), LatencySum::of(samples.iter().map(latency)));
-            ((per_ms * 1e4).round() / 10.0, sum.percentile_ms(50), sum.percentile_ms(99))
+            (rounded(per_ms * 1e3), sum.percentile_ms(50), sum.percentile_ms(99))
         };
         let (writes_per_second, write_p50_ms, write_p99_ms) = measure(|sample| &sample.writes);
         let (reads_per_second, read_p50_ms, read_p99_ms) = measure(|sample| &sample.reads);
+        let failures = rates(samples, |sample| &sample.failures);
+        let busiest = rates(samples, |sample| &sample.groups).into_iter().take(BUSIEST_GROUPS);
         Interval {
             time_ms,
             writes_per_second,
@@ -178,6 +226,13 @@ impl Interval {
             read_p99_ms,
             disk_free_bytes: samples.iter().map(|sample| sample.disk_free_bytes).min().unwrap_or(0),
             memory_bytes: samples.iter().map(|sample| sample.memory_bytes).max().unwrap_or(0),
+            // An empty `sum` would be -0.0.
+            failures_per_second: rounded(failures.iter().fold(0.0, |sum, (_, rate)| sum + rate)),
+            failures: failures
+                .into_iter()
+                .map(|(reason, per_second)| FailureRate { reason, per_second })
+                .collect(),
+            busiest_groups: busiest.map(|(group, per_second)| GroupRate { group, per_second }).collect(),
         }
     }
 }
@@ -209,6 +264,21 @@ mod tests {
         for (found, expected) in [(only.write_p50_ms, 2.0), (only.write_p99_ms, 300.0)] {
             assert!((found.unwrap() / expected - 1.0).abs() < 0.1, "{only:?}");
         }
+    }
+
+    #[test]
+    fn failures_and_groups_add_up_over_the_nodes_that_report_them() {
+        let older = sample(0, 1, 0.0);
+        let failures = BTreeMap::from([("overloaded".to_owned(), 5), ("timeout".to_owned(), 10)]);
+        let first = Sample { failures, groups: (1..=20).map(|group| (group, 50)).collect(), ..older.clone() };
+        let second = Sample { groups: BTreeMap::from([(17, 25)]), ..first.clone() };
+        let Interval { failures_per_second, failures, busiest_groups: groups, .. } =
+            Interval::of(0, &[older, first, second]);
+        assert_eq!(
+            (failures_per_second, &*failures[0].reason, failures[0].per_second),
+            (6.0, "timeout", 4.0)
+        );
+        assert_eq!((groups.len(), groups[0].group, groups[0].per_second), (BUSIEST_GROUPS, 17, 15.0));
     }
 
     #[test]

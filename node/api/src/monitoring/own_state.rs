@@ -12,6 +12,7 @@ impl Service {
             memory_bytes: self.0.memory.bytes(),
             problems: health::problems(&health),
             tls: Some(self.0.access.entrance.tls.state()),
+            access: Some(self.0.access.state()),
             health: Some(health),
             ..self.0.store.identity()
         }
@@ -28,7 +29,8 @@ impl Service {
             replicas_gone_back: store.groups().iter().filter(|group| group.has_gone_back()).count() as u32,
             overload: room.err().map(|failure| failure.message).unwrap_or_default(),
             certificate_problem: access.entrance.tls.problem().unwrap_or_default(),
-            rules_problem: access.problem().unwrap_or_default(),
+            rules_problem: access.problem().or_else(|| access.entrance.audit.problem()).unwrap_or_default(),
+            rules_warning: access.warning().unwrap_or_default(),
             links: self.0.transport.links(),
         }
     }

@@ -53,10 +53,7 @@ impl Service {
     fn awaited_file(&self) -> Option<String> {
         let (access, tls) = (&self.0.access, &self.0.access.entrance.tls);
         if !tls.is_ready() {
-            return Some(format!(
-                "a certificate: {}",
-                tls.problem().unwrap_or_else(|| "its own has expired".to_owned())
-            ));
+            return Some(format!("a certificate: {}", tls.problem().unwrap_or_default()));
         }
         (!access.is_ready()).then(|| format!("rules: {}", access.problem().unwrap_or_default()))
     }

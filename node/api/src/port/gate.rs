@@ -129,6 +129,7 @@ impl Service {
             origin.ok_or_else(|| Failure::internal("the call has not come through a client port"))?;
         let pass = self.0.access.pass(call, origin, request.headers_mut().remove(AUTHORIZATION))?;
         pass.require(0, need)?;
+        let pass = pass.introduced(request.headers());
         request.extensions_mut().insert(pass);
         if row == Row::Operate {
             request.extensions_mut().insert(row);

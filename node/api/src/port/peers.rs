@@ -50,27 +50,20 @@ impl Service {
 
     async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
+        let pass = || self.0.access.vouched("", &call.identity).labelled(&call.owner_label);
         let response = match call.method.as_str() {
             StateWatch::METHOD => self.watch_once::<StateWatch>(&call.identity, request, timeout).await,
             WatchEventsRequest::METHOD => {
                 self.watch_once::<WatchEventsRequest>(&call.identity, request, timeout).await
             }
-            frame::METHOD => self.answer_peers_frame(&call.identity, request, timeout).await,
+            frame::METHOD => self.answer_peers_frame(pass(), request, timeout).await,
             LOCATE => self.offer_way(group, request).await,
             PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),
             method => {
                 let once = call.once[..].try_into().ok();
-                calls::answer_encoded(
-                    self,
-                    method,
-                    &call.identity,
-                    request,
-                    self.deadline(Some(timeout)),
-                    once,
-                )
-                .await
+                calls::answer_encoded(self, method, pass(), request, self.deadline(Some(timeout)), once).await
             }
         };
         Ok(Body::ForwardedResponse(response?.into()))

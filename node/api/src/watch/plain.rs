@@ -199,6 +199,7 @@ impl<W: Plain> Watcher<W> {
                     to: *peer,
                     method: W::METHOD,
                     identity: &self.identity,
+                    label: Bytes::new(),
                     group: self.request.group(),
                     once: None,
                     is_write: false,

@@ -136,6 +136,9 @@ impl Sources {
                 Err(problem) => errors.push(ConfigError { subject, problem }),
             }
         }
+        if config.access.loopback_operates && subjects.contains_key("access.loopback_operates") {
+            config.access.loopback_overrides_rules.get_or_insert(true);
+        }
         for (name, problem) in config.validate() {
             let subject = subjects.get(name).cloned().unwrap_or_else(|| name.to_owned());
             errors.push(ConfigError { subject, problem });

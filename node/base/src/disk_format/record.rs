@@ -113,7 +113,7 @@ mod tests {
                 incarnation,
                 operator_epoch: 300,
                 draining: true,
-                backups: None,
+                ..Default::default()
             },
             "010a016310011a016920ac022801",
         );

@@ -36,6 +36,8 @@ pub struct Event {
     pub kind: EventKind,
     /// Whether the node is, or was, a directory.
     pub dir: bool,
+    /// Whether the node is, or was, a lock or an entry in one.
+    pub lock: bool,
     /// The full key.
     pub key: Arc<[u8]>,
     /// The new value; only for `Put`. Usually shares the buffer of the entry's operations.
@@ -87,10 +89,10 @@ impl Events {
 
     /// Adds the event for a written value or, without a value, for a new directory or lock.
     #[inline]
-    pub(super) fn written(&mut self, key: &Arc<[u8]>, value: Option<&[u8]>, prev_index: u64) {
+    pub(super) fn written(&mut self, node: &Node, value: Option<&[u8]>, prev_index: u64) {
         let (kind, dir) = if value.is_some() { (EventKind::Put, false) } else { (EventKind::Mkdir, true) };
         let value = value.map(|value| self.share(value));
-        self.push(Event { kind, dir, key: Arc::clone(key), value, prev_index });
+        self.push(Event { kind, dir, lock: node.lock, key: Arc::clone(&node.key), value, prev_index });
     }
 
     #[inline]
@@ -106,7 +108,14 @@ impl Events {
     /// Adds the event for a removal. `node` must still have its state from before the removal.
     pub(super) fn removed(&mut self, kind: EventKind, node: &Node) {
         let prev_index = node.meta.update_index;
-        self.push(Event { kind, dir: node.is_dir(), key: Arc::clone(&node.key), value: None, prev_index });
+        self.push(Event {
+            kind,
+            dir: node.is_dir(),
+            lock: node.lock,
+            key: Arc::clone(&node.key),
+            value: None,
+            prev_index,
+        });
     }
 
     #[inline]

@@ -107,7 +107,8 @@ pub(super) fn fill_page<'a>(
 
 pub(super) fn listed_bytes(node: &Node, keys_only: bool) -> usize {
     let value = NodeView(node).value().filter(|_| !keys_only);
-    NODE_OVERHEAD_BYTES + node.key.len() + value.map_or(0, |value| value.len())
+    let label = node.ttl.as_ref().map_or(0, |ttl| ttl.label_len());
+    NODE_OVERHEAD_BYTES + label + node.key.len() + value.map_or(0, |value| value.len())
 }
 
 fn check_path(path: &[u8], recursive: bool) -> Result<(), Code> {

@@ -12,7 +12,7 @@ use dtkv_contract::limits::{check_lock_key, check_lock_times};
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::v1::Code;
-use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
+use dtkv_node_base::disk_format::{FORMAT_ANNOTATIONS, FORMAT_RULES_IN_ENTRY};
 use dtkv_node_base::planted::{self, Mistake};
 
 /// The result code, and the fencing token of the caller's grant; 0 if the caller does not hold the lock.
@@ -42,7 +42,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> Result<LockResult, Code> {
         let (hold_ms, wait_ms) = lock_times(op)?;
-        let held = Ttl::begin(at, caller, hold_ms)?;
+        let held = Ttl::begin(at, caller, hold_ms)?.labelled(at, op);
         check_lock_times(hold_ms, wait_ms)?;
         let name = entry_key(op.key, &held.owner);
         let lock = match self.lock_place(op.key)? {
@@ -119,7 +119,10 @@ impl Tree {
 
     /// `entry` must keep its ticket, which orders the queue.
     fn replace_entry(&mut self, at: ApplyContext, slot: Slot, entry: LockEntry, ttl: Ttl) {
-        self.overwrite(at, slot, &entry.pack());
+        // Keeping a place or a grant is a renewal, of which watches learn nothing.
+        if at.format < FORMAT_ANNOTATIONS || self.slab[slot].lock_entry() != Some(entry) {
+            self.overwrite(at, slot, &entry.pack());
+        }
         self.set_ttl(slot, ttl);
     }
 
@@ -193,7 +196,8 @@ impl Tree {
         let owner = ttl.owner;
         self.ttls.end_wait(&owner, slot);
         let token = self.next_token(at);
-        let held = Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index: at.index };
+        let held =
+            Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index: at.index, label: None };
         self.replace_entry(at, slot, LockEntry { token, ..entry }, held);
     }
 

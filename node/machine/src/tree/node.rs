@@ -122,7 +122,7 @@ impl Node {
 
     /// Approximate heap usage, in bytes.
     pub(super) fn heap_bytes(&self) -> u64 {
-        let ttl = if self.ttl.is_some() { TTL_BYTES } else { 0 };
+        let ttl = self.ttl.as_ref().map_or(0, |ttl| TTL_BYTES + ttl.label_len() as u64);
         NODE_BYTES + ttl + (self.key.len() + self.body.value_len()) as u64
     }
 
@@ -273,6 +273,7 @@ impl ListedNode {
             lock: node.lock,
             child_count: node.child_count,
             ttl_remaining_ms: node.ttl.as_ref().map(|ttl| ttl.remaining_ms(clock_ms)),
+            owner_label: node.ttl.as_ref().and_then(Ttl::owner_label),
             owner: node.ttl.map(|ttl| Bytes::copy_from_slice(&ttl.owner)),
         }
     }

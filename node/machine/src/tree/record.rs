@@ -6,9 +6,10 @@
 //! | field | bytes | |
 //! |---|---|---|
 //! | version | 1 | 1 |
-//! | flags | 1 | 0x01 directory, 0x02 lock, 0x04 has a TTL |
+//! | flags | 1 | 0x01 directory, 0x02 lock, 0x04 has a TTL, 0x08 has a label |
 //! | create index, create time, update index, update time | 4 x 8 | |
 //! | owner, TTL, start, TTL index | 16 + 3 x 8 | with flag 0x04 |
+//! | length and bytes of the label | 1 + length | with flag 0x08, which needs 0x04; since data format 6 |
 //! | value | the rest | nothing for directories |
 
 use super::node::Meta;
@@ -20,6 +21,7 @@ const VERSION: u8 = 1;
 const DIR: u8 = 1;
 const LOCK: u8 = 2;
 const TTL_FLAG: u8 = 4;
+const LABEL: u8 = 8;
 const META_BYTES: usize = 32;
 const TTL_BYTES: usize = 40;
 
@@ -51,7 +53,13 @@ impl NodeRecord {
     #[inline]
     pub fn encoded_len(&self) -> usize {
         let ttl = if self.ttl.is_some() { TTL_BYTES } else { 0 };
-        2 + META_BYTES + ttl + self.value.as_ref().map_or(0, |value| value.len())
+        let label = self.label().map_or(0, |label| 1 + label.len());
+        2 + META_BYTES + ttl + label + self.value.as_ref().map_or(0, |value| value.len())
+    }
+
+    #[inline]
+    fn label(&self) -> Option<&[u8]> {
+        self.ttl.as_ref()?.label.as_deref()
     }
 
     /// Appends the record to `out`.
@@ -60,7 +68,10 @@ impl NodeRecord {
         out.push(VERSION);
         let flag = |on: bool, flag: u8| if on { flag } else { 0 };
         out.push(
-            flag(self.value.is_none(), DIR) | flag(self.lock, LOCK) | flag(self.ttl.is_some(), TTL_FLAG),
+            flag(self.value.is_none(), DIR)
+                | flag(self.lock, LOCK)
+                | flag(self.ttl.is_some(), TTL_FLAG)
+                | flag(self.label().is_some(), LABEL),
         );
         let meta = &self.meta;
         for number in [meta.create_index, meta.create_time_ms, meta.update_index, meta.update_time_ms] {
@@ -71,6 +82,10 @@ impl NodeRecord {
             for number in [ttl.ttl_ms, ttl.start_ms, ttl.ttl_index] {
                 out.extend_from_slice(&number.to_le_bytes());
             }
+        }
+        if let Some(label) = self.label() {
+            out.push(label.len() as u8);
+            out.extend_from_slice(label);
         }
         out.extend_from_slice(self.value.as_deref().unwrap_or_default());
     }
@@ -91,7 +106,9 @@ impl NodeRecord {
     /// The length of the value in a record.
     pub(super) fn value_len(bytes: &[u8]) -> Option<usize> {
         let ttl = if bytes.get(1)? & TTL_FLAG == 0 { 0 } else { TTL_BYTES };
-        bytes.len().checked_sub(2 + META_BYTES + ttl)
+        let fixed = 2 + META_BYTES + ttl;
+        let label = if bytes[1] & LABEL == 0 { 0 } else { 1 + usize::from(*bytes.get(fixed)?) };
+        bytes.len().checked_sub(fixed + label)
     }
 
     pub(super) fn decode_into(bytes: &[u8], memory: Option<Arc<[u8]>>) -> Result<NodeRecord, &'static str> {
@@ -99,14 +116,14 @@ impl NodeRecord {
         if version != VERSION {
             return Err("its format version is unknown; it was written by a newer release or is damaged");
         }
-        if flags & !(DIR | LOCK | TTL_FLAG) != 0 {
+        if flags & !(DIR | LOCK | TTL_FLAG | LABEL) != 0 || flags & (TTL_FLAG | LABEL) == LABEL {
             return Err("it has unknown flags");
         }
         let (meta, rest) = decode_meta(rest).ok_or(CUT)?;
         let (ttl, rest) = if flags & TTL_FLAG == 0 {
             (None, rest)
         } else {
-            decode_ttl(rest).map(|(l, r)| (Some(l), r)).ok_or(CUT)?
+            decode_ttl(rest, flags & LABEL != 0).map(|(l, r)| (Some(l), r)).ok_or(CUT)?
         };
         let dir = flags & DIR != 0;
         if dir && !rest.is_empty() {
@@ -136,12 +153,19 @@ fn decode_meta(bytes: &[u8]) -> Option<(Meta, &[u8])> {
     Some((Meta { create_index, create_time_ms, update_index, update_time_ms }, rest))
 }
 
-fn decode_ttl(bytes: &[u8]) -> Option<(Box<Ttl>, &[u8])> {
+fn decode_ttl(bytes: &[u8], has_label: bool) -> Option<(Box<Ttl>, &[u8])> {
     let (owner, rest) = bytes.split_first_chunk()?;
     let (ttl_ms, rest) = decode_u64(rest)?;
     let (start_ms, rest) = decode_u64(rest)?;
     let (ttl_index, rest) = decode_u64(rest)?;
-    Some((Box::new(Ttl { owner: *owner, ttl_ms, start_ms, ttl_index }), rest))
+    let mut ttl = Box::new(Ttl { owner: *owner, ttl_ms, start_ms, ttl_index, label: None });
+    if !has_label {
+        return Some((ttl, rest));
+    }
+    let (length, rest) = rest.split_first()?;
+    let (label, rest) = rest.split_at_checked(usize::from(*length))?;
+    ttl.label = Some(Arc::from(label));
+    Some((ttl, rest))
 }
 
 #[cfg(test)]
@@ -159,7 +183,7 @@ mod tests {
     #[test]
     fn the_layout_of_version_1_stays_as_it_is() {
         let meta = Meta { create_index: 1, create_time_ms: 2, update_index: 3, update_time_ms: 0x0102 };
-        let ttl = Some(Box::new(Ttl { owner: [9; 16], ttl_ms: 4, start_ms: 5, ttl_index: 6 }));
+        let ttl = Some(Box::new(Ttl { owner: [9; 16], ttl_ms: 4, start_ms: 5, ttl_index: 6, label: None }));
         let record = NodeRecord { meta, lock: true, ttl, value: Some(Arc::from(&b"ab"[..])) };
         let mut expected = vec![1, 6];
         expected.extend([
@@ -193,16 +217,18 @@ mod tests {
     proptest! {
         #[test]
         fn records_round_trip(numbers: [u64; 4], lock: bool, ttl: Option<([u8; 16], [u64; 3])>,
-                              value: Option<Vec<u8>>) {
+                              label: Option<Vec<u8>>, value: Option<Vec<u8>>) {
             let [create_index, create_time_ms, update_index, update_time_ms] = numbers;
             let record = NodeRecord {
                 meta: Meta { create_index, create_time_ms, update_index, update_time_ms },
                 lock,
                 ttl: ttl.map(|(owner, [ttl_ms, start_ms, ttl_index])| {
-                    Box::new(Ttl { owner, ttl_ms, start_ms, ttl_index })
+                    Box::new(Ttl { owner, ttl_ms, start_ms, ttl_index, label: label.map(Arc::from) })
                 }),
                 value: value.map(Arc::from),
             };
+            let length = record.value.as_ref().map_or(0, |value| value.len());
+            prop_assert_eq!(NodeRecord::value_len(&encoded(&record)), Some(length));
             prop_assert_eq!(NodeRecord::decode(&encoded(&record)), Ok(record));
         }
 

@@ -19,7 +19,7 @@ impl Tree {
         ttl_ms: u64,
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
-        let ttl = Ttl::begin(at, caller, ttl_ms)?;
+        let ttl = Ttl::begin(at, caller, ttl_ms)?.labelled(at, op);
         check_value(op.value)?;
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
@@ -44,7 +44,7 @@ impl Tree {
         ttl_ms: u64,
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
-        let ttl = Ttl::begin(at, caller, ttl_ms)?;
+        let ttl = Ttl::begin(at, caller, ttl_ms)?.labelled(at, op);
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => {
                 self.set_ttl(slot, ttl);

@@ -1,5 +1,6 @@
 //! Fixtures and helpers that the tests of the tree share.
 
+mod annotations;
 pub(crate) mod cost;
 mod detached;
 mod events;
@@ -29,11 +30,12 @@ pub(super) struct Fixture {
     pub(super) tree: Tree,
     pub(super) index: u64,
     pub(super) clock_ms: u64,
+    pub(super) format: u32,
 }
 
 impl Fixture {
     pub(super) fn new() -> Fixture {
-        Fixture { tree: Tree::new(), index: 100, clock_ms: 5_000 }
+        Fixture { tree: Tree::new(), index: 100, clock_ms: 5_000, format: context(0).format }
     }
 
     pub(super) fn apply(&mut self, op: &Op<'_>) -> Code {
@@ -47,7 +49,7 @@ impl Fixture {
         self.index += 1;
         let (mut packed, mut results) = (Vec::new(), Vec::new());
         ops.iter().for_each(|op| op.pack(&mut packed));
-        let at = ApplyContext { clock_ms: self.clock_ms, ..context(self.index) };
+        let at = ApplyContext { clock_ms: self.clock_ms, format: self.format, ..context(self.index) };
         self.tree.apply(at, &packed, &mut results).unwrap();
         results
     }
@@ -99,7 +101,13 @@ impl Fixture {
     pub(super) fn plant(&mut self, key: &str, dir: bool, lock: bool, owner: Option<[u8; 16]>) {
         let entry = LockEntry { hold_ms: 1, ticket: 1, token: 1 }.pack();
         let value = if lock { &entry[..] } else { b"planted" };
-        let ttl = Ttl { owner: owner.unwrap_or_default(), ttl_ms: TTL_MS_MAX, start_ms: 1, ttl_index: 1 };
+        let ttl = Ttl {
+            owner: owner.unwrap_or_default(),
+            ttl_ms: TTL_MS_MAX,
+            start_ms: 1,
+            ttl_index: 1,
+            label: None,
+        };
         let record = NodeRecord {
             meta: Meta::default(),
             lock,

@@ -1,16 +1,19 @@
 //! TTLs of temporary nodes and lock entries, and the indexes that find them. The indexes are derived from
 //! the nodes and never stored.
 
+pub(super) mod annotation;
 pub(super) mod owner;
 
 use super::slab::Slot;
 use super::walk::Walk;
 use super::{ApplyContext, Tree};
 use dtkv_contract::limits::check_ttl;
+use dtkv_contract::packed::Op;
 use dtkv_contract::packed::lock::LockEntry;
-use dtkv_contract::v1::Code;
+use dtkv_contract::v1::{Code, OwnerLabel};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::work;
+use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -32,6 +35,8 @@ pub struct Ttl {
     pub start_ms: u64,
     /// Log index of the operation that set or last renewed the TTL.
     pub ttl_index: u64,
+    /// Who the owner is: an encoded `OwnerLabel` of at most 255 bytes.
+    pub label: Option<Arc<[u8]>>,
 }
 
 impl Ttl {
@@ -42,7 +47,21 @@ impl Ttl {
     pub(super) fn begin(at: ApplyContext, owner: Option<ClientId>, ttl_ms: u64) -> Result<Ttl, Code> {
         let owner = owner.ok_or(Code::ClientReqError)?;
         check_ttl(ttl_ms)?;
-        Ok(Ttl { owner, ttl_ms, start_ms: at.clock_ms, ttl_index: at.index })
+        Ok(Ttl { owner, ttl_ms, start_ms: at.clock_ms, ttl_index: at.index, label: None })
+    }
+
+    /// The same with the label that the operation has.
+    pub(super) fn labelled(self, at: ApplyContext, op: &Op<'_>) -> Ttl {
+        Ttl { label: annotation::label(at, op), ..self }
+    }
+
+    /// Who the owner is.
+    pub fn owner_label(&self) -> Option<OwnerLabel> {
+        OwnerLabel::decode(self.label.as_deref()?).ok()
+    }
+
+    pub(super) fn label_len(&self) -> usize {
+        self.label.as_ref().map_or(0, |label| label.len())
     }
 
     /// The last millisecond of the TTL.
@@ -90,8 +109,8 @@ pub(super) struct Ttls {
     pub(super) queues: BTreeSet<(Slot, u64, Slot)>,
     /// The entries of each client that wait for their lock.
     waiting: BTreeMap<ClientId, BTreeSet<Slot>>,
-    /// The clients whose keep-alive the current log entry has applied.
-    pub(super) renewed: BTreeSet<ClientId>,
+    /// The clients whose keep-alive the current log entry has applied, with the number of nodes that it has left out.
+    pub(super) renewed: BTreeMap<ClientId, usize>,
 }
 
 impl Ttls {
@@ -124,10 +143,15 @@ impl Ttls {
 
     /// Returns the nodes with a TTL below a directory other than the root.
     pub(super) fn below(&self, dir: &[u8]) -> Vec<Slot> {
-        let [from, to] = [b'.', b'.' + 1].map(|end| [dir, &[end]].concat());
+        let [from, to] = bounds_below(dir);
         let keys = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
         self.owned.values().flat_map(|owned| owned.range::<[u8], _>(keys)).map(|(_, slot)| *slot).collect()
     }
+}
+
+/// The keys below a directory other than the root are at least the first, and less than the second.
+fn bounds_below(dir: &[u8]) -> [Vec<u8>; 2] {
+    [b'.', b'.' + 1].map(|end| [dir, &[end]].concat())
 }
 
 impl Tree {
@@ -210,13 +234,15 @@ impl Tree {
     }
 
     /// Replaces the TTL of a node; the owner must stay the same. Every renewal goes through here. It changes
-    /// neither the update index nor the update time of the node.
+    /// neither the update index nor the update time of the node. Without a new label, the old one stays.
     pub(super) fn set_ttl(&mut self, slot: Slot, ttl: Ttl) {
         work::add(1);
         let deadline = ttl.deadline_ms();
         if let Some(current) = &mut self.change(slot).ttl {
-            let before = current.deadline_ms();
-            **current = ttl;
+            let (before, old_len) = (current.deadline_ms(), current.label_len() as u64);
+            **current = Ttl { label: ttl.label.or_else(|| current.label.take()), ..ttl };
+            let new_len = current.label_len() as u64;
+            self.bytes = self.bytes - old_len + new_len;
             self.ttls.deadlines.remove(&(before, slot));
             if !planted::has(Mistake::TtlNeverEnds) {
                 self.ttls.deadlines.insert((deadline, slot));
@@ -227,7 +253,7 @@ impl Tree {
     /// Restarts the TTL of a node with the same length.
     pub(super) fn renew(&mut self, at: ApplyContext, slot: Slot) {
         if let Some(ttl) = &self.slab[slot].ttl {
-            let renewed = Ttl { start_ms: at.clock_ms, ttl_index: at.index, ..(**ttl).clone() };
+            let renewed = Ttl { start_ms: at.clock_ms, ttl_index: at.index, label: None, ..**ttl };
             self.set_ttl(slot, renewed);
         }
     }

@@ -1,11 +1,12 @@
 //! Transactions: evaluate the compares, then apply one of two lists of operations atomically.
 
 use super::node::{Body, Node};
+use super::ttl::annotation;
 use super::{ApplyContext, ClientId, ROOT, Tree};
 use dtkv_contract::limits::BATCH_BYTES_MAX;
 use dtkv_contract::operation::option::{GUARD, SESSION};
 use dtkv_contract::packed::txn::{Compare, Relation, Target, Txn, TxnResult};
-use dtkv_contract::packed::{Kind, Op, pack_refusal};
+use dtkv_contract::packed::{Kind, Malformed, Op, pack_refusal};
 use dtkv_contract::v1::Code;
 use std::cmp::Ordering;
 
@@ -24,7 +25,8 @@ impl Tree {
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
         let savepoint = self.open_savepoint();
         let mut branch = Vec::new();
-        let result = match self.apply_branch(at, &txn, succeeded, caller, &mut branch) {
+        let ops = txn.branch(succeeded).map(|inner| Ok(annotation::inherit(inner?, op)));
+        let result = match self.apply_branch(at, ops, caller, &mut branch) {
             Ok(()) => {
                 self.keep(savepoint);
                 TxnResult { code: Code::Success, succeeded, failed_op: None, results: &branch }
@@ -38,15 +40,14 @@ impl Tree {
         result.pack(results);
     }
 
-    fn apply_branch(
+    fn apply_branch<'a>(
         &mut self,
         at: ApplyContext,
-        txn: &Txn<'_>,
-        succeeded: bool,
+        ops: impl Iterator<Item = Result<Op<'a>, Malformed>>,
         caller: Option<ClientId>,
         results: &mut Vec<u8>,
     ) -> Result<(), (u16, Code)> {
-        for (position, op) in (0..).zip(txn.branch(succeeded)) {
+        for (position, op) in (0..).zip(ops) {
             let applied = match op {
                 Ok(op) => self.apply_branch_op(at, &op, caller, results),
                 Err(_) => Err(Code::ClientReqError),

@@ -32,7 +32,7 @@ pub(super) fn pack_event(
         key: &event.key,
         value,
     };
-    delivery.pack(watches, out);
+    delivery.pack_marked(event.lock, watches, out);
 }
 
 /// Appends a state for a watch.
@@ -51,5 +51,5 @@ pub(super) fn pack_state(state: &KeyState, keys_only: bool, watch: u32, out: &mu
         key: b"",
         value: if keys_only { b"" } else { value },
     };
-    delivery.pack(&[watch], out);
+    delivery.pack_marked(state.lock, &[watch], out);
 }

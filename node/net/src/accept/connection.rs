@@ -3,19 +3,46 @@
 use super::census::Member;
 use super::{ConnectionPermit, Origin};
 use bytes::Bytes;
+use dtkv_credentials::Socket;
 use dtkv_host::network::Duplex;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::Sleep;
+use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
+
+/// The bytes of a connection.
+pub(super) trait Stream: Duplex {
+    /// None in a simulation.
+    fn tcp(&self) -> Option<&TcpStream>;
+}
+
+impl Stream for TcpStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+}
+
+impl Stream for TlsStream<Socket> {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self.get_ref().0.tcp())
+    }
+}
+
+impl Stream for Box<dyn Duplex> {
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
+    }
+}
 
 /// A connection that has completed its handshake.
 pub struct Connection {
-    pub(super) stream: Box<dyn Duplex>,
-    /// The first bytes, which the protocol has yet to read: the handshake has taken them off the stream.
+    pub(super) stream: Box<dyn Stream>,
+    /// Bytes that were taken off the stream, and that the protocol has yet to read.
     pub(super) replay: Bytes,
     /// Whether the caller speaks HTTP/1, not HTTP/2.
     pub is_http1: bool,
@@ -38,6 +65,20 @@ impl Connection {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         written
+    }
+
+    /// Reads ahead, and fails at the end of the input.
+    fn check_input(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let mut bytes = [0; 256];
+        let mut ahead = ReadBuf::new(&mut bytes);
+        if self.replay.is_empty() && self.poll_stream(context, &mut ahead)?.is_ready() {
+            if ahead.filled().is_empty() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            self.replay = Bytes::copy_from_slice(ahead.filled());
+            context.waker().wake_by_ref();
+        }
+        Ok(())
     }
 
     fn poll_stream(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
@@ -107,6 +148,11 @@ impl AsyncWrite for Connection {
         // While HTTP/1 sends a stream, it may never read.
         if self.is_http1 && self.member.origin.is_cut(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        let presence = &self.member.origin.presence;
+        self.stream.tcp().map_or(Ok(()), |socket| presence.adjust(socket, context))?;
+        if self.is_http1 && presence.ends_with_input() {
+            self.check_input(context)?;
         }
         Pin::new(&mut self.stream).poll_flush(context)
     }

@@ -4,11 +4,12 @@ use super::census::Census;
 use super::plaintext::ask_for_tls;
 use super::{CallerCertificate, Connection, ConnectionPermit, Origin};
 use crate::audit::{Audit, Line};
+use crate::peer_access::PeerAccess;
 use crate::tls::{PortKind, Tls};
 use bytes::Bytes;
 use dtkv_credentials::Socket;
 use dtkv_credentials::access_file::ANYONE;
-use dtkv_credentials::connect::tls_error;
+use dtkv_credentials::connect::{refusal_of_caller, tls_error};
 use dtkv_host::network::Accepted;
 use dtkv_node_base::config::Config;
 use dtkv_node_base::telemetry::registered;
@@ -36,6 +37,8 @@ pub struct Entrance {
     pub census: Arc<Census>,
     /// Where refusals are recorded.
     pub audit: Audit,
+    /// The rules of the other nodes, and the nodes that were removed.
+    pub peers: PeerAccess,
     refusals: IntCounterVec,
 }
 
@@ -55,6 +58,7 @@ impl Entrance {
             tls: Tls::new(config, registry),
             census: Arc::new(Census::new(registry)),
             audit: Audit::start(&config.audit, config.node.id.unwrap_or_default(), registry),
+            peers: PeerAccess::default(),
             refusals: registered(registry, IntCounterVec::new(refusals, &["port", "reason"])),
         }
     }
@@ -84,7 +88,14 @@ impl Entrance {
             Accepted::Simulated(mut stream) => {
                 let (replay, is_http1) = read_opening(&mut stream, port).await?;
                 let member = self.census.enter(Origin::new(port, from, false, None));
-                return Ok(Connection { stream, replay, awaited: None, is_http1, member, permit });
+                return Ok(Connection {
+                    stream: Box::new(stream),
+                    replay,
+                    awaited: None,
+                    is_http1,
+                    member,
+                    permit,
+                });
             }
         };
         let mut first = [0];
@@ -122,7 +133,7 @@ impl Entrance {
         let accepted = TlsAcceptor::from(loaded.server(port)).accept(Socket::from(socket)).await;
         let stream = accepted.map_err(|error| match tls_error(&error) {
             Some(why @ (rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)) => {
-                self.failed_login(None, port, from, &why.to_string());
+                self.failed_login(None, port, from, &refusal_of_caller(why).unwrap_or_default());
                 "certificate"
             }
             Some(rustls::Error::AlertReceived(_)) => "distrusted",
@@ -166,7 +177,7 @@ async fn read_opening(
         }
     }
     let is_http1 = !opening.starts_with(PREFACE);
-    let begins_with_method = opening.iter().take(3).all(u8::is_ascii_uppercase);
+    let begins_with_method = opening.trim_ascii_start().iter().take(3).all(u8::is_ascii_uppercase);
     if is_http1 && (port == PortKind::Peer || !begins_with_method) {
         return Err("protocol");
     }

@@ -25,6 +25,8 @@ pub struct Origin {
     pub is_tls: bool,
     /// Its verified certificate.
     pub certificate: Option<CallerCertificate>,
+    /// How closely the node watches whether it is still there.
+    pub presence: super::Presence,
     pub(super) port: PortKind,
     pub(super) id: u64,
     /// The identity whose limit of connections it counts against.
@@ -39,9 +41,11 @@ pub struct Origin {
 pub struct CallerCertificate {
     /// `None` if it has no DNS name.
     pub identity: Option<String>,
+    /// For messages; it never identifies the caller.
+    pub subject: String,
     /// The nodes of this cluster that it names.
     pub nodes: Vec<u64>,
-    /// When it expires, in seconds since the Unix epoch.
+    /// When it or an intermediate CA expires, in seconds since the Unix epoch.
     pub not_after: u64,
     pub(super) is_insider: bool,
     chain: Vec<CertificateDer<'static>>,
@@ -59,8 +63,8 @@ impl Origin {
     ) -> Origin {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let (counted, is_unwanted, is_cut, reader) = Default::default();
-        Origin { address, is_tls, certificate, port, id, counted, is_unwanted, is_cut, reader }
+        let (presence, counted, is_unwanted, is_cut, reader) = Default::default();
+        Origin { address, is_tls, certificate, presence, port, id, counted, is_unwanted, is_cut, reader }
     }
 
     /// Not all of 127.0.0.0/8: service meshes pass on the calls of others from such addresses.
@@ -111,9 +115,12 @@ impl CallerCertificate {
             Role::Operator | Role::Client(_) => None,
         };
         let identity = names::identity(&names);
+        let own = Certificate::from_der(chain.first()?).ok()?;
+        let links = (chain.len() > 1).then(|| loaded.credentials.links_of(chain).ok()).flatten();
         Some(CallerCertificate {
             nodes: names.iter().filter_map(node).collect(),
-            not_after: tls::not_after(&Certificate::from_der(chain.first()?).ok()?),
+            not_after: links.iter().flatten().chain([&own]).map(tls::not_after).min()?,
+            subject: own.subject,
             is_insider: identity.as_ref().is_some_and(|identity| loaded.is_insider(identity)),
             identity,
             chain: chain.to_vec(),

@@ -23,6 +23,8 @@ pub(super) struct Sink {
     /// How many of the lost lines a line has reported.
     reported: u64,
     warned: Option<Instant>,
+    /// Why the last line could not be written.
+    pub problem: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -35,7 +37,7 @@ struct Stamped<'a> {
 
 impl Sink {
     pub fn new(config: &AuditConfig, node: u64, lost: IntCounter) -> Sink {
-        Sink { config: config.clone(), node, file: None, lost, reported: 0, warned: None }
+        Sink { config: config.clone(), node, file: None, lost, reported: 0, warned: None, problem: None }
     }
 
     pub fn write(&mut self, time_ms: u64, line: &Line) {
@@ -58,17 +60,23 @@ impl Sink {
         let time = format!("{:.3}", Timestamp::from_millisecond(time_ms as i64).unwrap_or_default());
         let text =
             serde_json::to_string(&Stamped { time, node: self.node, line }).expect("texts and numbers");
-        let Some(path) = self.config.file.clone() else {
+        // A flood of refusals can rotate the file, and must not erase changes of the cluster with it.
+        let is_change = matches!((line.verb, line.outcome), ("operate" | "rules", "ok" | "unknown"));
+        if is_change || self.config.file.is_none() {
             tracing::info!(target: "audit", "{text}");
-            return true;
+        }
+        let Some(path) = self.config.file.clone() else { return true };
+        let describe = |error| {
+            format!(
+                "loses lines of the audit, because audit.file = {} cannot be written: {error}",
+                path.display()
+            )
         };
-        let Err(error) = self.append(&path, &(text + "\n")) else { return true };
+        self.problem = self.append(&path, &(text + "\n")).err().map(describe);
+        let Some(problem) = &self.problem else { return true };
         if self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned = Some(clock::now());
-            tracing::warn!(
-                "lines are lost, because audit.file = {} cannot be written: {error}",
-                path.display()
-            );
+            tracing::warn!("this node {problem}");
         }
         false
     }

@@ -4,7 +4,9 @@
 use super::Shared;
 use super::peer_stream::ping;
 use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use tokio::time::MissedTickBehavior;
 const APPEND_QUIET_MAX: Duration = Duration::from_secs(1);
 /// A silent append lane is closed at most this often. On a narrow link, a large entry needs a connection that lasts.
 const APPEND_CUT_INTERVAL: Duration = Duration::from_secs(30);
+const PINGS_PER_ACCESS_REPORT: u64 = 4;
 
 /// When a peer was last heard.
 #[derive(Debug)]
@@ -92,7 +95,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut before = clock::now();
-    loop {
+    for tick in 0_u64.. {
         tokio::select! {
             () = shared.stop.cancelled() => return,
             _ = ticks.tick() => {}
@@ -100,6 +103,24 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let stalled = before.elapsed() > interval * 3;
         before = clock::now();
         look(&shared, stalled);
+        if tick.is_multiple_of(PINGS_PER_ACCESS_REPORT) {
+            report_access(&shared);
+        }
+    }
+}
+
+/// Repeats the report of the hello, which may have changed. An empty one has been empty since the start.
+fn report_access(shared: &Shared) {
+    let report = shared.options.entrance.peers.report();
+    if report == pb::AccessReport::default() {
+        return;
+    }
+    let message =
+        pb::Message { body: Some(pb::message::Body::AccessReport(report)), ..pb::Message::default() };
+    for peer in shared.peers() {
+        if peer.control.is_connected() && peer.data_format.load(Ordering::Relaxed) >= FORMAT_ANNOTATIONS {
+            drop(peer.control.send(message.clone()));
+        }
     }
 }
 

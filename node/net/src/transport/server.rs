@@ -218,6 +218,9 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
     for message in messages {
         match (&message.body, &inbound) {
             (Some(Body::Ping(nonce)), _) => reply.send(with_body(&message, Body::Pong(*nonce))),
+            (Some(Body::AccessReport(report)), _) => {
+                shared.options.entrance.peers.hear(connection.from, Some(report))
+            }
             (_, Some(inbound)) => inbound.message(connection.from, message, reply.clone()),
             (_, None) => reply.send(with_body(&message, Body::Refused("the node is starting".into()))),
         }

@@ -58,6 +58,22 @@ impl Store {
         Ok(())
     }
 
+    /// Stores what the other nodes have reported about access, if it has changed.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn save_known_access(&self) -> Result<(), Failure> {
+        let known = self.0.transport.options().entrance.peers.to_store();
+        if self.0.identity.read().access == known {
+            return Ok(());
+        }
+        self.update_identity(|identity| {
+            identity.access = known;
+            Ok(())
+        })
+        .await
+    }
+
     /// Adds nodes to the address book.
     ///
     /// # Errors

@@ -21,6 +21,10 @@ pub struct NodeIdentity {
     pub draining: bool,
     /// What the node knows about backups.
     pub backups: pb::Backups,
+    /// Whether enforced rules apply to loopback by default. They do not on the disks of earlier releases.
+    pub guards_loopback: bool,
+    /// What the other nodes have last reported about access.
+    pub access: pb::KnownAccess,
 }
 
 /// Reads the identity, or creates one if the disk is empty. It is durable on return.
@@ -43,6 +47,8 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
             operator_epoch: record.operator_epoch,
             draining: record.draining,
             backups: record.backups.unwrap_or_default(),
+            guards_loopback: record.guards_loopback,
+            access: record.access.unwrap_or_default(),
         });
     }
     let identity = NodeIdentity {
@@ -52,6 +58,8 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
         operator_epoch: 0,
         draining: false,
         backups: pb::Backups::default(),
+        guards_loopback: true,
+        access: pb::KnownAccess::default(),
     };
     save(engine, &identity).await?;
     Ok(identity)
@@ -69,6 +77,8 @@ pub async fn save(engine: &Engine, identity: &NodeIdentity) -> std::io::Result<(
         operator_epoch: identity.operator_epoch,
         draining: identity.draining,
         backups: Some(identity.backups.clone()).filter(|known| *known != pb::Backups::default()),
+        guards_loopback: identity.guards_loopback,
+        access: Some(identity.access.clone()),
     };
     engine.write(vec![records::identity_op(&record)]).await
 }

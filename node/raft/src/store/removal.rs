@@ -52,6 +52,7 @@ impl Store {
             return Err(Failure::precondition(format!("{node} {why}")));
         }
         self.0.transport.book().tombstone(node);
+        self.0.transport.options().entrance.peers.remove([node]);
         self.save_node(node).await.map_err(io_failure)?;
         Ok(v1::TombstoneResponse {})
     }

@@ -8,8 +8,9 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::admin::{Admin, GroupView};
 use dtkv_client::v1::TreeDigestResponse;
+use dtkv_client::v1::failure::Reason;
 use futures::future::join_all;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,14 +39,14 @@ pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Command
     let admin = context.admin().with_timeout(context.settings.patience);
     let until = Instant::now() + MEETING_TIME.min(context.settings.timeout);
     let compared: Vec<_> = groups.map(|group| compare(&admin, group, until)).collect();
-    let compared: Vec<Samples> = stream::iter(compared).buffered(GROUPS_AT_ONCE).collect().await;
+    let compared: Vec<Samples> = stream::iter(compared).buffered(GROUPS_AT_ONCE).try_collect().await?;
     let digests = Digests::of(&compared);
     context.print(&digests)?;
     Ok(if digests.exit() == Exit::Done { listed } else { digests.exit() })
 }
 
 /// Asks the replicas of a group until all have answered for the same index, or until the time is over.
-async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Samples {
+async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Result<Samples, CommandError> {
     let group_id = group.group_id;
     let mut samples = Samples { group_id, ..Samples::default() };
     // Replicas of former members no longer receive entries.
@@ -59,6 +60,7 @@ async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Samples {
         for (node, answer) in join_all(answers).await {
             match answer {
                 Ok(digest) => samples.note(node, digest),
+                Err(error) if error.reason() == Reason::Forbidden => return Err(error.into()),
                 Err(error) => drop(samples.silent.insert(node, error.message().to_string())),
             }
         }
@@ -66,7 +68,7 @@ async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Samples {
         // it took.
         let pause = began.elapsed().max(PAUSE_MIN);
         if samples.have_met() || Instant::now() + pause >= until {
-            return samples;
+            return Ok(samples);
         }
         sleep(pause).await;
     }

@@ -5,10 +5,11 @@ use crate::args::{CertCommand, Leaf};
 use crate::output::{self, Layout, Report};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_credentials::chain::{check_times, with_roots};
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{self, Name, Role};
-use dtkv_credentials::{CERTIFICATE, Credentials, Files, KEY, token};
+use dtkv_credentials::{CERTIFICATE, ClientCertificate, Credentials, Files, KEY, token};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -97,19 +98,38 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
     })?;
     let name = Name::new(role, &cluster_id);
     let old = to_renew(&leaf.dir, &name)?;
-    if matches!(name.role, Role::Node(_)) {
+    let is_node = matches!(name.role, Role::Node(_));
+    if is_node {
         // A renewal that dropped them would lock out all clients.
         if hosts.is_empty() {
-            hosts.extend(old.iter().flat_map(hosts_of));
+            hosts.extend(old.iter().flat_map(hosts_of).filter(|host| !LOOPBACK.contains(&host.as_str())));
         }
-        let unique: BTreeSet<String> = hosts.into_iter().chain(LOOPBACK.map(String::from)).collect();
+        let loopback = LOOPBACK.into_iter().filter(|host| authority.may_sign(host));
+        let unique: BTreeSet<String> = hosts.into_iter().chain(loopback.map(String::from)).collect();
         hosts = unique.into_iter().collect();
     }
     let pair = authority.issue(&name, &hosts, SystemTime::now(), DAY * leaf.days)?;
     let checked = Credentials::new(pair.with_ca(&trusted)).map_err(&in_ca)?;
     let certificate = Certificate::from_der(&checked.chain()[0])?;
-    write(checked.files(), &leaf.dir)?;
-    if certificate.not_after == authority.certificate().not_after {
+    check_times(&checked.path()?, SystemTime::now()).map_err(&in_ca)?;
+    let mut files = checked.files().clone();
+    if is_node {
+        checked.server_config(ClientCertificate::Required, "h2").map_err(&in_ca)?;
+    } else {
+        // Not for nodes, which would then accept what any other CA below the root has signed.
+        files.ca = Some(with_roots(&trusted, Some(&authority.pair().certificate))?);
+    }
+    write(&files, &leaf.dir)?;
+    let left_out = Vec::from_iter(LOOPBACK.into_iter().filter(|host| is_node && !authority.may_sign(host)));
+    if !left_out.is_empty() {
+        eprintln!("dtkv: note: left out {}, which the CA may not sign", left_out.join(", "));
+    }
+    if !is_node && authority.root().is_none() {
+        eprintln!(
+            "dtkv: note: clients like Python and Node.js need the root; append it to the CA's {CERTIFICATE}"
+        );
+    }
+    if certificate.not_after == authority.not_after() {
         eprintln!(
             "dtkv: note: the certificate expires with its CA; dtkv cert ca --help says how to replace that"
         );

@@ -5,7 +5,7 @@ use crate::args::TokenArgs;
 use crate::output::{self, Layout, Report};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::chain::with_roots;
 use dtkv_credentials::{CA, Files, Problem, token};
 use serde::Serialize;
 use std::path::Path;
@@ -55,6 +55,6 @@ pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exi
 
 fn trusted(directory: &Path) -> Result<String, Problem> {
     let missing = || Problem(format!("{CA} is missing; give --ca a directory that has it"));
-    let pem = Files::read(directory)?.ca.ok_or_else(missing)?;
-    Certificate::all(CA, &pem).map(|_| pem)
+    let Files { ca, certificate, .. } = Files::read(directory)?;
+    with_roots(&ca.ok_or_else(missing)?, certificate.as_deref())
 }

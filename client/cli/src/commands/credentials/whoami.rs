@@ -23,7 +23,15 @@ impl Report for Caller {
         let open = if self.mode == "enforce" { "" } else { " (everybody may read and write)" };
         let mut rows = vec![("identity", self.identity.clone()), ("access", format!("{}{open}", self.mode))];
         rows.extend(self.rules.iter().map(|rule| ("rule", rule.clone())));
-        rows.push(("may operate", if self.may_operate { "yes" } else { "no" }.to_owned()));
+        let has_rule = self.rules.iter().any(|rule| rule.split([' ', ',']).any(|word| word == "operate"));
+        let may_operate = match self.may_operate {
+            true if self.mode == "enforce" && !has_rule => {
+                "only from the node's own machine or pod, as in this call"
+            }
+            true => "yes",
+            false => "no",
+        };
+        rows.push(("may operate", may_operate.to_owned()));
         if !self.owner_prefix.is_empty() {
             rows.push(("owner prefix", self.owner_prefix.clone()));
         }

@@ -219,7 +219,7 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
     fn a_lost_node_is_one_warning_with_the_number_of_its_groups() {
         let overview = overview_of(300, 0..2);
         let text = StatusPage { overview: &overview, all_groups: false }.text();
-        let wanted = "1 warning:\n  n3 does not respond, which leaves 300 groups one replica short: connection refused.";
+        let wanted = "1 warning:\n  n3 does not respond, which affects 300 groups: connection refused.";
         assert!(text.contains(wanted), "{text}");
         assert_eq!((overview.warnings.len(), &*overview.warnings[300]), (301, "g300: n3 does not answer"));
     }

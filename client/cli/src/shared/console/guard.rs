@@ -6,12 +6,15 @@ use http::{HeaderMap, StatusCode};
 
 /// The request headers that nodes use or refuse. Without `Host`, `Origin` and `User-Agent`, they do not take the relay
 /// for a browser, so [`check`] does their check for them.
-const HEADERS: [&str; 9] = [
+const HEADERS: [&str; 12] = [
     "accept",
+    "accept-encoding",
     "authorization",
     "content-encoding",
     "content-range",
     "content-type",
+    "dtkv-host",
+    "dtkv-owner-name",
     "idempotency-key",
     "if-match",
     "if-none-match",

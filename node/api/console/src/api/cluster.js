@@ -2,16 +2,40 @@
 
 /** @import { Caller, History, Status } from "./types.js" */
 import { request } from "./http.js";
+import { storedToken } from "./token.js";
+
+/** Shorter than the pause of every poll. */
+const SHARED_FOR_MS = 1500;
 
 let clockOffsetMs = 0;
+/** @type {{ status: Promise<Status>, token: string | null, until: number } | undefined} */
+let shared;
+
+/** @type {Set<(status: Status) => void>} Each gets every status that a view reads. */
+export const statusListeners = new Set();
 
 /** The time on the node. Ages would be wrong if they used the clock of the browser. */
 export const clusterTime = () => Date.now() + clockOffsetMs;
 
-/** @param {AbortSignal} signal */
-export async function readStatus(signal) {
-  const status = /** @type {Status} */ (await request("status", { signal }));
+/** Views that ask at about the same time share one request. @param {AbortSignal} [signal] */
+export function readStatus(signal) {
+  if (shared?.token !== storedToken() || performance.now() > shared.until) {
+    const own = { status: fetchStatus(), token: storedToken(), until: Infinity };
+    own.status = own.status.finally(() => {
+      own.until = performance.now() + SHARED_FOR_MS;
+    });
+    shared = own;
+  }
+  return shared.status.finally(() => signal?.throwIfAborted());
+}
+
+/** Only for the listeners and the clock, so a failure does no harm. */
+export const refreshStatus = () => void readStatus().catch(() => {});
+
+async function fetchStatus() {
+  const status = /** @type {Status} */ (await request("status", {}));
   clockOffsetMs = status.time_ms - Date.now();
+  for (const listener of statusListeners) listener(status);
   return status;
 }
 

@@ -13,6 +13,8 @@
  * @property {number} update_time_ms
  * @property {number} [child_count]
  * @property {string} [owner]
+ * @property {{ name?: string, identity?: string, host?: string }} [owner_label]
+ * @property {number} [lag_ms]
  * @property {number} [ttl_remaining_ms]
  * @property {number} [ticket]
  * @property {number} [fencing_token]
@@ -22,7 +24,13 @@
 
 /**
  * @typedef {{ prefix: string, groups?: number[], read: boolean, write: boolean }} Right
- * @typedef {{ identity: string, mode: "off" | "log" | "enforce", may_operate: boolean, rights: Right[] }} Caller
+ *
+ * @typedef {object} Caller
+ * @property {string} identity
+ * @property {"off" | "log" | "enforce"} mode
+ * @property {boolean} [may_act_for_owners]
+ * @property {string} [owner_prefix]
+ * @property {Right[]} rights
  */
 
 /**
@@ -74,7 +82,9 @@
 
 /**
  * @typedef {`${"write" | "read"}${"s_per_second" | "_p50_ms" | "_p99_ms"}` | "disk_free_bytes" | "memory_bytes"} Metric
- * @typedef {{ time_ms: number } & Partial<Record<Metric, number>>} Sample
+ * @typedef {{ failures_per_second?: number, failures?: { reason: string, per_second: number }[] }} Failures
+ * @typedef {{ busiest_groups?: { group: number, per_second: number }[] }} Groups
+ * @typedef {{ time_ms: number } & Partial<Record<Metric, number>> & Failures & Groups} Sample
  * @typedef {{ interval_ms: number, time_ms: number, samples: Sample[] }} History
  */
 

@@ -1,7 +1,7 @@
 // The charts of the last 15 minutes, with one cursor for all.
 
-/** @import { ClusterNode, History } from "../api/types.js" */
-/** @import { Chart } from "./chart.js" */
+/** @import { ClusterNode, History, Metric, Sample } from "../api/types.js" */
+/** @import { Chart, Line } from "./chart.js" */
 import { readHistory } from "../api/cluster.js";
 import { dateTime, latency, number, size } from "../lib/format.js";
 import { clamp } from "../lib/numbers.js";
@@ -11,7 +11,10 @@ import { h, patch } from "../ui/dom.js";
 import { card, muted } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
 import { drawChart } from "./chart.js";
-import { SPAN_MS, sampleAt } from "./series.js";
+import { busiestGroups, rateOfGroup, SPAN_MS, sampleAt } from "./series.js";
+
+/** The style sheet has as many colours. */
+const GROUPS_SHOWN = 5;
 
 /** @type {History} */
 const NO_HISTORY = { interval_ms: 0, time_ms: 0, samples: [] };
@@ -19,28 +22,43 @@ const NO_HISTORY = { interval_ms: 0, time_ms: 0, samples: [] };
 /** @param {number} value */
 const rate = (value) => `${number(value)}/s`;
 
-/** @param {boolean} isOneNode @returns {Chart[]} */
-const charts = (isOneNode) => [
-  { title: "Writes", format: rate, lines: [["writes_per_second"]] },
+/** @param {Metric | "failures_per_second"} metric @param {string} [name] @returns {Line} */
+const line = (metric, name) => ({ read: (sample) => sample[metric], name, style: name });
+
+/** @param {number} group @param {number} at @returns {Line} */
+const groupLine = (group, at) => ({
+  read: (sample) => rateOfGroup(sample, group),
+  name: `g${group}`,
+  style: `series-${at}`,
+});
+
+/** @param {Sample} [sample] */
+function mainReason(sample) {
+  const [first, second] = sample?.failures ?? [];
+  return first && `${second ? "mostly " : ""}${first.reason.replaceAll("_", " ")}`;
+}
+
+/** @param {boolean} isOneNode @param {History} history @param {Sample} [sample] @returns {Chart[]} */
+const charts = (isOneNode, history, sample) => [
+  { title: "Writes", format: rate, lines: [line("writes_per_second")] },
+  { title: "Write latency", format: latency, lines: [line("write_p50_ms", "p50"), line("write_p99_ms", "p99")] },
+  { title: isOneNode ? "Free disk" : "Free disk, lowest node", format: size, lines: [line("disk_free_bytes")] },
+  { title: "Reads", format: rate, lines: [line("reads_per_second")] },
+  { title: "Read latency", format: latency, lines: [line("read_p50_ms", "p50"), line("read_p99_ms", "p99")] },
+  { title: isOneNode ? "Memory" : "Memory, highest node", format: size, lines: [line("memory_bytes")] },
   {
-    title: "Write latency",
-    format: latency,
-    lines: [
-      ["write_p50_ms", "p50"],
-      ["write_p99_ms", "p99"],
-    ],
+    title: "Failures",
+    format: rate,
+    lines: [line("failures_per_second")],
+    note: mainReason(sample),
+    style: "failures",
   },
-  { title: isOneNode ? "Free disk" : "Free disk, lowest node", format: size, lines: [["disk_free_bytes"]] },
-  { title: "Reads", format: rate, lines: [["reads_per_second"]] },
   {
-    title: "Read latency",
-    format: latency,
-    lines: [
-      ["read_p50_ms", "p50"],
-      ["read_p99_ms", "p99"],
-    ],
+    title: "Busiest groups",
+    format: rate,
+    lines: busiestGroups(history, GROUPS_SHOWN).map(groupLine),
+    style: "busiest",
   },
-  { title: isOneNode ? "Memory" : "Memory, highest node", format: size, lines: [["memory_bytes"]] },
 ];
 
 export class Charts {
@@ -114,7 +132,9 @@ export class Charts {
     patch(this.#time, cursor !== undefined && sample && dateTime(sample.time_ms));
     patch(
       this.#grid,
-      charts(Boolean(this.#node)).map((chart) => drawChart(chart, this.#history, sample, cursor)),
+      charts(Boolean(this.#node), this.#history, sample).map((chart) =>
+        drawChart(chart, this.#history, sample, cursor),
+      ),
     );
   }
 }

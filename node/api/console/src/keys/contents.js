@@ -1,30 +1,38 @@
 // What a key shows in place of a value: the first children of a directory, or the queue of a lock.
 
 /** @import { Entry, Listing } from "../api/store.js" */
+/** @import { Key } from "../lib/key.js" */
 /** @import { Column } from "../ui/layout.js" */
 import { number, plural } from "../lib/format.js";
 import { relativeTo, showKey } from "../lib/key.js";
+import { isSecretKey, MASK, mask } from "../lib/secrets.js";
 import { queueCard } from "../locks/tables.js";
 import { href } from "../route.js";
 import { timeSince } from "../ui/clocks.js";
 import { h } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { card, empty, muted, table } from "../ui/layout.js";
-import { visibleText } from "./text.js";
+import { visibleText } from "../ui/text.js";
+import { slashHint } from "./slashes.js";
 
 const PREVIEW_LENGTH = 120;
+/** Enough to recognize a secret that begins in the preview. */
+const EXAMINED_LENGTH = 8000;
 
-/** @param {number} group @param {Listing | null} entry */
-export function contents(group, entry) {
-  if (!entry) return empty("This key does not exist. It appears here as soon as a client creates it.");
+/** @param {number} group @param {Key} key @param {Listing | null} entry @param {Set<Key>} revealed */
+export function contents(group, key, entry, revealed) {
+  if (!entry) {
+    const hint = slashHint(key, (key) => ({ page: "keys", group, key }));
+    return empty(["This key does not exist. It appears here as soon as a client creates it.", hint]);
+  }
   if (entry.kind === "lock") return queueCard(entry.children.map((child) => ({ ...child, group })));
   if (entry.kind !== "dir") return undefined;
   if (entry.children.length === 0) return empty(entry.key ? "This directory is empty." : "This group has no keys yet.");
-  return childrenCard(group, entry);
+  return childrenCard(group, entry, revealed);
 }
 
-/** @param {number} group @param {Listing} directory */
-function childrenCard(group, directory) {
+/** @param {number} group @param {Listing} directory @param {Set<Key>} revealed */
+function childrenCard(group, directory, revealed) {
   /** @param {Entry} child */
   const link = ({ key, kind }) =>
     h(
@@ -36,18 +44,25 @@ function childrenCard(group, directory) {
   /** @type {Column<Entry>[]} */
   const columns = [
     { title: "Name", style: "name", cell: link },
-    { title: "Value", style: "preview clipped", cell: preview },
+    { title: "Value", style: "preview clipped", cell: (child) => preview(child, revealed.has(child.key)) },
     { title: "Updated", style: "number wide", cell: (child) => [timeSince(child.update_time_ms), " ago"] },
   ];
   const note = directory.next && muted(`The first ${number(directory.children.length)}. The tree has them all.`);
   return card("Children", note, table(columns, directory.children));
 }
 
-/** @param {Entry} entry */
-function preview({ kind, value, child_count = 0 }) {
+/** @param {Entry} entry @param {boolean} isRevealed */
+function preview({ key, kind, value, child_count = 0 }, isRevealed) {
   if (kind !== "value") {
     return muted(kind === "lock" ? plural(child_count, "client") : plural(child_count, "child", "children"));
   }
   if (value === undefined) return muted("binary");
-  return h("code", {}, visibleText(value.slice(0, PREVIEW_LENGTH)), value.length > PREVIEW_LENGTH && "…");
+  const masked = isSecretKey(key) ? MASK : mask(value.slice(0, EXAMINED_LENGTH));
+  const text = isRevealed ? value : masked;
+  return h(
+    "code",
+    { "data-key": key },
+    visibleText(text.slice(0, PREVIEW_LENGTH)),
+    text.length > PREVIEW_LENGTH && "…",
+  );
 }

@@ -1,24 +1,34 @@
 // The chosen key: it is shown first, and edited only on request.
 
-/** @import { Listing, Store } from "../api/store.js" */
+import { hasCode } from "../api/http.js";
+import { dropDraft, findDraft, isEditable, startDraft } from "../edit/drafts.js";
+import { Editor } from "../edit/editor.js";
+import { askToRelease } from "../edit/release.js";
+import { askToRemove } from "../edit/remove.js";
+import { askToUndo, findSave } from "../edit/undo.js";
+/** @import { Entry, Listing, Store } from "../api/store.js" */
+/** @import { Draft } from "../edit/drafts.js" */
 /** @import { Key } from "../lib/key.js" */
 import { button, fill, h, patch } from "../ui/dom.js";
 import { empty } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
+import { onReveal } from "../ui/text.js";
 import { contents } from "./contents.js";
-import { findDraft, startDraft } from "./drafts.js";
-import { Editor } from "./editor.js";
 import { breadcrumbs, facts } from "./facts.js";
 import { follow } from "./follow.js";
-import { askToRemove } from "./remove.js";
 import { ValueView } from "./value-view.js";
 
 export class Detail {
   #edit = button("Edit", () => this.#startEditing(), { hidden: true });
   #remove = button("Remove", () => askToRemove(this.#store, this.key, this.#signal), { hidden: true });
+  #undo = button("Undo save", () => this.#act(askToUndo, this.#entry, "Undone"), { hidden: true });
+  #release = button("Release", () => this.#act(askToRelease, this.#holder, "Released"), { hidden: true });
+  #failure = new Notice();
+  /** @type {Set<Key>} The children whose secrets are shown. */
+  #revealed = new Set();
   #saved = h("span", { role: "status", class: "muted" });
   #facts = h("dl", { class: "facts" });
-  #value = new ValueView();
+  #value = new ValueView(() => this.#render());
   #contents = h("div", {}, empty("Loading…"));
   #body = h("div", { class: "column" }, this.#contents);
   /** @type {Listing | null} */
@@ -40,8 +50,21 @@ export class Detail {
     this.#store = store;
     this.#signal = signal;
     const notice = new Notice();
-    const header = h("header", { class: "bar" }, breadcrumbs(store, key), this.#saved, this.#edit, this.#remove);
-    this.element = h("div", { class: "detail stack", tabindex: -1 }, header, notice.element, this.#facts, this.#body);
+    const actions = h("div", { class: "bar" }, this.#saved, this.#undo, this.#edit, this.#release, this.#remove);
+    const header = h("header", { class: "bar" }, breadcrumbs(store, key), actions);
+    this.element = h(
+      "div",
+      { class: "detail stack", tabindex: -1 },
+      header,
+      notice.element,
+      this.#failure.element,
+      this.#facts,
+      this.#body,
+    );
+    onReveal(this.#contents, (mask) => {
+      this.#revealed.add(mask.closest("[data-key]")?.getAttribute("data-key") ?? "");
+      this.#render();
+    });
     if (!store.may("read", key)) {
       patch(
         this.#contents,
@@ -69,14 +92,45 @@ export class Detail {
   #render() {
     const entry = this.#entry;
     const draft = findDraft(this.#store.group, this.key);
-    this.#editor = draft && (this.#editor ?? new Editor(this.#store, draft, (isSaved) => this.#stopEditing(isSaved)));
-    const mayChange = !draft && this.key !== "" && this.#store.may("write", this.key);
-    // Writing a temporary value would also renew it, which is up to its owner.
-    this.#edit.hidden = !(mayChange && entry?.kind === "value" && !entry.owner);
-    this.#remove.hidden = !(mayChange && (entry?.kind === "value" || entry?.kind === "dir"));
-    patch(this.#facts, entry && facts(entry));
+    this.#editor =
+      draft &&
+      (this.#editor ?? new Editor(this.#store, draft, this.#signal, (isSaved) => this.#stopEditing(draft, isSaved)));
+    patch(this.#facts, entry && facts(this.#store.group, entry));
     const body = this.#updateBody(entry);
     if (body.parentNode !== this.#body) fill(this.#body, body);
+    this.#offerActions(draft ? null : entry);
+  }
+
+  /** Hides every action that would fail. @param {Entry | null} entry */
+  #offerActions(entry) {
+    const canChange = entry && this.#store.canChange(this.key, (this.#holder ?? entry).owner);
+    this.#edit.hidden = !(canChange && isEditable(entry));
+    this.#undo.hidden = !(canChange && findSave(this.#store.group, entry));
+    this.#release.hidden = !(canChange && this.#holder);
+    this.#remove.hidden = !(canChange && (entry.kind === "value" || entry.kind === "dir"));
+    patch(this.#edit, this.#value.isMasked ? "Reveal and edit" : "Edit");
+  }
+
+  get #holder() {
+    return this.#entry?.children.find(({ fencing_token }) => fencing_token !== undefined);
+  }
+
+  /**
+   * @param {(store: Store, entry: Entry, signal: AbortSignal) => Promise<boolean>} action
+   * @param {Entry | null | undefined} entry
+   * @param {string} result
+   */
+  async #act(action, entry, result) {
+    this.#failure.clear();
+    try {
+      if (!entry || !(await action(this.#store, entry, this.#signal))) return;
+      patch(this.#saved, result);
+    } catch (error) {
+      const isLate = ["CAS_MISMATCH", "FENCED"].some((code) => hasCode(error, code));
+      this.#failure.failWrite(isLate ? "Another client has changed this key meanwhile." : error);
+    }
+    this.#readSoon();
+    this.element.focus();
   }
 
   /** @param {Listing | null} entry */
@@ -89,7 +143,7 @@ export class Detail {
       this.#value.setEntry(entry);
       return this.#value.element;
     }
-    patch(this.#contents, contents(this.#store.group, entry));
+    patch(this.#contents, contents(this.#store.group, this.key, entry, this.#revealed));
     return this.#contents;
   }
 
@@ -97,12 +151,16 @@ export class Detail {
     if (!this.#entry) return;
     startDraft(this.#store.group, this.#entry);
     patch(this.#saved);
+    this.#failure.clear();
     this.#render();
     this.#editor?.focus();
   }
 
-  /** @param {boolean} isSaved */
-  #stopEditing(isSaved) {
+  /** @param {Draft} draft @param {boolean} isSaved */
+  async #stopEditing(draft, isSaved) {
+    // Otherwise the old value would show for a moment, and the next edit could begin with it.
+    if (isSaved) this.#entry = await this.#store.read(this.key, { limit: 1 }, this.#signal).catch(() => this.#entry);
+    dropDraft(draft);
     patch(this.#saved, isSaved && "Saved");
     this.#readSoon();
     this.#render();

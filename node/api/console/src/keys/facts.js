@@ -5,6 +5,7 @@
 /** @import { Content } from "../ui/dom.js" */
 import { dateTime, number } from "../lib/format.js";
 import { parentOf, pathTo, relativeTo, showKey } from "../lib/key.js";
+import { ownerLink } from "../locks/tables.js";
 import { href } from "../route.js";
 import { timeSince, timeUntil } from "../ui/clocks.js";
 import { h } from "../ui/dom.js";
@@ -26,8 +27,8 @@ export function breadcrumbs(store, key) {
   ];
 }
 
-/** @param {Entry} entry */
-export function facts(entry) {
+/** @param {number} group @param {Entry} entry */
+export function facts(group, entry) {
   const { kind, owner, child_count, fencing_token } = entry;
   return [
     fact("Kind", [KINDS[kind], owner && kind !== "lock_entry" && ", temporary"]),
@@ -36,7 +37,8 @@ export function facts(entry) {
     entry.update_time_ms > 0 && fact("Updated", [timeSince(entry.update_time_ms), " ago"]),
     entry.create_time_ms > 0 && fact("Created", `${dateTime(entry.create_time_ms)}, index ${entry.create_index}`),
     owner && fact("Time left", timeUntil(entry.expiresAt)),
-    owner && fact("Owner", h("code", {}, owner)),
+    owner && fact("Owner", ownerLink(entry, group)),
+    entry.owner_label && fact("Owner id", h("code", {}, owner)),
     fencing_token !== undefined && fact("Fencing token", fencing_token),
   ];
 }

@@ -2,8 +2,9 @@
 
 /** @import { Caller } from "../api/types.js" */
 /** @import { Page, Route } from "../route.js" */
-import { readStatus } from "../api/cluster.js";
+import { readStatus, refreshStatus } from "../api/cluster.js";
 import { Store } from "../api/store.js";
+import { askToCreate } from "../edit/create.js";
 import { parentOf } from "../lib/key.js";
 import { readableGroups } from "../lib/rights.js";
 import { latestOnly, poll } from "../lib/tasks.js";
@@ -12,7 +13,7 @@ import { button, h, patch } from "../ui/dom.js";
 import { groupChooser } from "../ui/group-chooser.js";
 import { empty } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
-import { askToCreate } from "./create.js";
+import { staleBanner } from "../ui/stale.js";
 import { Detail } from "./detail.js";
 import { SearchView } from "./search-view.js";
 import { Tree } from "./tree.js";
@@ -24,8 +25,8 @@ let lastGroup;
 export function keysPage(route, caller, signal) {
   if (!route.group) return openDefaultGroup(caller, signal);
   lastGroup = route.group;
-  // Only sets the clock for ages, so a failure does no harm.
-  readStatus(signal).catch(() => {});
+  // For the clock and the name of the cluster, which changes if a tunnel is pointed at another one.
+  poll(async () => refreshStatus(), { everyMs: 15_000, signal, report() {} });
   return new KeysPage(new Store(route.group, caller), groupChooser(route, caller, signal), signal);
 }
 
@@ -60,10 +61,17 @@ class KeysPage {
     this.#tree = new Tree(store, signal);
     this.#search = new SearchView(store, signal);
     this.#nextDetail = latestOnly(signal);
-    const create = store.mayCreate && button("New key", () => askToCreate(store, this.#directory, signal));
+    const create = button("New key", () => askToCreate(store, this.#directory, signal), {
+      hidden: store.writable.length === 0,
+    });
+    const stale = h("div", { role: "alert" });
+    store.onRead = () => {
+      patch(stale, staleBanner([store]));
+      create.disabled = Boolean(store.staleness);
+    };
     const tools = h("div", { class: "tools" }, h("div", { class: "bar spread" }, chooser, create), this.#search.form);
     const side = h("div", { class: "side" }, tools, this.#tree.element, this.#search.element);
-    this.element = h("div", { class: "keys" }, side, this.#pane);
+    this.element = h("div", { class: "column keys-page" }, stale, h("div", { class: "keys" }, side, this.#pane));
   }
 
   /** @param {Route} route */
@@ -80,7 +88,8 @@ class KeysPage {
   #choose(key) {
     this.#setDirectory(parentOf(key));
     this.#detail = new Detail(this.#store, key, this.#nextDetail(), (entry) => {
-      this.#setDirectory(entry?.kind === "dir" ? key : parentOf(key));
+      const parent = parentOf(entry?.kind === "lock_entry" ? parentOf(key) : key);
+      this.#setDirectory(entry?.kind === "dir" ? key : parent);
     });
     const hadFocus = this.#pane.matches(":focus-within");
     this.#pane.replaceChildren(this.#detail.element);

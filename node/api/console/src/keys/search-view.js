@@ -6,12 +6,13 @@
 import { number, plural } from "../lib/format.js";
 import { indexOfPart, parseKey, relativeTo, showKey } from "../lib/key.js";
 import { latestOnly } from "../lib/tasks.js";
-import { adjust, href } from "../route.js";
+import { adjust, currentRoute, href } from "../route.js";
 import { button, form, h, patch, textInput } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { linkList } from "../ui/link-list.js";
 import { Notice } from "../ui/notice.js";
 import { Search } from "./search.js";
+import { slashHint } from "./slashes.js";
 
 /** A search stops by itself after so many further matches. */
 const MATCHES_PER_RUN = 200;
@@ -108,7 +109,7 @@ export class SearchView {
   }
 
   /** @param {Search} search */
-  #showProgress({ isDone, found, scanned, known, below }) {
+  #showProgress({ isDone, found, scanned, known, below, text }) {
     const state = !isDone && (this.#isRunning ? "Searching: " : "Stopped: ");
     const keys = isDone ? plural(scanned, "key") : `${number(scanned)} of ${number(known)}+ keys`;
     patch(
@@ -116,6 +117,7 @@ export class SearchView {
       state,
       `${plural(found, "match", "matches")} in ${keys}`,
       below && [" below ", h("code", {}, showKey(below))],
+      isDone && found === 0 && slashHint(text, (search) => ({ ...currentRoute(), search })),
     );
     patch(this.#stopOrContinue, this.#isRunning ? "Stop" : "Continue");
     this.#progress.value = scanned / (known || 1);
@@ -137,7 +139,7 @@ export class SearchView {
 
 /** @param {number} group @param {Search} search @param {Entry} entry */
 function matchLink(group, { text, below }, { key, kind }) {
-  const name = relativeTo(below, key);
+  const name = indexOfPart(relativeTo(below, key), text) >= 0 ? relativeTo(below, key) : key;
   const start = Math.max(0, indexOfPart(name, text));
   const end = start + text.length;
   const label = [

@@ -2,14 +2,14 @@
 
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
-import { covers, indexOfPart, relativeTo } from "../lib/key.js";
+import { covers, indexOfPart, partBelow, relativeTo } from "../lib/key.js";
 
 export class Search {
   scanned = 0;
   /** The keys that are known to exist. This grows as the search finds directories. */
   known = 0;
   found = 0;
-  /** @type {Key | undefined} */
+  /** @type {string | undefined} */
   #after;
   #roots;
   #store;
@@ -37,12 +37,15 @@ export class Search {
     const isFirstPage = !this.#after;
     // The node searches only below a readable prefix. If the prefix itself matches, so does every key in it.
     const rootMatches = indexOfPart(relativeTo(this.below, root), this.text) >= 0;
-    const query = { recursive: true, keys_only: true, search: !rootMatches && this.text, after: this.#after, limit };
+    // A text with dots may begin above the directory, as the whole name of a key does.
+    const search = !rootMatches && (this.text.includes(".") ? partBelow(root, this.text) : this.text);
+    const query = { recursive: true, keys_only: true, search, next: this.#after, limit };
     const page = await this.#store.read(root, query, signal);
     this.#after = page?.next;
     if (!this.#after) this.#roots.shift();
     if (!page) return [];
-    const matches = rootMatches && isFirstPage ? [page, ...page.children] : page.children;
+    const candidates = rootMatches && isFirstPage ? [page, ...page.children] : page.children;
+    const matches = candidates.filter(({ key }) => indexOfPart(key, this.text) >= 0);
     this.scanned += page.scanned ?? 0;
     this.known += (page.discovered ?? 0) + (isFirstPage ? (page.child_count ?? 0) : 0);
     this.found += matches.length;

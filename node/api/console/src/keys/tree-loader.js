@@ -101,7 +101,7 @@ export class TreeLoader {
     for (let next = first?.next; next && items.length < WINDOW_ROWS; ) {
       const page = await this.#store.read(
         key,
-        { keys_only: true, limit: WINDOW_ROWS - items.length, after: next },
+        { keys_only: true, limit: WINDOW_ROWS - items.length, next },
         this.#signal,
       );
       items.push(...(page?.children ?? []));

@@ -1,7 +1,7 @@
 // One row of the tree.
 
 /** @import { Row } from "./branch.js" */
-import { number } from "../lib/format.js";
+import { number, plural } from "../lib/format.js";
 import { relativeTo, showKey } from "../lib/key.js";
 import { h } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
@@ -14,6 +14,9 @@ export function treeRow(row, { index, hasCursor, isSelected }) {
   const { branch, position, item } = row;
   const name = item ? showKey(relativeTo(branch.key, item.key)) : "Loading…";
   const hasChildren = Boolean(item?.child_count);
+  const description = [item?.owner && "temporary", hasChildren && plural(item?.child_count ?? 0, "child", "children")]
+    .filter(Boolean)
+    .join(", ");
   const element = h(
     "div",
     {
@@ -22,7 +25,8 @@ export function treeRow(row, { index, hasCursor, isSelected }) {
       id: `${item ? "row" : "loading"}-${index}`,
       class: hasCursor && "cursor",
       "data-index": index,
-      "aria-label": name,
+      "aria-label": !item && name,
+      "aria-description": description || undefined,
       "aria-level": branch.level,
       "aria-posinset": position + 1,
       "aria-setsize": branch.window.count,
@@ -31,8 +35,8 @@ export function treeRow(row, { index, hasCursor, isSelected }) {
     },
     h("span", { class: "toggle" }, hasChildren && icon(isOpen(row) ? "open" : "closed")),
     item ? [icon(item.kind), h("code", { class: "clipped", title: name }, name)] : h("span", { class: "skeleton" }),
-    item?.owner && icon("temporary", "temporary"),
-    item?.child_count !== undefined && h("small", {}, number(item.child_count)),
+    item?.owner && icon("temporary"),
+    item?.child_count !== undefined && h("small", { "aria-hidden": "true" }, number(item.child_count)),
   );
   element.style.setProperty("--depth", String(branch.level - 1));
   return element;

@@ -6,11 +6,12 @@ import { toBinary, toHex } from "../lib/bytes.js";
 import { size } from "../lib/format.js";
 import { formatJson, isJsonDocument } from "../lib/json.js";
 import { showKey } from "../lib/key.js";
+import { hasSecret, isSecretKey, MASK, mask } from "../lib/secrets.js";
 import { sleep } from "../lib/tasks.js";
 import { adjust } from "../route.js";
 import { button, h, patch } from "../ui/dom.js";
+import { onReveal, textBlocks, visibleText } from "../ui/text.js";
 import { VirtualList } from "../ui/virtual-list.js";
-import { textBlocks, visibleText } from "./text.js";
 
 const VIEWS = { text: "Text", json: "JSON", hex: "Hex" };
 const COLOURED_TOKENS_MAX = 10_000;
@@ -21,6 +22,7 @@ const HEX_ROW_HEIGHT = 20;
 export class ValueView {
   #tabs = Object.entries(VIEWS).map(([view, name]) => button(name, () => adjust({ view }), { value: view }));
   #size = h("span", { class: "muted grow" });
+  #reveal = button("Reveal", () => this.#toggleMask());
   #copy = button("Copy", () => this.#copyText());
   #text = h("div", { class: "text", role: "region", "aria-label": "Value", tabindex: 0 });
   #hex = new VirtualList({ class: "hex", role: "region", "aria-label": "Value" }, HEX_ROW_HEIGHT, (row) =>
@@ -32,14 +34,21 @@ export class ValueView {
   #entry;
   /** @type {string | undefined} */
   #chosen;
+  #hasSecret = false;
+  #isRevealed = false;
+  #onToggle;
 
-  constructor() {
+  /** @param {() => void} onToggle Called when the user has revealed or masked the secrets. */
+  constructor(onToggle) {
+    this.#onToggle = onToggle;
+    onReveal(this.#text, () => this.#toggleMask());
     const tabs = h("div", { class: "segments", role: "group", "aria-label": "Format" }, this.#tabs);
     const header = h(
       "header",
       { class: "bar" },
       tabs,
       this.#size,
+      this.#reveal,
       this.#copy,
       button("Download", () => this.#download()),
     );
@@ -54,6 +63,7 @@ export class ValueView {
     this.element.classList.toggle("changed", Boolean(this.#entry));
     this.#entry = entry;
     this.#bytes = bytesOf(entry);
+    this.#hasSecret = hasSecret(entry.key, this.#bytes);
     this.#render();
   }
 
@@ -62,6 +72,17 @@ export class ValueView {
     if (view === this.#chosen) return;
     this.#chosen = view;
     this.#render();
+  }
+
+  get isMasked() {
+    return this.#hasSecret && !this.#isRevealed;
+  }
+
+  #toggleMask() {
+    this.#isRevealed = !this.#isRevealed;
+    this.#render();
+    this.#reveal.focus();
+    this.#onToggle();
   }
 
   #render() {
@@ -75,15 +96,20 @@ export class ValueView {
     patch(this.#size, size(this.#bytes.length));
     // Insecure origins have no clipboard.
     this.#copy.hidden = !text || !isSecureContext;
-    this.#text.hidden = view === "hex";
-    this.#hex.element.hidden = view !== "hex";
-    if (view === "hex") this.#fitHex();
-    else patch(this.#text, view === "json" ? formatted(text) : textBlocks(text));
+    this.#reveal.hidden = !this.#hasSecret;
+    patch(this.#reveal, this.isMasked ? "Reveal" : "Mask");
+    const showsHex = view === "hex" && !this.isMasked;
+    this.#text.hidden = showsHex;
+    this.#hex.element.hidden = !showsHex;
+    if (showsHex) this.#fitHex();
+    else if (this.isMasked && (view === "hex" || isSecretKey(this.#entry?.key ?? "")))
+      patch(this.#text, visibleText(MASK));
+    else patch(this.#text, (view === "json" ? formatted : textBlocks)(this.isMasked ? mask(text) : text));
   }
 
   #fitHex() {
     this.#bytesPerRow = this.element.clientWidth < HEX_WIDTH_FOR_16 ? 8 : 16;
-    this.#hex.setCount(Math.ceil(this.#bytes.length / this.#bytesPerRow));
+    this.#hex.setCount(this.isMasked ? 0 : Math.ceil(this.#bytes.length / this.#bytesPerRow));
   }
 
   /** @param {number} row */

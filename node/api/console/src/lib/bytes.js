@@ -34,3 +34,6 @@ export function fromHex(text) {
   if (digits.length % 2 || /[^0-9a-f]/i.test(digits)) throw new Error("Write each byte as two hex digits, like 0a.");
   return new Uint8Array(digits.length / 2).map((_, at) => Number.parseInt(digits.slice(2 * at, 2 * at + 2), 16));
 }
+
+/** @param {Bytes} a @param {Bytes} b */
+export const isSame = (a, b) => a.length === b.length && a.every((byte, at) => byte === b[at]);

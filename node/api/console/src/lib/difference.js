@@ -1,16 +1,96 @@
-// Locates a change between two texts.
+// Compares two texts line by line, with a bounded amount of work.
+
+import { range } from "./numbers.js";
 
 /**
- * The lines from the first to the last that differ. Unlike a full diff, this takes linear time for any value.
- * @param {string} before
- * @param {string} after
+ * `before` and `after` count the lines of each text above this one.
+ * @typedef {{ kind: "same" | "removed" | "added", before: number, after: number }} Line
  */
-export function difference(before, after) {
-  const [old, now] = [before.split("\n"), after.split("\n")];
+
+/** The search needs memory in the square of the edits. */
+const EDITS_MAX = 2000;
+const COMPARISONS_MAX = 10_000_000;
+const CONTEXT_LINES = 3;
+
+/**
+ * All lines of both texts, with the fewest changes. If finding those costs too much, the result `isCoarse`: it replaces
+ * everything from the first to the last line that differs.
+ * @param {string[]} old
+ * @param {string[]} now
+ */
+export function difference(old, now) {
   const shorter = Math.min(old.length, now.length);
   let head = 0;
   while (head < shorter && old[head] === now[head]) head++;
   let tail = 0;
   while (head + tail < shorter && old.at(-1 - tail) === now.at(-1 - tail)) tail++;
-  return { line: head + 1, removed: old.slice(head, old.length - tail), added: now.slice(head, now.length - tail) };
+  const [removed, added] = [old.slice(head, old.length - tail), now.slice(head, now.length - tail)];
+  const replacement = [...times(removed.length, "removed"), ...times(added.length, "added")];
+  const edits = head + tail === shorter ? replacement : fewestEdits(removed, added);
+  let [before, after] = [0, 0];
+  const lines = [...times(head, "same"), ...(edits ?? replacement), ...times(tail, "same")].map((kind) => ({
+    kind,
+    before: kind === "added" ? before : before++,
+    after: kind === "removed" ? after : after++,
+  }));
+  return { lines, isCoarse: !edits };
+}
+
+/** The changed lines and their neighbours. A number stands for so many lines in between. @param {Line[]} lines */
+export function withContext(lines) {
+  /** @type {(Line | number)[]} */
+  const rows = [];
+  let skipped = 0;
+  for (const [at, line] of lines.entries()) {
+    const isNear = lines
+      .slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1)
+      .some(({ kind }) => kind !== "same");
+    if (isNear) rows.push(...(skipped ? [skipped, line] : [line]));
+    skipped = isNear ? 0 : skipped + 1;
+  }
+  return skipped ? [...rows, skipped] : rows;
+}
+
+/** @param {number} count @param {Line["kind"]} kind */
+const times = (count, kind) => range(0, count).map(() => kind);
+
+/**
+ * Myers' algorithm. `rounds[e][r]` is how far into `old` one gets with e edits, of which r are removals.
+ * @param {string[]} old
+ * @param {string[]} now
+ */
+function fewestEdits(old, now) {
+  /** @type {Int32Array[]} */
+  const rounds = [];
+  for (let edits = 0, comparisons = 0; edits <= EDITS_MAX; edits++) {
+    const round = new Int32Array(edits + 1);
+    rounds.push(round);
+    for (let removals = 0; removals <= edits; removals++) {
+      const shift = edits - 2 * removals;
+      let { at } = lastEdit(rounds[edits - 1], removals);
+      for (; at < old.length && old[at] === now[at + shift]; at++) comparisons++;
+      round[removals] = at;
+      if (at === old.length && at + shift === now.length) return traceBack(rounds, removals);
+      if (++comparisons > COMPARISONS_MAX) return undefined;
+    }
+  }
+  return undefined;
+}
+
+/** The better way on from the previous round. @param {Int32Array | undefined} previous @param {number} removals */
+function lastEdit(previous, removals) {
+  const [byAdding, byRemoving] = [previous?.[removals] ?? -1, (previous?.[removals - 1] ?? -1) + 1];
+  return { isRemoval: byRemoving > byAdding, at: Math.max(byAdding, byRemoving) };
+}
+
+/** @param {Int32Array[]} rounds @param {number} allRemovals */
+function traceBack(rounds, allRemovals) {
+  const runs = [];
+  for (let edits = rounds.length - 1, removals = allRemovals; edits >= 0; edits--) {
+    const { isRemoval, at } = lastEdit(rounds[edits - 1], removals);
+    runs.push(times((rounds[edits]?.[removals] ?? at) - at, "same"));
+    if (edits > 0) runs.push(times(1, isRemoval ? "removed" : "added"));
+    if (isRemoval) removals--;
+  }
+  return runs.reverse().flat();
 }

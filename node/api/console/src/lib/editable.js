@@ -2,6 +2,7 @@
 
 /** @import { Bytes } from "./bytes.js" */
 import { fromHex, fromText, toHex, toText } from "./bytes.js";
+import { indented, isJsonDocument, onOneLine } from "./json.js";
 
 /** @typedef {{ text: string, isHex: boolean, note: string, encode: (text: string) => Bytes }} Editable */
 
@@ -19,16 +20,33 @@ export function editable(bytes) {
   if (endings.size > 1) return asHex(bytes, "This value mixes line endings, so you edit it as hex.");
   const [ending = "\n"] = endings;
   const bom = original.startsWith(BOM) ? BOM : "";
+  const text = original.slice(bom.length).replaceAll(ending, "\n");
+  const json = unfolded(text);
   const kept = [
+    json && "the JSON on one line",
     bom && "the byte order mark",
     ending !== "\n" && `the ${ending === "\r" ? "CR" : "CRLF"} line endings`,
   ].filter(Boolean);
   return {
-    text: original.slice(bom.length).replaceAll(ending, "\n"),
+    text: json?.text ?? text,
     isHex: false,
     note: kept.length > 0 ? `Saving keeps ${kept.join(" and ")}.` : "",
-    encode: (text) => fromText(bom + text.replaceAll("\n", ending)),
+    encode: (edited) => fromText(bom + (json?.fold(edited) ?? edited).replaceAll("\n", ending)),
   };
+}
+
+/** People edit JSON formatted, while programs keep getting the single line that they wrote. @param {string} stored */
+function unfolded(stored) {
+  const line = stored.trimEnd();
+  if (line.includes("\n") || !isJsonDocument(line)) return undefined;
+  const text = indented(line);
+  const space = onOneLine(line, "") === line ? "" : " ";
+  /** @param {string} edited */
+  function fold(edited) {
+    if (edited === text) return stored;
+    return isJsonDocument(edited) ? onOneLine(edited, space) + stored.slice(line.length) : edited;
+  }
+  return { text, fold };
 }
 
 /**

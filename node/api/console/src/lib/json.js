@@ -6,18 +6,18 @@ const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/
 /** Without a limit, the output for deeply nested arrays would grow with the square of the input. */
 const DEPTH_MAX = 24;
 
-/** @param {string} text */
-export function isJson(text) {
+/** Why a text is not JSON, in the words of the browser. @param {string} text */
+export function jsonFault(text) {
   try {
     JSON.parse(text);
-    return true;
-  } catch {
-    return false;
+    return undefined;
+  } catch (error) {
+    return /** @type {Error} */ (error).message.replace(/( in JSON)? at position \d+(?= \(line)/, "");
   }
 }
 
 /** A bare number or word is more likely meant as text. @param {string} text */
-export const isJsonDocument = (text) => /^\s*[[{]/.test(text) && isJson(text);
+export const isJsonDocument = (text) => /^\s*[[{]/.test(text) && !jsonFault(text);
 
 /** @param {string} json Must be valid. @returns {Token[]} */
 export function formatJson(json) {
@@ -31,4 +31,18 @@ export function formatJson(json) {
     if (text.startsWith('"')) return { text, kind: tokens[at + 1] === ":" ? "name" : "string" };
     return { text: text.replace(/\s/g, ""), kind: "literal" };
   });
+}
+
+/** @param {string} json Must be valid. */
+export const indented = (json) =>
+  formatJson(json)
+    .map(({ text }) => text)
+    .join("");
+
+/** @param {string} json Must be valid. @param {string} space Follows each comma and colon. */
+export function onOneLine(json, space) {
+  const tight = (/** @type {string} */ token) => (token.startsWith('"') ? token : token.replace(/\s/g, ""));
+  return (json.match(TOKEN) ?? [])
+    .map((token) => (token === "," || token === ":" ? token + space : tight(token)))
+    .join("");
 }

@@ -48,10 +48,15 @@ export function parseKey(text) {
   });
 }
 
+/** Why the store would refuse a key. @param {Key} key */
+export function keyFault(key) {
+  if (key.split(".").includes("")) return "A key cannot begin or end with a dot, or have two dots in a row.";
+  return /[^!-~\x80-\xff]/.test(key) ? "A key cannot contain spaces or control characters." : undefined;
+}
+
 /** @param {Key} key */
 export function checkKey(key) {
-  if (key.split(".").includes("")) throw new Error("A key cannot begin or end with a dot, or have two dots in a row.");
-  if (/[^!-~\x80-\xff]/.test(key)) throw new Error("A key cannot contain spaces or control characters.");
+  if (keyFault(key)) throw new Error(keyFault(key));
 }
 
 /** @param {Key} key */
@@ -83,3 +88,22 @@ export function indexOfPart(key, part) {
   const fold = (/** @type {string} */ text) => text.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
   return fold(key).indexOf(fold(part));
 }
+
+/**
+ * A node searches only the path below a directory. This is the end of a text that such a path must contain if the whole
+ * key contains the text.
+ * @param {Key} directory
+ * @param {Key} text
+ */
+export function partBelow(directory, text) {
+  const prefix = directory && `${directory}.`;
+  if (indexOfPart(prefix, text) >= 0) return "";
+  for (let end = text.length; end > 0; end--) {
+    if (text[end - 1] === "." && indexOfPart(prefix.slice(-end), text.slice(0, end)) === 0) return text.slice(end);
+  }
+  return text;
+}
+
+/** What a key with slashes, like "/a/b", probably means: "a.b". Empty for other keys, and for URLs. @param {Key} key */
+export const withDots = (key) =>
+  key.includes("/") && !key.includes("://") ? key.split(/[./]/).filter(Boolean).join(".") : "";

@@ -1,6 +1,6 @@
 // Decides what to offer a caller. The node enforces the rights.
 
-/** @import { Group, Right } from "../api/types.js" */
+/** @import { Caller, Group, Right } from "../api/types.js" */
 /** @import { Key } from "./key.js" */
 import { covers, keyOfText } from "./key.js";
 
@@ -27,3 +27,15 @@ export function readableRoots(rights, group) {
 
 /** @param {Right[]} rights @param {Group[]} groups */
 export const readableGroups = (rights, groups) => groups.filter(({ id }) => prefixes(rights, "read", id).length > 0);
+
+/**
+ * The parameter with which a caller acts for an owner, or nothing if it may not.
+ * @param {Caller} caller
+ * @param {string} owner
+ */
+export function actingFor({ owner_prefix, mode, may_act_for_owners }, owner) {
+  // Identities have UUIDs of version 8, which enforced rules deny to callers without credentials.
+  const isOwn = owner_prefix ? owner.startsWith(owner_prefix) : mode !== "enforce" || owner[12] !== "8";
+  if (isOwn) return { owner };
+  return may_act_for_owners ? { as_owner: owner } : undefined;
+}

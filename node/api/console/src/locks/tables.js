@@ -1,27 +1,25 @@
 // Who holds what, who waits, and for how long.
 
+/** @import { Entry } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Column } from "../ui/layout.js" */
 /** @import { Owned } from "./collect.js" */
 import { number, plural } from "../lib/format.js";
 import { parentOf, showKey } from "../lib/key.js";
-import { href } from "../route.js";
+import { currentRoute, href } from "../route.js";
 import { timeSince, timeUntil } from "../ui/clocks.js";
 import { h } from "../ui/dom.js";
 import { labelled } from "../ui/icons.js";
 import { card, empty, muted, table } from "../ui/layout.js";
+import { labelParts } from "./owners.js";
 import { toQueues } from "./queues.js";
 
 /** @typedef {Owned & { place: number, isFirst: boolean }} Queued */
 
 const ROWS_MAX = 200;
 
-/** @type {Column<Owned>} Owners of one identity begin alike, so narrow screens keep the end. */
-const OWNER = {
-  title: "Owner",
-  cell: ({ owner = "" }) =>
-    h("code", { class: "owner", title: owner }, h("span", { class: "wide" }, owner.slice(0, -6)), owner.slice(-6)),
-};
+/** @type {Column<Owned>} */
+const OWNER = { title: "Owner", cell: (entry) => ownerLink(entry, currentRoute().group) };
 /** @type {Column<Owned & { place?: number }>} A waiter keeps renewing its place, so its TTL means little. */
 const TIME_LEFT = { title: "Time left", style: "number", cell: (entry) => !entry.place && timeUntil(entry.expiresAt) };
 
@@ -40,8 +38,8 @@ const QUEUE = [
   },
 ];
 
-/** @param {Owned[]} entries */
-export function locksCard(entries) {
+/** @param {Owned[]} entries @param {string} scope Continues "No locks". */
+export function locksCard(entries, scope) {
   const rows = toQueues(entries).flat();
   const waiting = rows.filter(({ place }) => place > 0).length;
   /** @type {Column<Queued>[]} */
@@ -52,8 +50,8 @@ export function locksCard(entries) {
   ];
   return card(
     "Locks",
-    muted(`${number(rows.length - waiting)} held, ${number(waiting)} waiting`),
-    firstRows(columns, rows, "No locks."),
+    rows.length > 0 && muted(`${number(rows.length - waiting)} held, ${number(waiting)} waiting`),
+    firstRows(columns, rows, `No locks${scope}.`),
   );
 }
 
@@ -62,8 +60,8 @@ export function queueCard(entries) {
   return card("Queue", "", firstRows([...QUEUE, TIME_LEFT], toQueues(entries).flat(), "The lock is free."));
 }
 
-/** @param {Owned[]} entries */
-export function temporaryCard(entries) {
+/** @param {Owned[]} entries @param {string} scope Continues "No temporary nodes". */
+export function temporaryCard(entries, scope) {
   /** @type {Column<Owned>[]} */
   const columns = [
     { title: "Key", style: "key", cell: ({ group, key }) => keyLink(group, key) },
@@ -74,8 +72,8 @@ export function temporaryCard(entries) {
   const owners = new Set(entries.map(({ owner }) => owner)).size;
   return card(
     "Temporary nodes",
-    muted(`${plural(entries.length, "key")}, ${plural(owners, "owner")}`),
-    firstRows(columns, entries, "No temporary nodes."),
+    entries.length > 0 && muted(`${plural(entries.length, "key")}, ${plural(owners, "owner")}`),
+    firstRows(columns, entries, `No temporary nodes${scope}.`),
   );
 }
 
@@ -91,4 +89,16 @@ function firstRows(columns, rows, ifNone) {
 /** @param {number} group @param {Key} key */
 function keyLink(group, key) {
   return [muted(`g${group} `), h("a", { href: href({ page: "keys", group, key }) }, h("code", {}, showKey(key)))];
+}
+
+/** Leads to all that the owner has. @param {Entry} entry @param {number} [group] */
+export function ownerLink(entry, group) {
+  const { owner = "" } = entry;
+  const [name, ...details] = labelParts(entry);
+  // Owners of one identity begin alike, so narrow screens keep the end.
+  const id = h("code", {}, h("span", { class: "wide" }, owner.slice(0, -6)), owner.slice(-6));
+  // Without a name, the label may be that of many owners.
+  if (name && !entry.owner_label?.name) details.push(`…${owner.slice(-6)}`);
+  const link = h("a", { href: href({ page: "locks", group, search: owner }), title: owner }, name ?? id);
+  return h("span", { class: "owner" }, link, details.length > 0 && [" ", h("small", {}, details.join(" · "))]);
 }

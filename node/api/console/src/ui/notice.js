@@ -1,8 +1,12 @@
 // A place for one message, which screen readers announce.
 
+/** @import { Content } from "./dom.js" */
 import { ApiError } from "../api/http.js";
 import { h, patch, prose } from "./dom.js";
 import { icon } from "./icons.js";
+
+/** A poll follows this advice of the node by itself. */
+const RETRY_ADVICE = /[;,:.] (try again|retry)\b[^;]*$/i;
 
 export class Notice {
   element = h("div", { role: "alert" });
@@ -31,15 +35,20 @@ export class Notice {
   /** Shows the result of a poll. @param {unknown} [error] */
   report = (error) => {
     if (!error) this.clear();
-    else if (error instanceof ApiError && error.isTransient) this.warn(`${sentence(error)} Trying again…`);
+    else if (error instanceof ApiError && error.isTransient)
+      this.warn(`${sentence(error).replace(RETRY_ADVICE, ".")} Trying again…`);
     else this.fail(error);
   };
 
   /** @param {"warning" | "error"} severity @param {string} text */
   #show(severity, text) {
-    patch(this.element, h("div", { class: `notice ${severity}` }, icon(severity), h("p", {}, prose(text))));
+    patch(this.element, banner(severity, prose(text)));
   }
 }
+
+/** @param {"warning" | "error"} severity @param {Content[]} content */
+export const banner = (severity, ...content) =>
+  h("div", { class: `notice ${severity}` }, icon(severity), h("p", {}, ...content));
 
 /** Messages of the node begin in lower case and have no period. @param {unknown} error */
 function sentence(error) {

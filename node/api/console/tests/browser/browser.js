@@ -2,35 +2,10 @@
 
 /** @import { Locator, Page } from "playwright-core" */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
-import { homedir } from "node:os";
-import { join, resolve } from "node:path";
 import { test as nodeTest } from "node:test";
-import { group, origin, PATIENCE_MS, setting } from "./cluster.js";
+import { browser, tool } from "../chromium.js";
+import { group, origin, PATIENCE_MS } from "./cluster.js";
 
-/** The browser resolves this name to the test's own machine, and no other name at all. */
-export const FOREIGN_HOST = "foreign.test";
-
-const tools = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "dtkv/console/package.json");
-const program = process.env.DTKV_CHROMIUM ?? "chromium";
-const executablePath = setting("PATH")
-  .split(":")
-  .map((directory) => resolve(directory, program))
-  .find(existsSync);
-assert.ok(executablePath && existsSync(tools), "Chromium or Playwright is missing; run e2e/console.sh");
-
-/** @type {typeof import("playwright-core")} */
-const { chromium } = createRequire(tools)("playwright-core");
-const browser = await chromium.launch({
-  executablePath,
-  args: [
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-proxy-server",
-    `--host-resolver-rules=MAP ${FOREIGN_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
-  ],
-});
 let unfinished = 0;
 
 /**
@@ -111,6 +86,28 @@ export async function edit(page, text) {
 
 /** @param {Page} page */
 export async function save(page, label = "Save") {
-  await button(page, label).click();
+  await submit(page, label);
   await sees(page.getByRole("status"), "Saved");
+}
+
+/** Tries to save. @param {Page} page */
+export async function submit(page, label = "Save") {
+  await button(page, "Review and save").click();
+  await answer(page, label);
+}
+
+/** Presses a button of the topmost dialog. @param {Page} page @param {string} label */
+export const answer = (page, label) => button(page.getByRole("dialog").last(), label).click();
+
+/** @param {Page} page */
+export async function checkAccessibility(page) {
+  await page.evaluate(tool("axe-core").source);
+  /** @type {import("axe-core").AxeResults} */
+  const { violations } = await page.evaluate(
+    'axe.run({ rules: { "label-content-name-mismatch": { enabled: true } } })',
+  );
+  assert.deepEqual(
+    violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`),
+    [],
+  );
 }

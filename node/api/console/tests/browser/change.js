@@ -1,23 +1,171 @@
 // Creating, editing and removing keys.
 
 import assert from "node:assert/strict";
-import { button, edit, openKey, region, save, sees, seesValue, test, treeItem } from "./browser.js";
-import { get, put, putAll } from "./cluster.js";
+import {
+  answer,
+  button,
+  checkAccessibility,
+  edit,
+  open,
+  openKey,
+  region,
+  save,
+  sees,
+  seesValue,
+  submit,
+  test,
+  treeItem,
+} from "./browser.js";
+import { change, get, group, put, putAll } from "./cluster.js";
 
-test("a conflict shows the other change, and overwrites only what was shown", async (page) => {
-  await put("shared", "original");
+test("a conflict shows the lines that changed, and overwrites only what was shown", async (page) => {
+  const other = region(page, "The other change");
+  const middle = "\nsame".repeat(96);
+  await put("shared", `first${middle}\nlast`);
   await openKey(page, "shared");
   await edit(page, "mine");
-  await put("shared", "theirs");
+  await put("shared", `FIRST${middle}\nLAST`);
   await sees(page.getByRole("alert"), "has changed since");
-  await button(page, "Save").click();
-  await sees(region(page, "The other change"), "− original+ theirs");
+  await submit(page);
+  await sees(other, "90 unchanged lines");
+  assert.deepEqual(await other.locator("del, ins").allTextContents(), ["1−first", "1+FIRST", "98−last", "98+LAST"]);
   await put("shared", "theirs again");
-  await button(page, "Overwrite with my edit").click();
-  await sees(region(page, "The other change"), "+ theirs again");
+  await submit(page, "Overwrite");
+  await sees(other, "+theirs again");
   assert.equal(await get("shared"), "theirs again");
-  await save(page, "Overwrite with my edit");
+  await save(page, "Overwrite");
   assert.equal(await get("shared"), "mine");
+  await button(page, "Undo save").click();
+  await answer(page, "Undo");
+  await seesValue(page, "theirs again");
+});
+
+test("JSON is edited formatted, reviewed, and not broken by accident", async (page) => {
+  const [input, dialog] = [page.getByLabel("New value"), page.getByRole("dialog")];
+  await put("settings", '{"retries":3}');
+  await openKey(page, "settings");
+  await button(page, "Edit").click();
+  assert.equal(await input.inputValue(), '{\n  "retries": 3\n}');
+  assert.ok(await button(page, "Review and save").isDisabled());
+  for (const key of ["ArrowDown", "End", ",", "Enter"]) await page.keyboard.press(key);
+  await sees(page.locator(".gutter"), /^1\s2\s3\s4$/);
+  await checkAccessibility(page);
+  await input.press("Control+Enter");
+  await sees(dialog, /no longer valid JSON.*2−\s+"retries": 32\+\s+"retries": 3,/);
+  await checkAccessibility(page);
+  await page.keyboard.press("Enter");
+  await dialog.waitFor({ state: "detached" });
+  assert.equal(await get("settings"), '{"retries":3}');
+  await page.keyboard.type('"a":1');
+  await button(page, "Format").click();
+  assert.equal(await input.inputValue(), '{\n  "retries": 3,\n  "a": 1\n}');
+  await save(page);
+  assert.equal(await get("settings"), '{"retries":3,"a":1}');
+  await edit(page, "{");
+  await save(page, "Save invalid JSON");
+  assert.equal(await get("settings"), "{");
+});
+
+test("an undo never takes back the write of another client", async (page) => {
+  await put("undone", "original");
+  await openKey(page, "undone");
+  await edit(page, "mine");
+  await save(page);
+  await button(page, "Undo save").click();
+  await sees(page.getByRole("dialog"), "1−mine1+original");
+  await put("undone", "theirs");
+  await answer(page, "Undo");
+  await sees(page.getByRole("alert"), "Nothing was changed");
+  await button(page, "Undo save").waitFor({ state: "detached" });
+  assert.equal(await get("undone"), "theirs");
+});
+
+test("typed text is dropped only after a question", async (page) => {
+  const name = page.getByLabel("Key", { exact: true });
+  await put("typed", "original");
+  await open(page, `/locks/${group}`);
+  await openKey(page, "typed");
+  await edit(page, "mine");
+  await page.keyboard.press("Escape");
+  await answer(page, "Keep editing");
+  await button(page, "Cancel").click();
+  await answer(page, "Discard");
+  await seesValue(page, "original");
+  await button(page, "New key").click();
+  await name.fill("/config/prod/db");
+  await sees(page.getByRole("dialog"), "Did you mean config.prod.db?");
+  for (let times = 0; times < 5; times++) await page.keyboard.press("Escape");
+  await answer(page, "Keep editing");
+  await page.goBack();
+  await region(page, "Locks").waitFor();
+  await page.goForward();
+  await button(page, "New key").click();
+  assert.equal(await name.inputValue(), "/config/prod/db");
+  await answer(page, "Cancel");
+  await answer(page, "Discard");
+  await name.waitFor({ state: "detached" });
+});
+
+test("secrets are not in the page until they are clicked", async (page) => {
+  /** @param {string} name */
+  async function reveal(name) {
+    const mask = button(region(page, name), "Reveal secret").first();
+    await mask.waitFor();
+    assert.doesNotMatch((await region(page, name).textContent()) ?? "", /hunter|68 75/);
+    await mask.click();
+    await sees(region(page, name), /hunter|68 75/);
+  }
+  await put("db.config", '{"user":"shop","password":"hunter2"}');
+  await put("db.password", "hunter3");
+  await openKey(page, "db");
+  await reveal("Children");
+  assert.doesNotMatch(await page.content(), /hunter3/);
+  for (const key of ["db.config?view=hex", "db.password", "db.config"]) {
+    await openKey(page, key);
+    await reveal("Value");
+  }
+  await button(page, "Mask").click();
+  await seesValue(page, '"user": "shop"');
+  await button(page, "Reveal and edit").click();
+  const input = page.getByLabel("New value");
+  await input.fill((await input.inputValue()).replace("shop", "cart"));
+  await button(page, "Review and save").click();
+  await reveal("Your change");
+  await answer(page, "Save");
+  await seesValue(page, "cart");
+  assert.equal(await get("db.config"), '{"user":"cart","password":"hunter2"}');
+});
+
+test("a directory is offered for removal only when its locks and owners allow it", async (page) => {
+  const dialog = page.getByRole("dialog");
+  /** @param {string} reason */
+  async function seesRefusal(reason) {
+    await openKey(page, "service");
+    await button(page, "Remove").click();
+    await sees(dialog, reason);
+    assert.equal(await button(dialog, "Remove").count(), 0);
+    await answer(page, "Cancel");
+  }
+  for (const name of ["web-1", "web-2"]) await change("PUT", `keys/service.${name}?parents&ttl=1h&owner=${name}`, "up");
+  await change("POST", "locks/service.a:b?hold=1h&owner=stuck");
+  await seesRefusal("contains the lock service.a:b");
+  await openKey(page, "service.a:b");
+  await button(page, "Release").click();
+  await change("DELETE", "locks/service.a:b?owner=stuck");
+  const { fencing_token } = await change("POST", "locks/service.a:b?hold=1h&owner=stuck");
+  await answer(page, "Release");
+  await sees(page.getByRole("alert"), "Nothing was changed");
+  await sees(region(page, "Queue"), `holds${fencing_token}`);
+  await button(page, "Release").click();
+  await answer(page, "Release");
+  await sees(page.getByRole("status"), "Released");
+  await seesRefusal("several owners");
+  await change("DELETE", "owners/web-2");
+  await button(page, "Remove").click();
+  await sees(dialog, "may still be using service.web-1");
+  await answer(page, "Remove");
+  await dialog.waitFor({ state: "detached" });
+  assert.equal(await get("service"), undefined);
 });
 
 test("a write whose answer is lost is repeated, and applied once", async (page) => {

@@ -5,8 +5,9 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, request } from "node:http";
-import { FOREIGN_HOST, openKey, region, search, sees, seesValue, test, treeItem, uncheckedTest } from "./browser.js";
-import { get, group, origin, put } from "./cluster.js";
+import { FOREIGN_HOST } from "../chromium.js";
+import { open, openKey, region, search, sees, seesValue, test, treeItem, uncheckedTest } from "./browser.js";
+import { change, get, group, origin, put } from "./cluster.js";
 
 const HTML = '<!doctype html><b id="injected">bold</b><script>document.title = "ran"</script>';
 const KEYS = `${origin}/v1/groups/${group}/keys`;
@@ -22,6 +23,9 @@ test("HTML in keys and values stays text", async (page) => {
   await search(page, "<b/");
   await sees(page.getByLabel("Matches"), name);
   assert.equal(await page.locator("#injected").count(), 0);
+  await change("PUT", `keys/html.owned?ttl=1h&owner=${encodeURIComponent(name)}`, "v");
+  await open(page, `/locks/${group}`);
+  await sees(page.getByRole("link"), name);
 });
 
 uncheckedTest("the URL of a value is never a page", async (page) => {
@@ -68,8 +72,8 @@ uncheckedTest("nor can a page whose own name leads to the node", async (page) =>
     );
   }
   assert.equal(await get("rebound"), undefined);
-  const direct = await page.goto(`http://${FOREIGN_HOST}:${new URL(origin).port}/console/`);
-  assert.equal(direct?.status(), 403);
+  await page.goto(`http://${FOREIGN_HOST}:${new URL(origin).port}/console/`);
+  await sees(page.getByRole("main"), /refuses this address.*access.browser_hosts/);
 });
 
 /** Starts the foreign site, and returns its port. @param {RequestListener} listener */

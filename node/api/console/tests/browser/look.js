@@ -2,8 +2,19 @@
 
 import assert from "node:assert/strict";
 import { largeStatus } from "../large-status.js";
-import { button, open, openKey, region, search, sees, seesValue, test, treeItem } from "./browser.js";
-import { change, eventually, group, put, putAll } from "./cluster.js";
+import {
+  button,
+  checkAccessibility,
+  open,
+  openKey,
+  region,
+  search,
+  sees,
+  seesValue,
+  test,
+  treeItem,
+} from "./browser.js";
+import { change, eventually, group, origin, put, putAll } from "./cluster.js";
 
 test("the tree and a value follow other clients", async (page) => {
   await put("user.alice", "hello");
@@ -75,7 +86,7 @@ test("the keyboard reaches the tree, the search and the editor", async (page) =>
   await press("ArrowDown", "Enter");
   await seesValue(page, "v");
   await button(page, "Edit").press("Enter");
-  await press("k", "Control+Enter");
+  await press("k", "Control+Enter", "Enter");
   await seesValue(page, "kv");
   await button(page, "Edit").and(page.locator(":focus")).waitFor();
   await press("/", "Escape");
@@ -88,10 +99,19 @@ test("locks show their holder and queue, temporary nodes their owner and time", 
   const { owner } = await change("PUT", "keys/presence?ttl=1h", "up");
   await open(page, `/locks/${group}`);
   const rows = page.getByRole("row");
-  await sees(rows, `backup${holder.owner}holds${holder.fencing_token}`);
+  await sees(rows, new RegExp(`backupfirst.*holds${holder.fencing_token}`));
   await sees(rows, /waits, #1\d+[sm]/);
+  const heldSince = () => rows.filter({ hasText: "holds" }).locator("[data-since]").getAttribute("data-since");
+  const since = await heldSince();
+  await change("POST", "locks/backup?hold=9h&owner=first");
+  await sees(rows, /8h 5\dm/);
+  assert.equal(await heldSince(), since);
+  await search(page, "SECOND");
+  await sees(region(page, "Temporary nodes"), "match the filter");
+  await page.getByRole("link", { name: "second" }).click();
   await change("DELETE", "locks/backup?owner=first");
-  await sees(rows, `${(await waiter).owner}holds`);
+  await page.waitForURL(new RegExp(`search=${(await waiter).owner}$`));
+  await sees(rows, /second.*holds/);
   await search(page, "presence");
   await sees(region(page, "Locks"), "No locks");
   await page.getByRole("link", { name: "presence" }).click();
@@ -100,10 +120,53 @@ test("locks show their holder and queue, temporary nodes their owner and time", 
   await sees(page.getByRole("definition"), /4h 5\dm/);
 });
 
-test("no page is wider than a phone", async (page) => {
+test("a search finds the whole name of a sibling, and slashes get a hint", async (page) => {
+  await putAll(["config.prod.flags", "config.prod.log_level", "config.prod.old_log_level"]);
+  await openKey(page, "config/prod/flags");
+  await page.getByRole("link", { name: "config.prod.flags" }).click();
+  await seesValue(page, "v");
+  await search(page, "config/prod/log_level");
+  await page.getByRole("link", { name: "config.prod.log_level" }).click();
+  await sees(page.getByRole("status"), "1 match in 3 keys below config.prod");
+});
+
+test("the console has one compressed script and style sheet, which a reload does not fetch again", async (page) => {
+  const files = () =>
+    page.evaluate(() =>
+      performance
+        .getEntriesByType("resource")
+        .filter(({ name }) => /\.(js|css)$/.test(name))
+        .map((file) => file.toJSON()),
+    );
+  await open(page, "/cluster");
+  assert.deepEqual(
+    (await files()).map((file) => file.encodedBodySize < file.decodedBodySize / 2),
+    [true, true],
+  );
+  await page.reload();
+  assert.deepEqual(
+    (await files()).map((file) => file.transferSize < 1000),
+    [true, true],
+  );
+});
+
+test("a read that is being repeated says so once", async (page) => {
+  const json = { status: 503, code: "GROUP_NOT_READY", detail: "the group has no leader; try again" };
+  await page.route("**/v1/groups/**", (route) =>
+    route.fulfill({ status: 503, contentType: "application/problem+json", json }),
+  );
+  await openKey(page, "any");
+  await sees(page.getByRole("alert"), "The group has no leader. Trying again…");
+  await open(page, `/locks/${group}`);
+  await sees(page.getByRole("alert"), "No replica answers for 1 group");
+  await sees(region(page, "Locks"), /^LocksNo locks were found, but there may be some.$/);
+});
+
+test("every page names the cluster, is accessible, and is no wider than a phone", async (page) => {
   const key = `wide.${"k".repeat(300)}`;
   await change("PUT", `keys/${key}?parents&ttl=1h`, "v".repeat(3000));
   await page.setViewportSize({ width: 360, height: 700 });
+  const { cluster_id } = await (await fetch(`${origin}/v1/status`)).json();
   const views = {
     Groups: "/cluster",
     Value: `/keys/${group}/${key}`,
@@ -116,6 +179,8 @@ test("no page is wider than a phone", async (page) => {
     const boxes = page.locator("html, main, .pane, .card, [role=tree]");
     const tooWide = await boxes.evaluateAll((all) => all.filter((box) => box.scrollWidth > box.clientWidth).length);
     assert.equal(tooWide, 0, route);
+    await sees(page.getByRole("banner"), `Cluster ${cluster_id.slice(0, 8)}`);
+    await checkAccessibility(page);
   }
 });
 

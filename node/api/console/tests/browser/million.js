@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { range } from "../../src/lib/numbers.js";
-import { button, openKey, search, sees, test, treeItem } from "./browser.js";
-import { putAll } from "./cluster.js";
+import { button, open, openKey, search, sees, test, treeItem } from "./browser.js";
+import { change, putAll } from "./cluster.js";
 
 /** @param {number} number */
 const keyOf = (number) => `big.k${String(number).padStart(6, "0")}`;
@@ -49,4 +49,24 @@ test("a search shows its progress, stops and continues; a removal counts all key
   await sees(status, "280 matches in 1,000,000 keys");
   await button(page, "Remove").click();
   await sees(page.getByRole("dialog"), "the 1,000,000 keys below it");
+});
+
+test("a filter finds keys and owners beyond the 10,000 that Locks reads", async (page) => {
+  for (let first = 0; first <= 10_000; first += 100) {
+    const puts = range(first, first + 100).map((at) => ({
+      op: "put",
+      key: `a.${at}`,
+      value: "v",
+      ttl: "1h",
+      parents: true,
+    }));
+    await change("POST", "txn", `{"then": ${JSON.stringify(puts)}}`);
+  }
+  const { owner } = await change("PUT", "keys/a.last?ttl=1h&owner=late", "v");
+  for (const text of ["a.last", owner]) {
+    await open(page, "/locks");
+    await sees(page.getByRole("alert"), "It ends after 10,000 keys");
+    await search(page, text);
+    await page.getByRole("link", { name: "a.last" }).waitFor();
+  }
 });

@@ -1,8 +1,21 @@
 // A cluster with TLS and rules. The token may read `shop` and write `shop.cart`, both in the first of two groups.
 
 import assert from "node:assert/strict";
-import { button, edit, open, openKey, region, save, search, sees, seesValue, test, treeItem } from "./browser.js";
-import { ask, setting } from "./cluster.js";
+import {
+  answer,
+  button,
+  edit,
+  open,
+  openKey,
+  region,
+  save,
+  search,
+  sees,
+  seesValue,
+  test,
+  treeItem,
+} from "./browser.js";
+import { ask, origin, setting } from "./cluster.js";
 
 const token = setting("DTKV_TOKEN");
 
@@ -38,6 +51,45 @@ test("a token shows and offers only what its rules allow", async (page) => {
   await button(page, "Sign out").click();
   await page.getByLabel("Token").waitFor();
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+});
+
+test("only its identity or an administrator is offered to remove what a client owns", async (page) => {
+  const admin = setting("DTKV_ADMIN_TOKEN");
+  /** @param {string} bearer @param {string} method @param {string} path @param {string} [data] */
+  const call = (bearer, method, path, data) =>
+    page.request.fetch(`${origin}/v1/groups/1/${path}`, {
+      method,
+      data,
+      headers: { Authorization: `Bearer ${bearer}` },
+      failOnStatusCode: true,
+    });
+  /** @param {string} key @param {string} action */
+  async function take(key, action) {
+    await openKey(page, key);
+    await sees(region(page, "Chosen key"), /web.*token:shop/);
+    await button(page, action).click();
+    await answer(page, action);
+    await (action === "Remove" ? page.waitForURL(/shop.cart$/) : sees(page.getByRole("status"), "Released"));
+  }
+  await call(token, "DELETE", "keys/shop.cart");
+  for (const name of ["a", "b"]) await call(token, "PUT", `keys/shop.cart.${name}?parents&ttl=1h&owner=web`, "v");
+  await call(token, "POST", "locks/shop.cart.lock?hold=1h&owner=web");
+  await call(admin, "PUT", "keys/shop.cart.foreign?ttl=1h", "foreign");
+
+  await open(page, `token=${encodeURIComponent(token)}`);
+  await take("shop.cart.a", "Remove");
+  await openKey(page, "shop.cart.foreign");
+  await seesValue(page, "foreign");
+  assert.equal(await button(page, "Remove").count(), 0);
+  await button(page, "New key").click();
+  await page.getByLabel("Key", { exact: true }).fill("shop.other");
+  await sees(page.getByRole("dialog"), "You may write only at or below shop.cart");
+  assert.ok(await button(page, "Create").isDisabled());
+
+  await open(page, `token=${encodeURIComponent(admin)}`);
+  await sees(page.getByRole("banner"), "token:admin");
+  await take("shop.cart.b", "Remove");
+  await take("shop.cart.lock", "Release");
 });
 
 test("a token leaves the address at once, and lasts until it is revoked", async (page) => {

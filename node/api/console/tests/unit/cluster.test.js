@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tally, toColumns } from "../../src/cluster/columns.js";
-import { sampleAt, segments } from "../../src/cluster/series.js";
+import { clusterName } from "../../src/cluster/name.js";
+import { busiestGroups, rateOfGroup, sampleAt, segments } from "../../src/cluster/series.js";
 import { toQueues } from "../../src/locks/queues.js";
 import { largeStatus } from "../large-status.js";
 
@@ -17,7 +18,7 @@ test("missing samples leave a gap, and old ones are not current", () => {
   const samples = [0, 5000, 20_000].map((time_ms) => ({ time_ms, memory_bytes: 1 }));
   const history = { interval_ms: 5000, time_ms: 60_000, samples };
   assert.deepEqual(
-    segments(history, "memory_bytes", 2).map((line) => line.length),
+    segments(history, (sample) => sample.memory_bytes, 2).map((line) => line.length),
     [2, 1],
   );
   assert.equal(sampleAt(history), undefined);
@@ -47,4 +48,21 @@ test("damage shows before a replica's role and lag", () => {
     found.map(({ mark }) => mark),
     ["damaged", "disputed", "leader"],
   );
+});
+
+test("a new hot spot is among the busiest groups, and an unlisted group is not always idle", () => {
+  const full = { time_ms: 1, busiest_groups: [8, 7, 6, 5, 4, 3, 2, 1].map((group) => ({ group, per_second: group })) };
+  const samples = [{ time_ms: 0 }, full, { time_ms: 2, busiest_groups: [{ group: 40, per_second: 1 }] }];
+  assert.deepEqual(busiestGroups({ interval_ms: 1, time_ms: 2, samples }, 3), [7, 8, 40]);
+  assert.deepEqual(
+    samples.map((sample) => rateOfGroup(sample, 9)),
+    [undefined, undefined, 0],
+  );
+});
+
+test("a cluster is named as on Kubernetes, or by its id", () => {
+  const cluster_id = "5e1f0c7a-92b4-4d36-a4c0-7be19f3d2a68";
+  assert.equal(clusterName({ cluster_id, nodes: [{ address: "orders-2.orders-peers.shop.svc:9332" }] }), "shop/orders");
+  assert.equal(clusterName({ cluster_id, nodes: [{ address: "kv-1:9332" }] }), "5e1f0c7a");
+  assert.equal(clusterName({ cluster_id: "production-eu", nodes: [] }), "production-eu");
 });

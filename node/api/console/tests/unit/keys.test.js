@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isSafeForTokens } from "../../src/api/token.js";
-import { checkKey, keyOfText, parseKey, showKey } from "../../src/lib/key.js";
+import { checkKey, keyOfText, parseKey, partBelow, showKey, withDots } from "../../src/lib/key.js";
 import { range } from "../../src/lib/numbers.js";
 import { mayAccess, readableRoots } from "../../src/lib/rights.js";
 import { href, parseRoute } from "../../src/route.js";
@@ -49,4 +49,16 @@ test("a token needs TLS or loopback", () => {
     [...safe, ...unsafe].filter((url) => isSafeForTokens(new URL(url))),
     safe,
   );
+});
+
+test("a search text may begin above the directory", () => {
+  const texts = ["app.prod.a.b", "OD.a", "test.a", "p.pr"];
+  assert.deepEqual(
+    texts.map((text) => partBelow("app.prod", text)),
+    ["a.b", "a", "test.a", ""],
+  );
+});
+
+test("slashes suggest dots, except in URLs", () => {
+  assert.deepEqual(["/a/b/", "a./b", "a.b", "https://a/b"].map(withDots), ["a.b", "a.b", "", ""]);
 });

@@ -1,30 +1,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fromBinary, fromHex } from "../../src/lib/bytes.js";
-import { difference } from "../../src/lib/difference.js";
+import { fromBinary, fromHex, toText } from "../../src/lib/bytes.js";
 import { editable } from "../../src/lib/editable.js";
 import { duration, size } from "../../src/lib/format.js";
-import { formatJson } from "../../src/lib/json.js";
-
-/** @param {string} json */
-const formatted = (json) =>
-  formatJson(json)
-    .map(({ text }) => text)
-    .join("");
+import { indented } from "../../src/lib/json.js";
 
 test("JSON gets the usual layout", () => {
   const value = { a: [1, {}, [], { 'b": [': "\\" }], c: null };
-  assert.equal(formatted(JSON.stringify(value)), JSON.stringify(value, null, 2));
+  assert.equal(indented(JSON.stringify(value)), JSON.stringify(value, null, 2));
 });
 
 test("formatting changes nothing but white space", () => {
   const json = String.raw`{"2":18446744073709551615,"1":1.10e400,"1":"\u00e4"}`;
-  assert.equal(formatted(json).replace(/\s/g, ""), json);
+  assert.equal(indented(json).replace(/\s/g, ""), json);
 });
 
 test("deep nesting and long strings stay small", () => {
   for (const json of ["[".repeat(50_000) + "]".repeat(50_000), `["${"\\n".repeat(500_000)}"]`]) {
-    assert.ok(formatted(json).length < 2 * json.length);
+    assert.ok(indented(json).length < 2 * json.length);
   }
 });
 
@@ -39,9 +32,14 @@ test("incomplete hex is refused", () => {
   for (const text of ["0", "0g", "0x00"]) assert.throws(() => fromHex(text));
 });
 
-test("a difference leaves out the common lines at both ends", () => {
-  assert.deepEqual(difference("a\nb\nc", "a\nx\ny\nc"), { line: 2, removed: ["b"], added: ["x", "y"] });
-  assert.deepEqual(difference("a", "a\na"), { line: 2, removed: [], added: ["a"] });
+test("an edit keeps the layout of stored JSON", () => {
+  for (const json of ['{"a":[1,"x, y"]}', '{"a": [1, {}]}\r\n', '{\n\t"a": 1\n}']) {
+    const { text, encode } = editable(fromBinary(json));
+    assert.match(text, /^\{\n\s+"a": /);
+    assert.equal(toText(encode(text.replace("1", "2"))), json.replace("1", "2"));
+  }
+  const { text, encode } = editable(fromBinary(" [ 1 ]"));
+  assert.deepEqual([text, "[\n1,"].map(encode).map(toText), [" [ 1 ]", "[\n1,"]);
 });
 
 test("sizes and durations", () => {

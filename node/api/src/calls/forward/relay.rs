@@ -138,6 +138,7 @@ mod tests {
             request: "request".into(),
             timeout_us: 7,
             identity: "token:shop".into(),
+            owner_label: "label".into(),
             once: vec![1; 16].into(),
             onward: onward.to_vec(),
         }

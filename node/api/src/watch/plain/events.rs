@@ -54,7 +54,7 @@ impl Plain for WatchEventsRequest {
     fn response(&self, changes: Changes<'_>) -> WatchEventsResponse {
         let mut cursor = self.cursor.unwrap_or_default();
         let mut events = Vec::with_capacity(changes.deliveries.len());
-        for (_, event) in changes.deliveries {
+        for (_, event, lock) in changes.deliveries {
             cursor.skip = if event.index == cursor.index { cursor.skip + 1 } else { 1 };
             cursor.index = event.index;
             events.push(v1::WatchedEvent {
@@ -63,6 +63,7 @@ impl Plain for WatchEventsRequest {
                 key: changes.packed.slice_ref(event.key),
                 value: changes.packed.slice_ref(event.value),
                 dir: event.dir,
+                lock,
                 index: event.index,
                 prev_index: event.prev_index,
                 time_ms: event.time_ms,

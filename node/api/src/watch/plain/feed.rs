@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 /// The content of a response.
 pub struct Changes<'a> {
-    /// Each with the position of its key in the request.
-    pub deliveries: Vec<(usize, Delivery<'a>)>,
+    /// Each with the position of its key in the request, and whether it is about a lock.
+    pub deliveries: Vec<(usize, Delivery<'a>, bool)>,
     /// The bytes that they borrow from.
     pub packed: &'a Bytes,
     /// With these, every event up to this index has been delivered.
@@ -83,9 +83,10 @@ impl Feed {
         if changes.end.is_some() {
             return Ok(changes);
         }
-        for delivery in deliveries(&packed.deliveries) {
+        let mut all = deliveries(&packed.deliveries);
+        while let Some(delivery) = all.next() {
             let (ids, delivery) = delivery.map_err(|malformed| Failure::internal(malformed.to_string()))?;
-            changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery)));
+            changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery, all.is_lock())));
         }
         changes.progress = packed.progress.first().map(|progress| progress.index);
         Ok(changes)

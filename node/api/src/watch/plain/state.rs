@@ -66,10 +66,11 @@ impl Plain for StateWatch {
 
     fn response(&self, changes: Changes<'_>) -> WatchStateResponse {
         let Changes { deliveries, packed, generation, end, .. } = changes;
-        let states = deliveries.into_iter().map(|(at, state)| v1::WatchedState {
+        let states = deliveries.into_iter().map(|(at, state, lock)| v1::WatchedState {
             key: self.request.keys[at].key.clone(),
             exists: state.kind != DeliveryKind::StateNotExists,
             dir: state.dir,
+            lock,
             value: packed.slice_ref(state.value),
             index: state.index,
         });

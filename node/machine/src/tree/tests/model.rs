@@ -122,7 +122,7 @@ impl Model {
         if ttl_ms == 0 || ttl_ms > TTL_MS_MAX {
             return Err(InvalidTtl);
         }
-        Ok(Ttl { owner, ttl_ms, start_ms: at.clock_ms, ttl_index: at.index })
+        Ok(Ttl { owner, ttl_ms, start_ms: at.clock_ms, ttl_index: at.index, label: None })
     }
 
     fn check_index(&self, key: &str, guess: &Option<Guess>) -> Result<(), Code> {
@@ -286,6 +286,11 @@ impl Model {
     }
 
     fn write_entry(&mut self, at: ApplyContext, key: &str, entry: LockEntry, ttl: Ttl) {
+        if let Some(same) =
+            self.nodes.get_mut(key).filter(|old| old.value.as_deref() == Some(&entry.pack()[..]))
+        {
+            return same.ttl = Some(ttl);
+        }
         self.write(at, key, Written { value: Some(&entry.pack()), lock: true, ttl: Some(ttl) });
     }
 

@@ -42,7 +42,11 @@ fn keep_alive_renews_nodes_and_held_locks_but_no_place_in_a_queue() {
     f.clock_ms += 90;
     assert_eq!(count(&mut f, Kind::KeepAlive, ME), 3);
     for (key, ttl_ms) in [("z", 100), ("dir", 200), (&*entry_of(ME, "held"), 500)] {
-        assert_eq!(f.ttl(key), Ttl { owner: ME, ttl_ms, start_ms: 5_090, ttl_index: f.index }, "{key}");
+        assert_eq!(
+            f.ttl(key),
+            Ttl { owner: ME, ttl_ms, start_ms: 5_090, ttl_index: f.index, label: None },
+            "{key}"
+        );
     }
     assert_eq!((f.ttl(&entry_of(ME, "queue")), f.ttl("theirs")), (waiting, theirs));
     assert_eq!(f.meta(""), root);

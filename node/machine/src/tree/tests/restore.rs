@@ -200,7 +200,7 @@ fn a_record_that_does_not_fit_is_refused_with_its_key() {
     let mut f = Fixture::new();
     f.plant("v", false, false, None);
     f.plant("lockdir", true, true, None);
-    let ttl = Some(Box::new(Ttl { owner: ME, ttl_ms: 1, start_ms: 1, ttl_index: 1 }));
+    let ttl = Some(Box::new(Ttl { owner: ME, ttl_ms: 1, start_ms: 1, ttl_index: 1, label: None }));
     let value_of_entry = Some(Arc::from(LockEntry { hold_ms: 1, ticket: 1, token: 1 }.pack()));
     let entry = NodeRecord { meta: Meta::default(), lock: true, ttl, value: value_of_entry };
     let lock_with_ttl = encoded(&NodeRecord { value: None, ..entry.clone() });
@@ -230,7 +230,7 @@ fn the_digest_sees_every_field() {
     let base =
         NodeRecord { meta: Meta::default(), lock: false, ttl: None, value: Some(Arc::from(&b"v"[..])) };
     let ttl = |owner, [ttl_ms, start_ms, ttl_index]: [u64; 3]| {
-        Some(Box::new(Ttl { owner, ttl_ms, start_ms, ttl_index }))
+        Some(Box::new(Ttl { owner, ttl_ms, start_ms, ttl_index, label: None }))
     };
     let variants = [
         base.clone(),

@@ -75,11 +75,11 @@ fn put_temp_makes_a_temporary_value_and_renews_its_own() {
     let mut f = furnished();
     assert_eq!(f.apply(&put_temp("d.t", 10)), Success);
     let made = f.meta("d.t");
-    assert_eq!(f.ttl("d.t"), Ttl { owner: ME, ttl_ms: 10, start_ms: 5_000, ttl_index: f.index });
+    assert_eq!(f.ttl("d.t"), Ttl { owner: ME, ttl_ms: 10, start_ms: 5_000, ttl_index: f.index, label: None });
     assert_eq!((made.create_index, f.meta("d").update_index), (f.index, f.index));
     f.clock_ms += 7;
     assert_eq!(f.apply(&Op { value: b"other", ..put_temp("d.t", 20) }), SuccessOverwrite);
-    assert_eq!(f.ttl("d.t"), Ttl { owner: ME, ttl_ms: 20, start_ms: 5_007, ttl_index: f.index });
+    assert_eq!(f.ttl("d.t"), Ttl { owner: ME, ttl_ms: 20, start_ms: 5_007, ttl_index: f.index, label: None });
     assert_eq!((f.meta("d.t").create_index, f.meta("d.t").update_index), (made.create_index, f.index));
     assert_eq!(f.value("d.t").unwrap(), "other");
     assert_eq!(f.apply(&Op { create_parents: true, ..put_temp("p.q.t", 10) }), Success);
@@ -107,7 +107,7 @@ fn make_temp_dir_follows_its_table_in_order() {
     let meta = f.meta("d.t");
     f.clock_ms += 5;
     assert_eq!(f.apply(&make_temp_dir("d.t", 30)), DirExists);
-    assert_eq!(f.ttl("d.t"), Ttl { owner: ME, ttl_ms: 30, start_ms: 5_005, ttl_index: f.index });
+    assert_eq!(f.ttl("d.t"), Ttl { owner: ME, ttl_ms: 30, start_ms: 5_005, ttl_index: f.index, label: None });
     assert_eq!(
         (f.meta("d.t"), f.meta("d").update_index),
         (meta, meta.update_index),
@@ -136,7 +136,10 @@ fn update_ttl_follows_its_table_and_moves_no_index() {
     for key in ["mine", "minedir"] {
         let meta = f.meta(key);
         assert_eq!(f.apply(&update_ttl(key, 77)), Success);
-        assert_eq!(f.ttl(key), Ttl { owner: ME, ttl_ms: 77, start_ms: 5_000, ttl_index: f.index });
+        assert_eq!(
+            f.ttl(key),
+            Ttl { owner: ME, ttl_ms: 77, start_ms: 5_000, ttl_index: f.index, label: None }
+        );
         assert_eq!((f.meta(key), f.meta("")), (meta, root));
     }
 }

@@ -1,10 +1,13 @@
 //! Operations on everything that one client owns: renew, drop and list.
 
+use super::{annotation, bounds_below};
 use crate::tree::list::{ListPage, PageToken, fill_page};
 use crate::tree::slab::Slot;
 use crate::tree::{ApplyContext, ClientId, Tree};
 use dtkv_contract::limits::check_key;
+use dtkv_contract::packed::Op;
 use dtkv_contract::v1::Code;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// Selects a page of the nodes that a client owns.
@@ -42,17 +45,21 @@ impl Tree {
     pub(in crate::tree) fn keep_alive(
         &mut self,
         at: ApplyContext,
+        op: &Op<'_>,
         caller: Option<ClientId>,
     ) -> Result<u32, Code> {
         let owner = caller.ok_or(Code::ClientReqError)?;
+        let held = self.ttls.held_count(&owner);
         // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
         // is set after the first one begins with this entry anyway.
-        if self.ttls.renewed.insert(owner) {
-            let mut owned = self.owned_slots(caller)?;
-            owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
-            owned.iter().for_each(|slot| self.renew(at, *slot));
+        if let Some(left_out) = self.ttls.renewed.get(&owner) {
+            return Ok(held.saturating_sub(*left_out) as u32);
         }
-        Ok(self.ttls.held_count(&owner) as u32)
+        let mut owned = self.writable_slots(at, op, &owner);
+        owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
+        owned.iter().for_each(|slot| self.renew(at, *slot));
+        self.ttls.renewed.insert(owner, held.saturating_sub(owned.len()));
+        Ok(owned.len() as u32)
     }
 
     /// Removes everything that the client owns, in key order, and returns the number of nodes. A
@@ -60,15 +67,24 @@ impl Tree {
     pub(in crate::tree) fn drop_owner(
         &mut self,
         at: ApplyContext,
+        op: &Op<'_>,
         caller: Option<ClientId>,
     ) -> Result<u32, Code> {
-        let owned = self.owned_slots(caller)?;
+        let owned = self.writable_slots(at, op, &caller.ok_or(Code::ClientReqError)?);
         owned.iter().for_each(|slot| self.remove_expired(at, *slot));
         Ok(owned.len() as u32)
     }
 
-    fn owned_slots(&self, caller: Option<ClientId>) -> Result<Vec<Slot>, Code> {
-        let owner = caller.ok_or(Code::ClientReqError)?;
-        Ok(self.ttls.owned(&owner).map_or_else(Vec::new, |owned| owned.values().copied().collect()))
+    /// The nodes of the owner that the caller of this operation may write, in key order.
+    fn writable_slots(&self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Vec<Slot> {
+        let Some(owned) = self.ttls.owned(owner) else { return Vec::new() };
+        let Some(prefixes) = annotation::prefixes(at, op) else { return owned.values().copied().collect() };
+        let mut covered = BTreeMap::new();
+        for prefix in prefixes {
+            let [from, to] = bounds_below(prefix);
+            let below = owned.range::<[u8], _>((Bound::Included(&from[..]), Bound::Excluded(&to[..])));
+            covered.extend(below.chain(owned.get_key_value(prefix)).map(|(key, slot)| (&key[..], *slot)));
+        }
+        covered.into_values().collect()
     }
 }

@@ -59,8 +59,14 @@ fn streams_that_stall_at_different_times_keep_no_more_entries_than_the_node_allo
 fn publish(hub: &Hub, entries: Range<u64>) {
     for index in entries {
         let value = Some(vec![b'v'; 1000].into());
-        let event =
-            Event { kind: EventKind::Put, dir: false, key: Arc::from(&b"k"[..]), value, prev_index: 0 };
+        let event = Event {
+            kind: EventKind::Put,
+            dir: false,
+            lock: false,
+            key: Arc::from(&b"k"[..]),
+            value,
+            prev_index: 0,
+        };
         hub.publish(index, 0, vec![event]);
     }
 }

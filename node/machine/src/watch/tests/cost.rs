@@ -39,7 +39,7 @@ fn the_state_of_a_deep_key_that_is_not_there_costs_a_few_looks_at_it() {
     let mut fixture = Fixture::new();
     fixture.apply(&[put("k.k.other")]);
     let tree = fixture.tree.0.read();
-    let absent = KeyState { presence: Presence::NotExists, index: 1 };
+    let absent = KeyState { presence: Presence::NotExists, index: 1, lock: false };
     let looked_at = work::of(|| assert_eq!(KeyState::of(&tree, key.as_bytes()), absent));
     assert!(looked_at < 4 * key.len(), "{looked_at} for a key of {} bytes", key.len());
 }

@@ -1,7 +1,8 @@
 // Shows text of any length and content.
 
 import { escapeCharacter } from "../lib/key.js";
-import { h } from "../ui/dom.js";
+import { MASK } from "../lib/secrets.js";
+import { h } from "./dom.js";
 
 /** Controls other than tabs and line endings, and characters that hide in text or reorder it. */
 const INVISIBLE = /((?:(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\ufeff])+)/u;
@@ -14,7 +15,21 @@ const MARKS_MAX = 100;
 export function visibleText(text) {
   const parts = text.split(INVISIBLE).map((part, at) => (at % 2 ? Array.from(part, escapeCharacter).join("") : part));
   if (parts.length > 2 * MARKS_MAX) return [parts.join("")];
-  return parts.map((part, at) => (at % 2 ? h("span", { class: "escape" }, part) : part));
+  return parts.flatMap((part, at) => (at % 2 ? [h("span", { class: "escape" }, part)] : withMasks(part)));
+}
+
+/** @param {string} text @returns {(HTMLElement | string)[]} */
+function withMasks(text) {
+  const attributes = { type: "button", class: "secret", title: "Reveal secret", "aria-label": "Reveal secret" };
+  return text.split(MASK).flatMap((part, at) => (at ? [h("button", attributes), part] : [part]));
+}
+
+/** Handles clicks on the masks in an element. @param {HTMLElement} element @param {(mask: Element) => void} reveal */
+export function onReveal(element, reveal) {
+  element.addEventListener(
+    "click",
+    ({ target }) => target instanceof Element && target.matches(".secret") && reveal(target),
+  );
 }
 
 /** Cuts long text into blocks, which the browser lays out only when they come into view. @param {string} text */

@@ -1,20 +1,34 @@
 // Unsaved edits. They outlive their view, so that neither a look at another key nor an expired token loses them.
 
 /** @import { Entry } from "../api/store.js" */
+/** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Editable } from "../lib/editable.js" */
 /** @import { Key } from "../lib/key.js" */
 import { bytesOf } from "../api/store.js";
 import { editable } from "../lib/editable.js";
 
-/** @typedef {{ group: number, key: Key, index: number, original: Editable, text: string }} Draft */
+/**
+ * @typedef {{ index: number, bytes: Bytes }} Version A key that does not exist has the index 0.
+ * @typedef {{ group: number, key: Key, basis: Version, original: Editable, text: string }} Draft
+ */
 
 /** @type {Set<Draft>} */
 const drafts = new Set();
 
+/** @param {Entry | null} entry @returns {Version} */
+export const versionOf = (entry) => ({
+  index: entry?.update_index ?? 0,
+  bytes: entry ? bytesOf(entry) : new Uint8Array(),
+});
+
+/** Writing a temporary value would also renew it, which is up to its owner. @param {Entry} entry */
+export const isEditable = ({ kind, owner }) => kind === "value" && !owner;
+
 /** @param {number} group @param {Entry} entry */
 export function startDraft(group, entry) {
-  const original = editable(bytesOf(entry));
-  drafts.add({ group, key: entry.key, index: entry.update_index, original, text: original.text });
+  const basis = versionOf(entry);
+  const original = editable(basis.bytes);
+  drafts.add({ group, key: entry.key, basis, original, text: original.text });
 }
 
 /** @param {number} group @param {Key} key */

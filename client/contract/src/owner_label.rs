@@ -1,0 +1,51 @@
+//! Who is behind a client id, for people.
+
+use crate::v1::OwnerLabel;
+use std::fmt;
+
+/// Each part is cut to this length, so that a whole label is encoded in less than 256 bytes.
+pub const PART_BYTES_MAX: usize = 80;
+
+impl OwnerLabel {
+    /// A label of texts that a caller has chosen. They are cut, and lose what could disturb a terminal.
+    #[doc(hidden)]
+    pub fn new(name: &str, identity: &str, host: &str) -> OwnerLabel {
+        let [name, identity, host] = [name, identity, host].map(part);
+        OwnerLabel { name, identity, host }
+    }
+}
+
+fn part(text: &str) -> String {
+    let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_cut = text.len() > PART_BYTES_MAX;
+    let kept = if is_cut { &text[..text.floor_char_boundary(PART_BYTES_MAX - 3)] } else { text };
+    kept.replace(|c: char| c.is_control() || changes_direction(c), "?") + if is_cut { "..." } else { "" }
+}
+
+impl fmt::Display for OwnerLabel {
+    /// Like `"nightly" as token:backup on "host-a"`. What the caller has chosen is in quotes, so that it cannot pass for an
+    /// identity.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let OwnerLabel { name, identity, host } = self;
+        let parts = [
+            (name, format!("{name:?}")),
+            (identity, format!("as {identity}")),
+            (host, format!("on {host:?}")),
+        ];
+        let shown = parts.into_iter().filter(|(part, _)| !part.is_empty()).map(|(_, text)| text);
+        f.write_str(&Vec::from_iter(shown).join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prost::Message;
+
+    #[test]
+    fn labels_are_short_and_harmless() {
+        let long = "张".repeat(100);
+        assert!(OwnerLabel::new(&long, &"i".repeat(81), &"h".repeat(80)).encoded_len() < 256);
+        assert_eq!(OwnerLabel::new("a\x1b[2J\" as x", "", "b\n").to_string(), r#""a?[2J\" as x" on "b?""#);
+    }
+}

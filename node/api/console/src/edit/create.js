@@ -1,0 +1,101 @@
+// The dialog that creates a value or a directory.
+
+/** @import { Store } from "../api/store.js" */
+/** @import { Key } from "../lib/key.js" */
+import { hasCode } from "../api/http.js";
+import { slashHint } from "../keys/slashes.js";
+import { fromHex, fromText } from "../lib/bytes.js";
+import { jsonFault } from "../lib/json.js";
+import { keyFault, keyOfText, parseKey, showKey } from "../lib/key.js";
+import { go } from "../route.js";
+import { ask, createDialog } from "../ui/dialog.js";
+import { field, form, h, patch, textArea, textInput } from "../ui/dom.js";
+import { banner, Notice } from "../ui/notice.js";
+
+const KINDS = { text: "Text value", hex: "Binary value, as hex", dir: "Directory" };
+
+/** @type {Map<number, ReturnType<typeof createFields>>} By group: the fields of a dialog that closed with its page. */
+const interrupted = new Map();
+addEventListener("beforeunload", (event) => interrupted.size > 0 && event.preventDefault());
+
+/** @param {Store} store @param {Key} directory @param {AbortSignal} signal */
+export function askToCreate(store, directory, signal) {
+  const inputs =
+    interrupted.get(store.group) ?? createFields(store.may("write", directory) ? directory : store.writable[0]);
+  interrupted.delete(store.group);
+  const { fields, name, advice, kind, value, ttl } = inputs;
+  const hasText = () => [name, value, ttl].some((input) => input.value !== input.defaultValue);
+  const dialog = createDialog("New key", signal, { hasText });
+  const notice = new Notice();
+  const confirm = h("button", { class: "primary" }, "Create");
+
+  function check() {
+    const key = parseKey(name.value.trim());
+    const fault = key && faultOf(store, key.replace(/\.$/, ""));
+    confirm.disabled = Boolean(fault) || !key || key.endsWith(".");
+    patch(advice, fault ? banner("warning", fault) : slashHint(key));
+  }
+
+  /** @returns {Promise<boolean> | boolean} */
+  function isValueMeant() {
+    const fault = kind.value === "text" && /^\s*(\[\s*)?[[{]\s*"/.test(value.value) && jsonFault(value.value);
+    if (!fault) return true;
+    const content = banner("error", `This looks like JSON, but is not valid: ${fault}`);
+    return ask(
+      { title: "Create this value?", content, yes: "Save invalid JSON", no: "Keep editing", isRisky: true },
+      signal,
+    );
+  }
+
+  async function create() {
+    if (!(await isValueMeant())) return;
+    const key = parseKey(name.value.trim());
+    const query = { parents: true, ttl: keyOfText(ttl.value.trim()) };
+    const encode = kind.value === "hex" ? fromHex : fromText;
+    try {
+      if (kind.value === "dir") await dialog.waitFor(store.makeDirectory(key, query));
+      else await dialog.waitFor(store.put(key, encode(value.value), 0, query));
+      if (!dialog.signal.aborted) go({ page: "keys", group: store.group, key });
+      dialog.close();
+    } catch (error) {
+      notice.failWrite(hasCode(error, "CAS_MISMATCH") ? "This key already exists." : error);
+    }
+  }
+
+  name.addEventListener("input", check, { signal: dialog.signal });
+  signal.addEventListener("abort", () => hasText() && interrupted.set(store.group, inputs), { signal: dialog.signal });
+  check();
+  dialog.open(form(create, fields, notice.element, dialog.buttons(confirm)));
+  name.setSelectionRange(name.value.length, name.value.length);
+}
+
+/** @param {Store} store @param {Key} key */
+function faultOf(store, key) {
+  if (store.may("write", key)) return keyFault(key);
+  return `You may write only at or below ${store.writable.map(showKey).join(", ")}.`;
+}
+
+function createFields(directory = "") {
+  const name = textInput({ required: true, value: directory && `${showKey(directory)}.` });
+  const advice = h("div", { role: "status" });
+  const kind = h(
+    "select",
+    {},
+    Object.entries(KINDS).map(([value, label]) => h("option", { value }, label)),
+  );
+  const value = textArea({ required: true, rows: 5 });
+  const ttl = textInput({ placeholder: "None" });
+  const valueField = field("Value", value);
+  kind.addEventListener("change", () => {
+    value.disabled = kind.value === "dir";
+    valueField.hidden = value.disabled;
+  });
+  const fields = [
+    field("Key", name, "Dots separate directories. Missing directories are created."),
+    advice,
+    field("Kind", kind),
+    valueField,
+    field("TTL", ttl, "A duration like 30s, 5m or 1h makes the key temporary."),
+  ];
+  return { fields, name, advice, kind, value, ttl };
+}

@@ -1,0 +1,102 @@
+// The dialog that removes a key. It removes exactly what it has counted, or nothing.
+
+/** @import { Entry, Store } from "../api/store.js" */
+/** @import { Key } from "../lib/key.js" */
+import { hasCode } from "../api/http.js";
+import { number, plural } from "../lib/format.js";
+import { parentOf, showKey } from "../lib/key.js";
+import { actingFor } from "../lib/rights.js";
+import { ownerName } from "../locks/owners.js";
+import { go, href } from "../route.js";
+import { createDialog } from "../ui/dialog.js";
+import { form, h, patch } from "../ui/dom.js";
+import { Notice } from "../ui/notice.js";
+
+/** @param {Store} store @param {Key} key @param {AbortSignal} signal */
+export function askToRemove(store, key, signal) {
+  const dialog = createDialog("Remove key", signal);
+  const notice = new Notice();
+  const summary = h("p", { role: "status" }, "Counting keys…");
+  const confirm = h("button", { class: "danger" }, "Remove");
+  /** @type {Entry | undefined} */
+  let counted;
+  /** @type {Entry | undefined} One of the temporary nodes, which all have the same owner. */
+  let owned;
+
+  async function count() {
+    confirm.disabled = true;
+    counted = undefined;
+    let below = 0;
+    for await (const page of store.pages(key, { recursive: true, count: true }, dialog.signal)) {
+      // With the index of the first page, a change during the count also stops the removal.
+      counted ??= page;
+      below += page.matched ?? 0;
+      patch(summary, `Counting keys… ${number(below)}`);
+    }
+    const found = await findOwned(store, key, dialog.signal);
+    owned = found.owned;
+    if (found.obstacle) patch(summary, refusal(store.group, key, found.obstacle));
+    else patch(summary, counted ? consequences(key, below, owned) : "This key no longer exists.");
+    confirm.disabled = !counted || Boolean(found.obstacle);
+    confirm.hidden = confirm.disabled;
+  }
+  const startCounting = () => count().catch((error) => notice.fail(error));
+
+  async function remove() {
+    if (!counted) return;
+    try {
+      await dialog.waitFor(store.remove(counted, owned?.owner));
+      const parent = store.may("read", parentOf(key)) ? parentOf(key) : "";
+      if (!dialog.signal.aborted) go({ page: "keys", group: store.group, key: parent });
+      dialog.close();
+    } catch (error) {
+      if (!["CAS_MISMATCH", "NOT_OWNER", "IS_LOCK_NODE"].some((code) => hasCode(error, code)))
+        return notice.failWrite(error);
+      notice.warn("Nothing was removed, because another client has just written here. Check and confirm again.");
+      startCounting();
+    }
+  }
+
+  startCounting();
+  dialog.open(form(remove, summary, notice.element, dialog.buttons(confirm)));
+}
+
+/**
+ * The store removes no locks, and the temporary nodes of only one owner at a time.
+ * @param {Store} store
+ * @param {Key} key
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ owned?: Entry, obstacle?: string }>}
+ */
+async function findOwned(store, key, signal) {
+  /** @type {Entry | undefined} */
+  let owned;
+  for await (const page of store.pages(key, { recursive: true, temporary: true }, signal)) {
+    for (const entry of [page, ...page.children]) {
+      if (!entry.owner) continue;
+      owned ??= entry;
+      if (entry.kind === "lock_entry") return { obstacle: `the lock ${showKey(parentOf(entry.key))}` };
+      if (entry.owner !== owned.owner) return { obstacle: "temporary nodes of several owners" };
+      if (!actingFor(store.caller, entry.owner)) return { obstacle: `a temporary node of ${ownerName(entry)}` };
+    }
+  }
+  return { owned };
+}
+
+/** @param {number} group @param {Key} key @param {string} obstacle */
+function refusal(group, key, obstacle) {
+  const link = h("a", { href: href({ page: "locks", group, search: `${key}.` }) }, "Show the owners");
+  return ["You cannot remove ", h("code", {}, showKey(key)), ` while it contains ${obstacle}. `, link];
+}
+
+/** @param {Key} key @param {number} below @param {Entry} [owned] */
+function consequences(key, below, owned) {
+  return [
+    "This removes ",
+    h("code", {}, showKey(key)),
+    ...(below > 0 ? [" and the ", h("strong", {}, plural(below, "key")), " below it"] : []),
+    owned &&
+      ` on behalf of ${ownerName(owned)}, which may still be using ${owned.key === key ? "it" : showKey(owned.key)}`,
+    ". You cannot undo this.",
+  ];
+}

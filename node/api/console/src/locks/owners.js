@@ -1,0 +1,38 @@
+// Names owners, and finds them. A label is a client's own text.
+
+/** @import { KeyNode } from "../api/types.js" */
+/** @import { Key } from "../lib/key.js" */
+import { escapeCharacter, indexOfPart, keyOfText, parentOf } from "../lib/key.js";
+
+/** @typedef {Pick<KeyNode, "owner" | "owner_label">} Labelled */
+
+/** Name, identity and host, as far as they are known. @param {Labelled} entry */
+export function labelParts({ owner_label: { name, identity, host } = {} }) {
+  return [name, identity, host].flatMap((part) => (part ? part.replace(/\p{C}/gu, escapeCharacter) : []));
+}
+
+/** @param {Labelled} entry */
+export const ownerName = (entry) => labelParts(entry)[0] ?? entry.owner ?? "";
+
+/** Shorter texts, like "db", would match ids by chance. */
+const ID_DIGITS_MIN = 6;
+
+/**
+ * The entries whose key or owner contains a text. A lock keeps its whole queue, which shows who waits for whom.
+ * @template {Labelled & Pick<KeyNode, "key" | "kind"> & { group: number }} T
+ * @param {T[]} entries
+ * @param {Key} text
+ */
+export function matching(entries, text) {
+  if (!text) return entries;
+  const keyOf = (/** @type {T} */ { key, kind }) => (kind === "lock_entry" ? parentOf(key) : key);
+  const placeOf = (/** @type {T} */ entry) => `${entry.group} ${keyOf(entry)}`;
+  /** @param {T} entry */
+  function isMatch(entry) {
+    const id = text.length >= ID_DIGITS_MIN ? entry.owner : "";
+    const parts = [keyOf(entry), id, ...Object.values(entry.owner_label ?? {}).map(keyOfText)];
+    return parts.some((part = "") => indexOfPart(part, text) >= 0);
+  }
+  const places = new Set(entries.filter(isMatch).map(placeOf));
+  return entries.filter((entry) => places.has(placeOf(entry)));
+}

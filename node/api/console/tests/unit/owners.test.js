@@ -1,0 +1,34 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { keyOfText } from "../../src/lib/key.js";
+import { actingFor } from "../../src/lib/rights.js";
+import { matching, ownerName } from "../../src/locks/owners.js";
+
+const owner = "5e1f0c7a92b48d36a4c07be19f3d2adb";
+
+test("an owner has the best name that is known, without invisible characters", () => {
+  const labels = [undefined, { host: "h" }, { name: "a\u202eb", host: "h" }];
+  assert.deepEqual(
+    labels.map((owner_label) => ownerName({ owner, owner_label })),
+    [owner, "h", "a\\u{202e}b"],
+  );
+});
+
+test("a filter compares keys, labels and ids, and keeps queues whole", () => {
+  /** @type {Parameters<typeof matching>[0]} */
+  const entries = [
+    { group: 1, kind: "lock_entry", key: `job.${owner}`, owner, owner_label: { host: "Büro" } },
+    { group: 1, kind: "lock_entry", key: "job.0", owner: "0" },
+    { group: 1, kind: "value", key: "db", owner: "0" },
+  ];
+  for (const text of [keyOfText("büro"), owner, "job"]) assert.deepEqual(matching(entries, text), entries.slice(0, 2));
+  assert.deepEqual(matching(entries, "db"), entries.slice(2));
+});
+
+test("a caller acts for its own owners, and for others only with the right", () => {
+  /** @param {Partial<Parameters<typeof actingFor>[0]>} caller */
+  const as = (caller) => actingFor({ identity: "", mode: "enforce", rights: [], ...caller }, owner);
+  assert.deepEqual([as({ mode: "off" }), as({ owner_prefix: owner.slice(0, 16) })], [{ owner }, { owner }]);
+  assert.deepEqual([as({}), as({ owner_prefix: "00" })], [undefined, undefined]);
+  assert.deepEqual(as({ owner_prefix: "00", may_act_for_owners: true }), { as_owner: owner });
+});

@@ -1,0 +1,45 @@
+//! The label that a caller gives to its temporary nodes and lock entries.
+
+use super::Pass;
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use dtkv_contract::metadata::{HOST, OWNER_NAME};
+use dtkv_contract::v1::OwnerLabel;
+use percent_encoding::percent_decode;
+use prost::Message;
+use std::sync::Arc;
+
+impl Pass {
+    /// Takes what a request says about its caller.
+    pub fn introduced(self, headers: &HeaderMap) -> Pass {
+        let text =
+            |name: &str| headers.get(name).map(|value| percent_decode(value.as_bytes()).decode_utf8_lossy());
+        let (name, host) = (text(OWNER_NAME), text(HOST).or_else(|| text("x-forwarded-for")));
+        if name.is_none() && host.is_none() {
+            return self;
+        }
+        let first_host = host.as_deref().and_then(|hosts| hosts.split(',').next()).unwrap_or_default();
+        Pass { claims: Some(Arc::new(OwnerLabel::new(&name.unwrap_or_default(), "", first_host))), ..self }
+    }
+
+    /// The same caller, as the owner of this name.
+    pub fn named(self, name: &[u8]) -> Pass {
+        let host = self.claims.as_ref().map_or("", |claims| &claims.host);
+        Pass { claims: Some(Arc::new(OwnerLabel::new(&String::from_utf8_lossy(name), "", host))), ..self }
+    }
+
+    /// Takes the label that a peer has forwarded.
+    pub fn labelled(self, label: &[u8]) -> Pass {
+        let claims = if label.is_empty() { None } else { OwnerLabel::decode(label).ok() };
+        Pass { claims: claims.map(Arc::new), ..self }
+    }
+
+    /// The encoded label.
+    pub fn label(&self) -> Bytes {
+        let (name, host) = self.claims.as_ref().map_or(("", ""), |claims| (&claims.name, &claims.host));
+        let address =
+            self.origin.as_ref().filter(|_| host.is_empty()).map(|origin| origin.address.to_string());
+        let identity = if self.holder.owner_prefix.is_some() { self.identity() } else { "" };
+        OwnerLabel::new(name, identity, address.as_deref().unwrap_or(host)).encode_to_vec().into()
+    }
+}

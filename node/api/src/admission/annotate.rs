@@ -1,0 +1,71 @@
+//! Adds to operations what the tree must know about their caller; see [`Annotation`].
+
+use crate::access::Pass;
+use bytes::Bytes;
+use dtkv_contract::packed::{self, Kind};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_machine::tree::Annotation;
+
+/// The length before an annotation.
+const LENGTH_BYTES: usize = 4;
+
+/// Annotates well-formed writes, within `bytes_max` for all of them. Labels that do not fit are left out.
+pub(crate) fn annotate(ops: &mut Bytes, pass: &Pass, group: u32, bytes_max: usize) -> Result<(), Failure> {
+    if packed::ops(ops).flatten().all(|op| Annotation::taken_by(&op).is_none()) {
+        return Ok(());
+    }
+    *ops = annotated(ops, &pass.label(), pass.writable_prefixes(group).as_deref(), bytes_max).ok_or_else(|| {
+        Failure::invalid(format!(
+            "with the prefixes of the caller's rules, the request is larger than the limit of {bytes_max} bytes \
+             (limits.request_bytes_max); renew or drop fewer owners at a time"
+        ))
+    })?;
+    Ok(())
+}
+
+fn annotated(ops: &[u8], label: &[u8], prefixes: Option<&[u8]>, bytes_max: usize) -> Option<Bytes> {
+    let (mut all, mut room) =
+        (Vec::with_capacity(ops.len() + LENGTH_BYTES + label.len()), bytes_max.saturating_sub(ops.len()));
+    let mut renewed = None;
+    for op in packed::ops(ops).flatten() {
+        let Some(kind) = Annotation::taken_by(&op) else {
+            op.pack(&mut all);
+            continue;
+        };
+        let is_renewal = op.kind == Kind::KeepAlive && op.guard.is_none();
+        let annotation = match kind {
+            Annotation::Label => (!label.is_empty() && LENGTH_BYTES + label.len() <= room).then_some(label),
+            // The tree renews an owner only once in an entry.
+            Annotation::Prefixes if is_renewal && renewed.replace(op.session) == Some(op.session) => {
+                prefixes.and(Some(&[][..]))
+            }
+            Annotation::Prefixes => prefixes,
+        };
+        room = room.checked_sub(annotation.map_or(0, |bytes| LENGTH_BYTES + bytes.len()))?;
+        Annotation::add(op, annotation).pack(&mut all);
+    }
+    Some(all.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_contract::check::check_options;
+    use dtkv_contract::packed::Op;
+
+    #[test]
+    fn labels_give_way_to_the_limit_but_prefixes_do_not() {
+        let (keep_alive, put) = (Op::new(Kind::KeepAlive, b"", b""), Op::new(Kind::Put, b"k", b"v"));
+        let mut ops = Vec::new();
+        [keep_alive, put, keep_alive, Op { ttl_ms: Some(1), ..put }].iter().for_each(|op| op.pack(&mut ops));
+        let lengths = |room: usize| {
+            let all = annotated(&ops, b"label", Some(b"a b"), ops.len() + room)?;
+            let is_refused = |op: Op<'_>| op.expect.is_none() || check_options(&op).is_err();
+            assert!(packed::ops(&all).flatten().all(is_refused), "clients cannot send annotations");
+            Some(Vec::from_iter(packed::ops(&all).flatten().map(|op| op.expect.map(<[u8]>::len))))
+        };
+        assert_eq!(lengths(20), Some(vec![Some(3), None, Some(0), Some(5)]));
+        assert_eq!(lengths(19), Some(vec![Some(3), None, Some(0), None]));
+        assert_eq!(lengths(10), None);
+    }
+}

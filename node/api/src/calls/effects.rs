@@ -1,0 +1,99 @@
+//! What each unary call has done, for the audit. No such call compiles without a row here.
+
+use crate::access::effects::{self, Effects, Report, TxnEnd};
+use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
+use crate::calls::scan::{ScanRequest, ScanResponse};
+use crate::calls::txn::read_op;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1;
+
+macro_rules! reads {
+    ($($request:ty => $response:ty;)*) => {$(
+        impl Effects for $request {
+            type Answer = $response;
+        }
+    )*};
+}
+
+reads! {
+    v1::GetRequest => v1::GetResponse;
+    v1::ListRequest => v1::ListResponse;
+    v1::ListOwnedRequest => v1::ListResponse;
+    v1::BatchGetRequest => v1::BatchGetResponse;
+    ScanRequest => ScanResponse;
+}
+
+macro_rules! writes {
+    (|$request:ident| $($message:ident -> $response:ident: $how:ident($what:expr);)*) => {$(
+        impl Effects for v1::$message {
+            type Answer = v1::$response;
+
+            fn index(answer: &v1::$response) -> u64 {
+                answer.index
+            }
+
+            fn effects(&self, answer: Option<&v1::$response>, report: &mut impl Report) {
+                let $request = self;
+                $how($what, answer, report);
+            }
+        }
+    )*};
+}
+
+writes! {
+    |request|
+    PutRequest -> WriteResponse: of_key(put_op(request));
+    RemoveRequest -> WriteResponse: of_key(remove_op(request));
+    MkdirRequest -> WriteResponse: of_key(mkdir_op(request));
+    CompareAndSetRequest -> WriteResponse: of_key(compare_and_set_op(request));
+    UpdateTtlRequest -> WriteResponse: of_key(update_ttl_op(request));
+    UnlockRequest -> WriteResponse: of_key(Op::new(Kind::Unlock, &request.key, b""));
+    TryLockRequest -> LockResponse: of_lock(Op::new(Kind::TryLock, &request.key, &request.wait_ms.to_le_bytes()));
+    UpdateLeaseRequest -> LockResponse: of_lock(Op::new(Kind::UpdateLease, &request.key, b""));
+    KeepAliveRequest -> OwnedResponse: of_owner((Kind::KeepAlive, &request.session));
+    DropOwnerRequest -> OwnedResponse: of_owner((Kind::DropOwner, &request.session));
+    BatchPutRequest -> BatchWriteResponse: of_batch(request.items.iter().map(|item| Op::new(Kind::Put, &item.key, b"")));
+    BatchRemoveRequest -> BatchWriteResponse: of_batch(request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")));
+    TxnRequest -> TxnResponse: of_txn(request);
+}
+
+fn of_key(op: Op<'_>, answer: Option<&v1::WriteResponse>, report: &mut impl Report) {
+    report(&op, answer.map(v1::WriteResponse::code), 1);
+}
+
+fn of_lock(op: Op<'_>, answer: Option<&v1::LockResponse>, report: &mut impl Report) {
+    report(&op, answer.map(v1::LockResponse::code), 1);
+}
+
+fn of_owner(
+    (kind, session): (Kind, &Option<v1::Session>),
+    answer: Option<&v1::OwnedResponse>,
+    report: &mut impl Report,
+) {
+    let session = session.as_ref().and_then(|session| Some((session.client_id[..].try_into().ok()?, 0)));
+    let count = answer.map_or(1, |answer| answer.count);
+    report(&Op { session, ..Op::new(kind, b"", b"") }, answer.map(v1::OwnedResponse::code), count);
+}
+
+fn of_batch<'a>(
+    items: impl Iterator<Item = Op<'a>>,
+    answer: Option<&v1::BatchWriteResponse>,
+    report: &mut impl Report,
+) {
+    effects::of_batch(items, answer.map(|answer| (answer.code(), answer.codes())), report);
+}
+
+fn of_txn(request: &v1::TxnRequest, answer: Option<&v1::TxnResponse>, report: &mut impl Report) {
+    let branches = [&request.then_ops, &request.else_ops];
+    let end = answer.map(|answer| TxnEnd {
+        code: answer.code(),
+        succeeded: answer.succeeded,
+        failed_op: answer.failed_op.map(|at| at as usize),
+        codes: answer.results.iter().map(v1::TxnOpResult::code).collect(),
+    });
+    effects::of_txn(
+        branches.map(|ops| ops.iter().flat_map(|op| &op.op).map(|op| read_op(op).0)),
+        end,
+        report,
+    );
+}

@@ -1,0 +1,80 @@
+//! The tokens that a caller gets and sends back: the next page, and the guard of a lock.
+
+use super::exchange::Exchange;
+use super::parameters::{AFTER, GUARD, SKIP};
+use super::problem::ProblemDetails;
+use super::query::encode;
+use super::reply::Headers;
+use axum::response::Response;
+use bytes::Bytes;
+use dtkv_client::url_token;
+use dtkv_contract::v1;
+use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
+use dtkv_node_base::ids::NodeId;
+
+/// By default, nginx has 4 KiB for all headers of a response, and answers 502 beyond that.
+const HEADER_BYTES_MAX: usize = 3_000;
+
+pub fn fits_header(value: &str) -> bool {
+    value.len() <= HEADER_BYTES_MAX
+}
+
+impl Exchange {
+    /// The token of the page after this key or continuation; None if that is empty.
+    pub fn next_token(&self, after: &[u8]) -> Option<String> {
+        (!after.is_empty()).then(|| if self.is_upgrading() { encode(after) } else { url_token::write(after) })
+    }
+
+    pub fn guard_token(&self, fencing_token: u64) -> String {
+        match self.is_upgrading() {
+            true => format!("{}:{fencing_token}", encode(&self.key)),
+            false => url_token::write_guard(&self.key, fencing_token),
+        }
+    }
+
+    /// Whether the next request may reach a node before 0.21.0, which reads only percent-encoded keys.
+    fn is_upgrading(&self) -> bool {
+        let node = &self.service.0;
+        let is_earlier = |id: NodeId| {
+            id != node.store.node_id() && (1..FORMAT_ANNOTATIONS).contains(&node.transport.data_format(id))
+        };
+        node.engine.format() < FORMAT_ANNOTATIONS
+            && self.service.nodes().iter().any(|other| is_earlier(NodeId(other.node_id)))
+    }
+
+    /// Empty for the first page.
+    pub fn after(&self) -> Result<Bytes, ProblemDetails> {
+        let after = url_token::read(&self.query.text(AFTER).unwrap_or_default());
+        after.map(Bytes::from).ok_or_else(|| {
+            ProblemDetails::invalid("after is damaged; send `next` of the previous page unchanged")
+        })
+    }
+
+    pub fn guard(&self) -> Result<Option<v1::Guard>, ProblemDetails> {
+        let Some(text) = self.query.text(GUARD) else { return Ok(None) };
+        let (lock, fencing_token) = url_token::read_guard(&text).ok_or_else(|| {
+            ProblemDetails::invalid(
+                "guard must be that of a grant, or LOCK:TOKEN with the key of a lock and its fencing token",
+            )
+        })?;
+        Ok(Some(v1::Guard { lock: lock.into(), fencing_token }))
+    }
+
+    /// The header that points to the next page, unless it would be too long.
+    pub fn link(&self, next: &str) -> Option<String> {
+        let is_kept =
+            |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());
+        let kept = self.head.uri.query().unwrap_or_default().split('&').filter(is_kept);
+        let link =
+            format!("<?{}after={next}>; rel=\"next\"", kept.flat_map(|pair| [pair, "&"]).collect::<String>());
+        fits_header(&link).then_some(link)
+    }
+
+    /// Says in the headers of a page whether another one follows.
+    pub fn point_to(&self, next: Option<&str>, page: Response) -> Response {
+        match next.map(|next| self.link(next)) {
+            Some(None) => page.with("dtkv-next", "body"),
+            link => page.with_any("link", link.flatten()),
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Notices that a caller has gone while its request is open.
+
+use futures::task::AtomicWaker;
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::task::Context;
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBES_MAX: u32 = 4;
+
+/// What the open requests of a connection need to know about their caller.
+#[derive(Debug, Default)]
+pub struct Presence {
+    ends_with_input: AtomicBool,
+    /// Number of requests that want probes.
+    probing: AtomicU32,
+    /// Whether the socket sends them.
+    is_probed: AtomicBool,
+    connection: AtomicWaker,
+}
+
+/// See [`Presence::probe`].
+pub struct Probing<'a>(&'a Presence);
+
+impl Presence {
+    /// For HTTP/1: whether the end of the input cancels the current request. A caller that has hung up looks the same as
+    /// one that has only finished sending, so short requests are answered anyway.
+    pub fn set_ends_with_input(&self, ends: bool) {
+        self.ends_with_input.store(ends, Ordering::Relaxed);
+    }
+
+    pub(super) fn ends_with_input(&self) -> bool {
+        self.ends_with_input.load(Ordering::Relaxed)
+    }
+
+    /// Until the result is dropped, the connection fails when the caller's machine has been silent for 5 s.
+    pub fn probe(&self) -> Probing<'_> {
+        self.probing.fetch_add(1, Ordering::Relaxed);
+        self.connection.wake();
+        Probing(self)
+    }
+
+    /// To be called whenever the connection is flushed, which both protocols do each time they are woken.
+    pub(super) fn adjust(&self, socket: &TcpStream, context: &Context<'_>) -> io::Result<()> {
+        self.connection.register(context.waker());
+        let (socket, is_wanted) = (SockRef::from(socket), self.probing.load(Ordering::Relaxed) > 0);
+        if self.is_probed.swap(is_wanted, Ordering::Relaxed) == is_wanted {
+            return Ok(());
+        }
+        // TCP sends no probes while data is unacknowledged, like a ping of HTTP/2.
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(is_wanted.then(|| PROBE_INTERVAL * (PROBES_MAX + 1)))?;
+        let probes = TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL);
+        if is_wanted {
+            socket.set_tcp_keepalive(&probes.with_retries(PROBES_MAX))
+        } else {
+            socket.set_keepalive(false)
+        }
+    }
+}
+
+impl Drop for Probing<'_> {
+    fn drop(&mut self) {
+        self.0.probing.fetch_sub(1, Ordering::Relaxed);
+        self.0.connection.wake();
+    }
+}
