@@ -42,6 +42,8 @@ for (const [route, selector] of Object.entries(PAGES)) {
   while (first.length < RUNS) {
     const page = await browser.newPage();
     await page.addInitScript(markWhenShown, selector);
+    // A new profile keeps the browser busy for a moment, which a visitor does not wait for.
+    await sleep(1000);
     for (const times of [first, again]) {
       await (times === first ? page.goto(`http://127.0.0.1:${port}/console/#/${route}`) : page.reload());
       const shown = await page.waitForFunction(() => performance.getEntriesByName("shown")[0]?.startTime, null, {

@@ -21,7 +21,7 @@ const HEX_ROW_HEIGHT = 20;
 
 export class ValueView {
   #tabs = Object.entries(VIEWS).map(([view, name]) => button(name, () => adjust({ view }), { value: view }));
-  #size = h("span", { class: "muted grow" });
+  #size = h("span", { class: "muted grow clipped" });
   #reveal = button("Reveal", () => this.#toggleMask());
   #copy = button("Copy", () => this.#copyText());
   #text = h("div", { class: "text", role: "region", "aria-label": "Value", tabindex: 0 });

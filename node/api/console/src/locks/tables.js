@@ -34,7 +34,9 @@ const QUEUE = [
   {
     title: "For",
     style: "number",
-    cell: (entry) => timeSince(entry.place ? entry.create_time_ms : entry.update_time_ms),
+    // A change of the hold updates an entry too, so its creation is the better time for a grant without a wait.
+    cell: ({ place, fencing_token, create_index, create_time_ms, update_time_ms }) =>
+      timeSince(place || fencing_token === create_index ? create_time_ms : update_time_ms),
   },
 ];
 

@@ -10,7 +10,8 @@ import { banner } from "./notice.js";
 export function staleBanner(stores) {
   const stale = stores.filter(({ staleness }) => staleness);
   if (!stale[0]) return undefined;
-  const since = Math.min(...stale.map(({ staleness }) => staleness?.since ?? 0));
+  const known = stale.flatMap(({ staleness }) => staleness?.since ?? []);
+  const since = known.length > 0 && Math.min(...known);
   const groups = stale.length > 1 ? plural(stale.length, "group") : `group ${stale[0].group}`;
   return banner(
     "warning",
@@ -19,5 +20,6 @@ export function staleBanner(stores) {
     // Screen readers would announce every second.
     h("strong", { "aria-live": "off" }, since ? ["up to ", timeSince(since), " old"] : "of unknown age"),
     ", and cannot change it.",
+    since && known.length < stale.length && ` The age is unknown for ${plural(stale.length - known.length, "group")}.`,
   );
 }
