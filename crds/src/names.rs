@@ -50,8 +50,8 @@ pub const VOLUME_CONFIG: (&str, &str) = ("config", "/etc/dtkv");
 pub const VOLUME_TLS: (&str, &str) = ("dtkv-tls", "/etc/dtkv/tls");
 /// The key of the access rules in their ConfigMap, and their file in [`VOLUME_TLS`].
 pub const ACCESS_FILE: &str = "access.toml";
-/// The key in the ConfigMap [`trust`] with the CAs for clients: those that nodes trust, and their roots.
-pub const CLIENTS_CA: &str = "clients.crt";
+/// The key beside `ca.crt` that also has the CAs above those, for clients that use OpenSSL.
+pub const CA_WITH_ROOTS: &str = "ca-with-roots.crt";
 /// The ConfigMap in the namespace of an application, with the CAs of each cluster under its [`audience`]. The name is
 /// fixed, so that a role can be limited to it.
 pub const CA_BUNDLES: &str = "dtkv-ca-bundles";

@@ -146,6 +146,30 @@ impl Authority {
         self.path.iter().all(|ca| ca.permits(host))
     }
 
+    /// Checks that each CA of the chain may stand above the certificate of a node. OpenSSL demands this, but nodes do
+    /// not check it for a CA that they trust.
+    ///
+    /// # Errors
+    /// The first CA that may not, and why.
+    pub fn check_usages(&self) -> Result<(), Problem> {
+        for (below, ca) in (0..).zip(&self.path) {
+            let parsed = ca.parsed();
+            let depth = parsed.basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
+            let extended = parsed.extended_key_usage().ok().flatten();
+            let flaw = if parsed.key_usage().ok().flatten().is_some_and(|it| !it.value.key_cert_sign()) {
+                "lacks the key usage keyCertSign"
+            } else if extended.is_some_and(|it| !(it.value.server_auth && it.value.client_auth)) {
+                "has extended key usages, but not both serverAuth and clientAuth"
+            } else if depth.is_some_and(|depth| depth < below) {
+                "has more CAs below it than its pathlen allows"
+            } else {
+                continue;
+            };
+            return Err(Problem(format!("{} {flaw}; use another CA", ca.title())));
+        }
+        Ok(())
+    }
+
     /// Issues and verifies a certificate for a name and further DNS names or IP addresses. It expires at
     /// [`Authority::not_after`] at the latest.
     ///

@@ -73,7 +73,7 @@ async fn read(kubernetes: &Kubernetes, cluster: &str, secret: Option<&str>) -> R
     let name = names::trust(cluster);
     let advice = format!("TLS needs the CA in the ConfigMap {name}, or a directory with {CA} in {VARIABLE}.");
     let trust = kubernetes.api::<ConfigMap>().get(&name).await.map_err(|e| from_api(e).then(advice))?;
-    let ca = trust.data.and_then(|mut data| data.remove(names::CLIENTS_CA).or(data.remove(CA)));
+    let ca = trust.data.and_then(|mut data| data.remove(CA));
     let mut files = Files { ca, ..Files::default() };
     if let Some(secret) = secret {
         let mut data =

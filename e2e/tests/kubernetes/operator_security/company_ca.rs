@@ -2,7 +2,7 @@
 
 use super::{dtkv, file, plugin, secret_file, wait_tls};
 use anyhow::{Result, ensure};
-use dtkv_crds::names::{self, CLIENTS_CA};
+use dtkv_crds::names::{self, CA_WITH_ROOTS};
 use dtkv_crds::{Tls, TlsMode, condition};
 use dtkv_credentials::issue::DAY;
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
@@ -15,8 +15,11 @@ use rcgen::{
 use serde_json::json;
 use std::time::SystemTime;
 
+/// A change of the root.
+type Spoil = fn(&mut CertificateParams);
+
 /// Gives the cluster the lowest of three CAs. It may sign only in these domains, and its root expires soon.
-async fn give_ca(managed: &Managed, domains: &[&str]) -> Result<String> {
+async fn give_ca(managed: &Managed, domains: &[&str], spoil: Spoil) -> Result<String> {
     let [mut root, policy, mut issuing] = ["Root", "Policy", "Issuing"].map(|name| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -24,6 +27,7 @@ async fn give_ca(managed: &Managed, domains: &[&str]) -> Result<String> {
         params
     });
     root.not_after = (SystemTime::now() + 10 * DAY).into();
+    spoil(&mut root);
     let permitted_subtrees = domains.iter().map(|it| GeneralSubtree::DnsName((*it).to_owned())).collect();
     issuing.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     let root = CertifiedIssuer::self_signed(root, KeyPair::generate()?)?;
@@ -32,7 +36,7 @@ async fn give_ca(managed: &Managed, domains: &[&str]) -> Result<String> {
     let issuing = issuing.signed_by(&key, &policy)?.pem();
     let files =
         json!({CERTIFICATE: issuing.clone() + &policy.pem(), KEY: key.serialize_pem(), CA: root.pem()});
-    let name = domains.join("-");
+    let name = format!("ca-{:x}", rand::random::<u32>());
     let secret =
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": files});
     managed.namespace.apply(&secret.to_string()).await?;
@@ -47,20 +51,29 @@ async fn an_unsuitable_ca_changes_nothing(managed: &Managed) -> Result<()> {
         anyhow::Ok((trusted, secret_file(namespace, "kv-1-tls", CERTIFICATE).await?))
     };
     let before = files().await?;
-    give_ca(managed, &["dtkv.internal"]).await?;
+    give_ca(managed, &["dtkv.internal"], |_| ()).await?;
     wait_tls(managed, "CertificatesFailed", &names::host("kv", namespace.name(), 1)).await?;
+    let flaws: [(Spoil, &str); 3] = [
+        (|root| root.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)), "pathlen"),
+        (|root| root.key_usages = vec![rcgen::KeyUsagePurpose::CrlSign], "keyCertSign"),
+        (|root| root.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth], "serverAuth"),
+    ];
+    for (spoil, named) in flaws {
+        give_ca(managed, &["dtkv.internal", "svc"], spoil).await?;
+        wait_tls(managed, "CertificatesFailed", named).await?;
+    }
     ensure!(files().await? == before);
     Ok(())
 }
 
 async fn clients_get_the_root_and_nodes_do_not(managed: &Managed) -> Result<()> {
     let namespace = &managed.namespace;
-    let issuing = give_ca(managed, &["dtkv.internal", "svc", "cluster.local"]).await?;
+    let issuing = give_ca(managed, &["dtkv.internal", "svc", "cluster.local"], |_| ()).await?;
     let trust = namespace.wait_for("kv-trust", LONG, |map| file(map, CA) == issuing).await?;
     wait_tls(managed, "CaExpiring", "Root").await?;
     wait_tls(managed, "CaExpiring", "may not sign: kv, ").await?;
     let bundle = tempfile::NamedTempFile::new()?;
-    std::fs::write(&bundle, file(&trust, CLIENTS_CA))?;
+    std::fs::write(&bundle, file(&trust, CA_WITH_ROOTS))?;
     let certificate = secret_file(namespace, "kv-1-tls", CERTIFICATE).await?;
     let verify = ["verify", "-purpose", "sslserver", "-CAfile", &bundle.path().to_string_lossy()];
     namespace.cluster().run("openssl", &verify, &certificate).await?.success()?;

@@ -126,6 +126,8 @@ async fn an_application_in_another_namespace_needs_one_object_and_stays_connecte
     ];
     both.shop.start_sample(WRITER, &["write", "--groups", "1"], &sources).await?;
     both.shop.more_writes(5).await?;
+    // The plugin has no rule, so this works only if loopback may operate.
+    wait_until("a clean status", LONG, async || plugin(&both.store, "status").await.map(Some)).await?;
     both.a_mistake_locks_nobody_out_and_a_withdrawn_token_stays_so().await?;
 
     let console =

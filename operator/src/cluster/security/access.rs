@@ -111,9 +111,8 @@ impl Rules {
         self.file = Some(fingerprint(text.as_bytes()));
         self.needs_identity = wanted.mode == Mode::Enforce
             && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
-        let pem = &certificates.trust.for_clients;
-        if !pem.is_empty() {
-            self.unpublished = Some(bundles::set(keeper, &namespaces, Some(pem)).await);
+        if !certificates.trust.phases.is_empty() {
+            self.unpublished = Some(bundles::set(keeper, &namespaces, Some(&certificates.trust)).await);
         }
         Ok(())
     }

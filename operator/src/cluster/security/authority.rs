@@ -3,11 +3,11 @@
 use super::holder::needed_hosts;
 use super::keeper::{Keeper, owner, seconds};
 use super::secret::{self, Stored};
-use super::trust::Trust;
+use super::trust::{Trust, valid};
 use crate::failure::Failure;
 use crate::security::DAY;
 use dtkv_crds::names::{self, ANNOTATION_ROTATE_CA};
-use dtkv_credentials::issue::Authority;
+use dtkv_credentials::issue::{Authority, Pair};
 use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY, Problem};
 use dtkv_operator_decide::observed::Seconds;
@@ -55,14 +55,20 @@ async fn given(keeper: &Keeper<'_>, name: &str, trust: &Trust) -> Result<Authori
     let pair =
         secret::pair(&found, [CERTIFICATE, KEY]).ok_or_else(|| unusable("it needs tls.crt and tls.key"))?;
     let load = || {
-        let mut authority = Authority::load(pair)?;
-        if let Some(parents) = secret::text(&found, CA).filter(|pem| !pem.trim().is_empty()) {
-            authority = authority.with_parents(parents)?;
+        let parents = secret::text(&found, CA).unwrap_or_default();
+        let authority = Authority::load(pair.clone())?;
+        let ca = authority.certificate();
+        if trust.signs(ca) && seconds(ca.not_after) > keeper.now {
+            // Nodes need no CA above this one, so a damaged or expired copy of one must not stop the renewals.
+            let usable = |pem: &str| valid(keeper, pem).iter().map(|ca| ca.pem()).collect::<String>();
+            let certificate = usable(&pair.certificate);
+            let known = certificate.clone() + &usable(parents);
+            return Authority::load(Pair { certificate, key: pair.key })?.with_parents(&known);
         }
-        if !trust.signs(authority.certificate()) || seconds(authority.not_after()) <= keeper.now {
-            try_out(keeper, &authority)?;
-        }
-        Ok(authority)
+        let authority =
+            if parents.trim().is_empty() { authority } else { authority.with_parents(parents)? };
+        authority.check_usages()?;
+        try_out(keeper, &authority).map(|()| authority)
     };
     load().map_err(|problem: Problem| unusable(&problem.0))
 }

@@ -1,7 +1,8 @@
 //! Publishes the CAs of a cluster in the namespaces of its applications. All clusters share one ConfigMap there, and
-//! each changes only its own key.
+//! each changes only its own keys.
 
 use super::keeper::{AT_ONCE, Keeper, file};
+use super::trust::{Trust, valid};
 use crate::failure::Failure;
 use dtkv_crds::names::{self, CA_BUNDLES};
 use futures::{StreamExt, stream};
@@ -11,26 +12,36 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+/// The limit of one key, so that no cluster takes the room of the others.
+const BYTES_MAX: usize = 32 << 10;
 
-/// Sets the cluster's key in these namespaces, or removes it if `pem` is `None`. Returns the failures by namespace.
+/// Sets the cluster's keys in these namespaces, or removes them if `trust` is `None`. Returns the failures by namespace.
 pub async fn set(
     keeper: &Keeper<'_>,
     namespaces: &BTreeSet<String>,
-    pem: Option<&str>,
+    trust: Option<&Trust>,
 ) -> BTreeMap<String, Failure> {
     let calls: Vec<_> = namespaces
         .iter()
-        .map(|it| async move { Some((it.clone(), set_in(keeper, it, pem).await.err()?)) })
+        .map(|it| async move { Some((it.clone(), set_in(keeper, it, trust).await.err()?)) })
         .collect();
     let failures: Vec<_> = stream::iter(calls).buffered(AT_ONCE).collect().await;
     failures.into_iter().flatten().collect()
 }
 
-async fn set_in(keeper: &Keeper<'_>, namespace: &str, pem: Option<&str>) -> Result<(), Failure> {
+async fn set_in(keeper: &Keeper<'_>, namespace: &str, trust: Option<&Trust>) -> Result<(), Failure> {
     let (api, key) = (keeper.api.within(namespace), names::audience(&keeper.name, &keeper.namespace));
+    let certificates = |pem: &str| valid(keeper, pem).iter().map(|ca| ca.pem()).collect::<String>();
+    let wanted = BTreeMap::from([
+        (format!("{key}.with-roots"), trust.map(|it| certificates(&it.with_roots))),
+        (key, trust.map(|it| certificates(&it.pem))),
+    ]);
+    if wanted.values().flatten().any(|pem| pem.len() > BYTES_MAX) {
+        return Err(Failure::Unusable(format!("the CAs exceed {} KiB; use fewer", BYTES_MAX >> 10)));
+    }
     let live = match api.get::<ConfigMap>(CA_BUNDLES).await? {
         Some(live) => live,
-        None if pem.is_none() => return Ok(()),
+        None if trust.is_none() => return Ok(()),
         // A role that is limited to one name permits creation only by apply. That has no key, because the apply of
         // another cluster would remove it.
         None => {
@@ -45,11 +56,11 @@ async fn set_in(keeper: &Keeper<'_>, namespace: &str, pem: Option<&str>) -> Resu
             "the operator has not created ConfigMap {CA_BUNDLES}; delete it"
         )));
     }
-    if pem.is_none() && live.data.iter().flatten().all(|(other, _)| *other == key) {
+    if trust.is_none() && live.data.iter().flatten().all(|(other, _)| wanted.contains_key(other)) {
         return api.delete_unchanged(&live).await;
     }
-    if file(Some(&live), &key) != pem.unwrap_or_default() {
-        let change = json!({"metadata": {"uid": live.uid()}, "data": {key: pem}});
+    if wanted.iter().any(|(key, pem)| file(Some(&live), key) != pem.as_deref().unwrap_or_default()) {
+        let change = json!({"metadata": {"uid": live.uid()}, "data": wanted});
         api.merge::<ConfigMap>(CA_BUNDLES, &change).await?;
     }
     Ok(())

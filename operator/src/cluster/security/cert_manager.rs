@@ -85,7 +85,12 @@ async fn ensure(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Res
     let spec = spec(keeper, issuer, holder);
     if let Some(live) = keeper.api.get::<Certificate>(&holder.secret).await? {
         keeper.check_owner(&live, &holder.owner)?;
-        if is_part_of(&spec, &live.spec) {
+        // A request without a common name that has been issued stays so, because a policy may permit nothing else.
+        let mut compared = live.spec.clone();
+        if compared["commonName"].is_null() && !live.status["notAfter"].is_null() {
+            compared["commonName"] = spec["commonName"].clone();
+        }
+        if is_part_of(&spec, &compared) {
             return Ok(live);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::authority::Authorities;
 use super::cert_manager;
-use super::holder::Holder;
+use super::holder::{Holder, needed_hosts};
 use super::keeper::{AT_ONCE, Keeper, owner, seconds};
 use super::secret::Stored;
 use super::trust::{self, Parents, Trust};
@@ -118,23 +118,36 @@ impl Certificates {
         let signer =
             Signer { fingerprint: &ca.fingerprint, expires: seconds(authority.not_after()), is_established };
         // The Secret of a client is its whole directory of credentials.
-        let trusted =
-            (CA, matches!(holder.name.role, Role::Client(_)).then_some(self.trust.for_clients.as_str()));
+        let is_client = matches!(holder.name.role, Role::Client(_));
+        let trusted = self.trust.files().map(|(key, pem)| (key, pem.filter(|_| is_client)));
+        let needed = match holder.name.role {
+            Role::Node(id) => needed_hosts(keeper, id),
+            _ => BTreeSet::new(),
+        };
         let hosts: Vec<String> =
             holder.hosts.iter().filter(|host| authority.may_sign(host)).cloned().collect();
-        let names = hosts.iter().cloned().chain([holder.name.to_string()]).collect();
+        // Only a name that cannot wait is a reason to use a CA that some do not trust yet.
+        let names = hosts.iter().filter(|host| is_established || needed.contains(*host));
+        let names = names.cloned().chain([holder.name.to_string()]).collect();
         if self
             .usable(holder, stored.pair(PAIR))
             .is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, keeper.now))
         {
-            return stored.write(keeper, &[trusted], &[]).await;
+            stored.write(keeper, &trusted, &[]).await?;
+        } else {
+            let pair =
+                authority.issue(&holder.name, &hosts, SystemTime::now(), Duration::from_secs(LIFETIME))?;
+            // The old certificate stays unless the new one works.
+            self.usable(holder, Some(pair.clone()))?;
+            let own = [(CERTIFICATE, Some(pair.certificate.as_str())), (KEY, Some(pair.key.as_str()))];
+            stored.write(keeper, &[trusted, own].concat(), &[]).await?;
         }
-        let pair = authority.issue(&holder.name, &hosts, SystemTime::now(), Duration::from_secs(LIFETIME))?;
-        // The old certificate stays unless the new one works.
-        self.usable(holder, Some(pair.clone()))?;
-        stored
-            .write(keeper, &[trusted, (CERTIFICATE, Some(&pair.certificate)), (KEY, Some(&pair.key))], &[])
-            .await
+        match needed.iter().find(|host| !hosts.contains(host)) {
+            Some(host) => Err(Failure::Unusable(format!(
+                "certificates lack {host}, which the CA may not sign; use another name or CA"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks a certificate as its holder will.

@@ -117,7 +117,7 @@ impl Grant {
             self.authorities.push(certificates.keep_client(keeper, &holder).await?.issuer);
         }
         let Some(name) = who.token.as_ref().map(|secret| &secret.secret_name) else { return Ok(()) };
-        let kept = tokens::keep(keeper, &self.object, name, &certificates.trust.for_clients, accepted).await;
+        let kept = tokens::keep(keeper, &self.object, name, &certificates.trust, accepted).await;
         let hashes = kept.as_deref().unwrap_or(accepted.hashes(name));
         if !hashes.is_empty() && !matches!(kept, Err(Failure::Foreign(_))) {
             self.part.tokens.insert(name.clone(), Hashes::Several(hashes.to_vec()));

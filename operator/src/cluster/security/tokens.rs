@@ -2,13 +2,14 @@
 
 use super::keeper::{Keeper, owner};
 use super::secret::{OPAQUE, Stored};
+use super::trust::Trust;
 use crate::failure::Failure;
 use crate::security::token::Tokens;
 use dtkv_crds::DtKvAccess;
 use dtkv_crds::names::ANNOTATION_ROTATE_TOKENS;
+use dtkv_credentials::TOKEN;
 use dtkv_credentials::access_file::{AccessFile, Hashes};
 use dtkv_credentials::token::{generate, static_name};
-use dtkv_credentials::{CA, TOKEN};
 use kube::ResourceExt;
 use serde_json::json;
 
@@ -35,7 +36,7 @@ pub async fn keep(
     keeper: &Keeper<'_>,
     access: &DtKvAccess,
     name: &str,
-    ca: &str,
+    trust: &Trust,
     accepted: Accepted<'_>,
 ) -> Result<Vec<String>, Failure> {
     let mut stored = Stored::read(keeper, name, OPAQUE, owner(access)).await?;
@@ -51,6 +52,8 @@ pub async fn keep(
         next: if is_requested { Some(generate(name)?) } else { read(NEXT) },
         previous: text(PREVIOUS).and_then(|text| serde_json::from_str(text).ok()),
     };
+    // A damaged hash would make the whole file invalid.
+    tokens.previous.take_if(|(hash, _)| !accepted.hashes(name).contains(hash));
     let is_loaded =
         |hash: &str| accepted.is_loaded && accepted.hashes(name).iter().any(|known| known == hash);
     tokens.advance(is_loaded, keeper.now, keeper.context.ca_overlap);
@@ -60,7 +63,7 @@ pub async fn keep(
         (NEXT, tokens.next.as_deref()),
         (PREVIOUS, previous.as_deref()),
     ];
-    data.extend((!ca.is_empty()).then_some((CA, Some(ca))));
+    data.extend(trust.files().into_iter().filter(|_| !trust.pem.is_empty()));
     stored.write(keeper, &data, &[(ANNOTATION_ROTATE_TOKENS, request)]).await?;
     Ok(tokens.hashes())
 }

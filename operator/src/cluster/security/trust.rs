@@ -3,7 +3,7 @@
 use super::keeper::{Keeper, file, seconds};
 use crate::failure::Failure;
 use crate::security::trust::{Phase, Phases, Situation, advance};
-use dtkv_crds::names::{self, CLIENTS_CA};
+use dtkv_crds::names::{self, CA_WITH_ROOTS};
 use dtkv_credentials::CA;
 use dtkv_credentials::inspect::Certificate;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -23,9 +23,9 @@ pub type Parents = BTreeMap<String, Vec<String>>;
 pub struct Trust {
     /// The content of `ca.crt`.
     pub pem: String,
-    /// The same with the parents of intermediate CAs, without which OpenSSL refuses a chain. Nodes do not get them,
+    /// The same with the parents of intermediate CAs, without which OpenSSL refuses a chain. It is not the default,
     /// because every other CA below them could then make nodes.
-    pub for_clients: String,
+    pub with_roots: String,
     /// The CAs in `ca.crt` that have not expired.
     pub phases: Phases,
     parents: Parents,
@@ -40,7 +40,7 @@ impl Trust {
         let phase = |ca: &Certificate| recorded.get(&ca.fingerprint).copied().unwrap_or(Phase::Replaced);
         let phases = valid(keeper, &pem).iter().map(|ca| (ca.fingerprint.clone(), phase(ca))).collect();
         let parents = serde_json::from_str(file(live.as_ref(), PARENTS)).unwrap_or_default();
-        Ok(Trust { for_clients: with_parents(&pem, &parents), pem, phases, parents, live })
+        Ok(Trust { with_roots: with_parents(&pem, &parents), pem, phases, parents, live })
     }
 
     /// Takes the next step towards trusting only these CAs.
@@ -67,15 +67,15 @@ impl Trust {
         let pem: String = all.filter(|ca| missing.remove(&ca.fingerprint)).map(|ca| ca.pem()).collect();
         let parents = self.parents.clone().into_iter().chain(their_parents);
         let parents: Parents = parents.filter(|(ca, _)| phases.contains_key(ca)).collect();
-        let for_clients = with_parents(&pem, &parents);
+        let with_roots = with_parents(&pem, &parents);
         let files = [
             (CA, pem.as_str()),
-            (CLIENTS_CA, &for_clients),
+            (CA_WITH_ROOTS, &with_roots),
             (PHASES, &json!(phases).to_string()),
             (PARENTS, &json!(parents).to_string()),
         ];
         keeper.write_map(&names::trust(&keeper.name), self.live.as_ref(), &files).await?;
-        (self.pem, self.for_clients, self.phases, self.parents) = (pem, for_clients, phases, parents);
+        (self.pem, self.with_roots, self.phases, self.parents) = (pem, with_roots, phases, parents);
         Ok(())
     }
 
@@ -85,6 +85,11 @@ impl Trust {
             .get(&ca.fingerprint)
             .and_then(|all| Certificate::all(CA, &all.concat()).ok())
             .unwrap_or_default()
+    }
+
+    /// The files for the Secret of a client.
+    pub fn files(&self) -> [(&str, Option<&str>); 2] {
+        [(CA, Some(&self.pem)), (CA_WITH_ROOTS, Some(&self.with_roots))]
     }
 
     pub fn has(&self, ca: &Certificate) -> bool {

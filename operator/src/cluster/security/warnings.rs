@@ -23,7 +23,7 @@ pub fn all(security: &Security, cluster: &str) -> Vec<Warning> {
         all.push(("CaReplaced", format!("Secret {secret} had no usable CA, so the operator has created one; update your copies of ca.crt")));
     }
     if authorities.is_some_and(|it| it.current.root().is_none()) {
-        let advice = "clients that use OpenSSL need the root of the CA; add it as ca.crt to the Secret of spec.tls.caSecretName";
+        let advice = "clients that use OpenSSL need the root of the CA, which is missing, damaged or expired; put it as ca.crt into the Secret of spec.tls.caSecretName";
         all.push(("RootMissing", advice.to_owned()));
     }
     let unpublished = security.rules.unpublished.iter().flatten().find(|(_, it)| !it.is_harmless());

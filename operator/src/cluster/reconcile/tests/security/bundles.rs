@@ -15,7 +15,7 @@ fn grant_in_bank(server: &Server) {
 #[tokio::test]
 async fn only_the_key_of_the_cluster_is_changed_and_only_in_a_config_map_of_the_operator() {
     const MAP: &str = "bank/dtkv-ca-bundles";
-    for (manager, reason, keys) in [("Helm", "NotWritten", 1), ("dtkv-operator", "Published", 2)] {
+    for (manager, reason, keys) in [("Helm", "NotWritten", 1), ("dtkv-operator", "Published", 3)] {
         let (server, context) = enforced().await;
         let metadata = json!({"name": MAP, "labels": {"app.kubernetes.io/managed-by": manager}});
         let before: ConfigMap =

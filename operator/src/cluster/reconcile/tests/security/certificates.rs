@@ -110,6 +110,9 @@ async fn cert_manager_issues_all_certificates_until_the_operator_takes_them_back
     let spec = server.get::<Certificate>("orders-3-tls").expect("a Certificate").spec;
     assert_eq!(spec["usages"], json!(["digital signature", "client auth", "server auth"]));
     assert_eq!(spec["ipAddresses"], json!(["127.0.0.1", "::1"]));
+    let mut earlier: Certificate = server.get("orders-3-tls").expect("a Certificate");
+    (earlier.spec["commonName"], earlier.status["notAfter"]) = (Value::Null, json!("2099-01-01T00:00:00Z"));
+    server.put(&earlier);
     assert_at_rest(&server).await;
 
     edit(&server, |spec| spec.tls = None);
@@ -158,4 +161,30 @@ async fn a_deleted_ca_is_replaced_with_a_warning() {
     server.remove::<Secret>("orders-ca");
     once(&context).await.expect("a reconcile");
     assert!(events(&server, "CaReplaced").contains("Secret orders-ca"));
+}
+
+#[tokio::test]
+async fn other_short_names_wait_until_a_new_ca_is_trusted() {
+    let (server, context) = running(json!({})).await;
+    let old = loaded(&server, 1).certificate;
+    put_secret(&server, json!({"name": "company"}), &authority(900).pair().clone().with_ca(""));
+    edit(&server, |spec| {
+        let tls = spec.tls.get_or_insert_default();
+        (tls.ca_secret_name, tls.omit_short_names) = (Some("company".to_owned()), Some(true));
+    });
+    often(&context).await;
+    assert_eq!(loaded(&server, 1).certificate, old);
+    while_nodes_load(&server, &context, 2).await;
+    assert_ne!(loaded(&server, 1).certificate, old);
+}
+
+#[tokio::test]
+async fn a_damaged_root_does_not_stop_a_ca_that_signs() {
+    let ((server, context), ca) = (prepared(json!({"tls": {"caSecretName": "company"}})), authority(900));
+    for root in ["", "damaged"] {
+        put_secret(&server, json!({"name": "company"}), &ca.pair().clone().with_ca(root));
+        server.remove::<Secret>("orders-1-tls");
+        often(&context).await;
+        assert_eq!(loaded(&server, 1).issuer, ca.certificate().fingerprint);
+    }
 }

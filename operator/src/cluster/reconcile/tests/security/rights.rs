@@ -186,3 +186,15 @@ async fn loopback_operates_in_pods_unless_the_user_forbids_it() {
         assert!(config.contains(&format!("loopback_operates = \"{expected}\"")), "{config}");
     }
 }
+
+#[tokio::test]
+async fn a_damaged_secret_holds_up_no_other_rule() {
+    let (server, context) = enforced().await;
+    let mut damaged: Secret = server.get("legacy").expect("a Secret");
+    let previous = k8s_openapi::ByteString(br#"["x",99999999999]"#.to_vec());
+    damaged.data.get_or_insert_default().insert("previous-hash".to_owned(), previous);
+    server.put(&damaged);
+    grant(&server, "public", "orders", json!([{"anyone": true}]), "");
+    once(&context).await.expect("a reconcile");
+    assert_eq!(rules(&server).allow.len(), 2);
+}
