@@ -8,7 +8,7 @@ program=e2e/tests/cluster/http/python
 mkdir -p "$cache"
 
 if install_conda_packages "$cache/conda" nginx=1.30.0; then
-  ln -sf "$cache/conda/bin/nginx" "$cache/nginx"
+  ln -sf "$cache/conda/sbin/nginx" "$cache/nginx"
 else
   PATH=$PATH:/usr/sbin
   command -v nginx >/dev/null || require_packages nginx-light

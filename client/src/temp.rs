@@ -96,7 +96,8 @@ impl Group {
     /// [`Group::keep_alive_every`] does this periodically.
     ///
     /// # Errors
-    /// See [`Group`](Group#errors).
+    /// Refused with `Forbidden` if the client may no longer write some of them, which then expire. See also
+    /// [`Group`](Group#errors).
     pub async fn keep_alive(&self) -> Result<Owned, Error> {
         self.change_owned(Kind::KeepAlive).await
     }
@@ -113,6 +114,12 @@ impl Group {
         let result = self.call(&Op::new(kind, b"", b"")).await?;
         match result.answer {
             OpAnswer::Count(Code::Success, count) => Ok(Owned { index: result.index, count }),
+            OpAnswer::Count(Code::Forbidden, count) if kind == Kind::KeepAlive => Err(Error::refused_with(
+                Code::Forbidden,
+                &format!(
+                    "{count} renewed, but no rule lets this caller write its other nodes, so they expire; see `dtkv whoami`"
+                ),
+            )),
             answer => Err(Error::refused(answer.code())),
         }
     }

@@ -102,7 +102,9 @@ pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
 
 /// For people who write `config/prod/db`, as other stores take it.
 pub fn slash_hint(key: &[u8]) -> Option<&'static str> {
-    key.contains(&b'/').then_some("A slash is part of a name; dots make levels, as in config.prod.db")
+    // A key that begins with a level of its own needs no hint.
+    let first = key.iter().find(|byte| b"./".contains(byte));
+    (first == Some(&b'/')).then_some("A slash is part of a name; dots make levels, as in config.prod.db")
 }
 
 /// The end of a sentence about a new leader: `; pinned for 1 h 00 m`, or nothing without a pin.

@@ -111,6 +111,15 @@ async fn speaks_http(cluster: &Cluster, node: u64) -> Result<()> {
     let path = format!("keys/http{}?ttl=1h&timeout=300ms", rand::random::<u32>());
     let answer = curl.send("-d v -H 'Idempotency-Key: k'", &path).await?;
     ensure!(matches!(answer.status, 201 | 503 | 504), "{}", answer.text());
+    let lock = format!("locks/lock{}?owner=me", rand::random::<u32>());
+    if curl.send("-X POST", &format!("{lock}&hold=1h")).await?.status == 200 {
+        let guard = curl.expect("-X PATCH", &lock, 200).await?.header("dtkv-guard").to_owned();
+        let is_mixed = cluster.running().any(|node| cluster.node(node).program.is_some());
+        ensure!(!is_mixed || guard.contains(':'), "earlier releases cannot read {guard}");
+        let owned = curl.expect("", "owners/me", 200).await?.json;
+        let is_kept = |node: &serde_json::Value| node["ttl_remaining_ms"].as_u64() > Some(60_000);
+        ensure!(owned["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(is_kept)), "{owned}");
+    }
     wait_until("a healthy group", PATIENCE, async || {
         let status = curl.expect("", "/v1/status", 200).await?;
         ensure!(status.json["groups"][0]["state"] == "ok", "{}", status.text());

@@ -72,6 +72,8 @@ impl AccessControl {
         let limits = &config.limits;
         if config.access.file.is_some() {
             entrance.peers.set_own(AccessRules::default());
+        } else if config.audit.file.is_some() {
+            entrance.audit.write(rules_line("mode off, no file".to_owned()));
         }
         let modes = Opts::new("dtkv_access_mode", "1 for the mode of the access rules in effect, else 0.");
         let differing = IntGauge::new(
@@ -111,9 +113,7 @@ impl AccessControl {
             if !known.is_empty() {
                 detail += &format!("; before: {}", describe(&before));
             }
-            let line =
-                Line { verb: "rules", count: 1, outcome: "ok", detail: Some(detail), ..Line::default() };
-            self.entrance.audit.write(line);
+            self.entrance.audit.write(rules_line(detail));
             self.entrance.peers.set_own(rules);
         });
         self.reading.note(loaded);
@@ -163,6 +163,10 @@ impl AccessControl {
 /// What is wrong with it.
 pub fn check_file(path: &Path) -> Result<Vec<String>, String> {
     Ok(load(path, "")?.iter().flat_map(Policy::warnings).collect())
+}
+
+fn rules_line(detail: String) -> Line {
+    Line { verb: "rules", count: 1, outcome: "ok", detail: Some(detail), ..Line::default() }
 }
 
 /// None if the file still has the known hash.

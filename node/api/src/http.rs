@@ -12,6 +12,7 @@ mod conditions;
 mod console;
 mod events;
 mod exchange;
+mod hang_up;
 mod health;
 mod input;
 mod locks;
@@ -23,7 +24,6 @@ mod query;
 mod read;
 mod reply;
 mod routes;
-mod tokens;
 mod tree_node;
 mod txn;
 mod write_key;
@@ -31,11 +31,13 @@ mod write_options;
 
 use crate::service::Service;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request, Response, Uri};
+use axum::http::{HeaderValue, Method, Request, Response};
 use axum::response::IntoResponse;
 use body::Incoming;
+use dtkv_node_net::accept::Origin;
 use exchange::Exchange;
 use reply::HttpResult;
+use std::sync::Arc;
 use tonic::body::Body;
 
 /// Default headers. They keep a browser from executing a value, caching it, or exposing it to other pages.
@@ -47,21 +49,11 @@ const PROTECTION: [(&str, &str); 5] = [
     ("x-content-type-options", "nosniff"),
 ];
 
-/// Whether a request can stay open for longer than the usual timeout.
-pub(crate) fn may_last(uri: &Uri) -> bool {
-    let lasting = [parameters::WATCH.name, parameters::WAIT.name, parameters::TIMEOUT.name];
-    uri.query()
-        .unwrap_or_default()
-        .split('&')
-        .filter_map(|pair| pair.split('=').next())
-        .any(|name| lasting.contains(&name))
-}
-
 impl Service {
     /// Answers a request that is not gRPC.
     pub(crate) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
-        let origin = request.extensions().get().cloned();
+        let origin = request.extensions().get::<Arc<Origin>>().cloned();
         let (head, body) = request.into_parts();
         let mut body = Incoming::new(&head.headers, body);
         let is_health = head.uri.path() == health::PATH;
@@ -71,7 +63,12 @@ impl Service {
         } else if is_late && let Err(failure) = self.check_late() {
             Err(failure.into())
         } else {
-            self.dispatch(head, &mut body).await
+            let gone = hang_up::notice(&head, origin.as_deref());
+            tokio::select! {
+                biased;
+                reply = self.dispatch(head, &mut body) => reply,
+                problem = gone => Err(problem),
+            }
         };
         body.discard().await;
         let mut response = reply.or_else(|problem| events::keep_trying(source, problem)).into_response();

@@ -125,7 +125,6 @@ impl Service {
     async fn serve_http1(self, connection: Connection) {
         let (origin, is_late) = (connection.connect_info(), connection.is_late());
         let answer = service_fn(|mut request: hyper::Request<Incoming>| {
-            origin.presence.set_ends_with_input(crate::http::may_last(request.uri()));
             request.extensions_mut().insert(origin.clone());
             self.clone().answer_http(request.map(Body::new), is_late).map(Ok::<_, Infallible>)
         });

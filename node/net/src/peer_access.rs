@@ -92,6 +92,11 @@ impl PeerAccess {
         known.own.is_none().then(|| known.enforcing().next())?.map(NodeId)
     }
 
+    /// Whether this peer has last reported an access file.
+    pub fn has_rules(&self, node: NodeId) -> bool {
+        self.0.borrow().peers.contains_key(&node.0)
+    }
+
     /// The number of peers that have last reported other rules than this node has.
     pub fn differing(&self) -> usize {
         let known = self.0.borrow();

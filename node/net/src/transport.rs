@@ -487,8 +487,15 @@ impl Shared {
     /// Checks a hello and stores what is new in it.
     fn meet(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
         self.knows_format(theirs)?;
-        let learned = hello::judge(&self.identity(), &self.book, theirs)?;
-        let node = NodeId(theirs.node_id);
+        let (node, identity) = (NodeId(theirs.node_id), self.identity());
+        // The book has no tombstones from before this node joined. For a known node, only its own count.
+        if theirs.cluster_id == identity.cluster_id
+            && self.book.get(node).is_none()
+            && self.options.entrance.peers.is_removed(node)
+        {
+            return Err(Refusal { reason: "tombstone", message: hello::removal(node) });
+        }
+        let learned = hello::judge(&identity, &self.book, theirs)?;
         if let Some(remembered) = &theirs.your_disk {
             self.disks.check(node, remembered);
         }

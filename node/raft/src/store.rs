@@ -346,9 +346,12 @@ impl Store {
     }
 
     fn is_evicting_leaders(&self) -> bool {
+        // A node that lacks the rules of the others refuses clients.
+        self.evicts_to_any_voter() || self.0.transport.options().entrance.peers.stricter_peer().is_some()
+    }
+
+    fn evicts_to_any_voter(&self) -> bool {
         self.is_disk_stalled()
-            // Such a node refuses clients.
-            || self.0.transport.options().entrance.peers.stricter_peer().is_some()
             || self.0.evicting_until.lock().is_some_and(|until| dtkv_node_base::clock::now() < until)
     }
 

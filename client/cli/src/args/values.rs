@@ -90,12 +90,16 @@ impl FromStr for Owner {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Owner, String> {
-        let bytes = parse_hex(&text.replace('-', "")).ok();
+        let digits = text.replace('-', "");
+        let is_like_an_id =
+            digits.len().abs_diff(32) <= 4 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let bytes = parse_hex(&digits).ok();
         match bytes.and_then(|bytes| bytes.as_ref().try_into().ok()) {
             Some(id) => Ok(Owner::Id(id)),
             None if text.is_empty() => {
                 Err("the owner is empty; give a name, or an id of 32 hex digits".into())
             }
+            None if is_like_an_id => Err(format!("an owner's id has 32 hex digits, not {}", digits.len())),
             None => Ok(Owner::Name(text.to_owned())),
         }
     }
@@ -173,7 +177,10 @@ mod tests {
         let Ok(Owner::Id(bytes)) = id.parse() else { panic!("{id} is an id") };
         assert_eq!((bytes[1], bytes[15]), (1, 15));
         assert_eq!("00010203-0405-0607-0809-0a0b0c0d0e0f".parse(), Ok(Owner::Id(bytes)));
-        assert_eq!(["00", ""].map(|text| text.parse().ok()), [Some(Owner::Name("00".into())), None]);
+        assert_eq!(
+            ["00", "", &id[1..]].map(|text| text.parse().ok()),
+            [Some(Owner::Name("00".into())), None, None]
+        );
         assert_eq!("a:b:7".parse(), Ok(GuardBy(LockToken::new("a:b", 7))));
         assert!("a".parse::<GuardBy>().is_err() && "a:x".parse::<GuardBy>().is_err());
     }

@@ -307,6 +307,15 @@ async fn tombstone(admin: &Admin, id: u64) -> Result<Confirmation, CommandError>
     if others.is_empty() {
         return Err(CommandError::refused(format!("cannot remove n{id}: there is no other node")));
     }
+    // Each node checks only its own groups, and one tombstone is enough to stop the node.
+    let groups = admin.groups().await?.groups;
+    if let Some(group) =
+        groups.iter().find(|group| group.voters.contains(&id) || group.learners.contains(&id))
+    {
+        let message =
+            format!("n{id} is still a member of g{}; move its replicas to other nodes first", group.group_id);
+        return Err(CommandError::refused(message));
+    }
     let tombstoned = join_all(others.iter().map(|node| async move {
         let at = format!("n{}", node.address.node_id);
         tombstone_at(admin, node, id).await.map_err(|e| CommandError::from(e).at(at))

@@ -132,7 +132,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ),
         RulesDiffer => of_node(
             format!("has other access rules{cause}"),
-            "give every node the same access file. A difference is normal only while a change reaches the nodes",
+            "give every node the same access file; one without serves no keys while others enforce rules. A difference \
+             is normal only while a change reaches the nodes",
         ),
         StatesSetAside => of_node(
             format!("keeps {detail} set aside by a repair, which may have keys that the other replicas have lost"),

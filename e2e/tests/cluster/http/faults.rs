@@ -6,6 +6,8 @@ use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 const WRITES: [(&str, &str); 8] = [
     ("-d v -H 'If-None-Match: *'", "keys/k"),
@@ -92,5 +94,14 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
         curl.steps(&[("-d v", "keys/b?timeout=300ms", 503, "did_not_happen")]).await
     })
     .await?;
+    // Requests whose callers may have given up do not wait for the quorum.
+    for (path, is_answered) in [("locks/l?", false), ("keys/d?dir&", true)] {
+        let (mut socket, mut answer) =
+            (TcpStream::connect(cluster.node(leader).client_address()).await?, String::new());
+        socket.write_all(format!("POST /v1/groups/1/{path}timeout=1h HTTP/1.0\r\n\r\n").as_bytes()).await?;
+        socket.shutdown().await?;
+        tokio::time::timeout(PATIENCE, socket.read_to_string(&mut answer)).await??;
+        ensure!(answer.contains("keep it open") == is_answered, "{path}: {answer}");
+    }
     cluster.finish()
 }

@@ -109,7 +109,7 @@ async fn a_listing_has_each_key_once_while_the_directory_changes() -> Result<()>
         ensure!(text == expected, "{query}: {text:.200}");
     }
     curl.steps(&[
-        (JSON, "keys/?recursive&after=d.b&limit=2", 200, r#""next":"d.k%2600001""#),
+        (JSON, "keys/?recursive&after=d.b&limit=2", 200, r#""next":".ZC5rJjAwMDAx""#),
         ("-X DELETE", "keys/d", 409, "add ?recursive"),
         ("-X DELETE", "keys/d?recursive", 200, ""),
     ])

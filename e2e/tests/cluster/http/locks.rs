@@ -79,6 +79,9 @@ async fn a_waiter_whose_machine_vanishes_loses_its_place_and_watches_see_only_th
         cluster.group()
     )?;
     until_waiting(&curl, 1).await?;
+    // Some clients send a line end after a request.
+    socket.write_all(b"\r\n")?;
+    until_waiting(&curl, 1).await?;
     // The program "return 0", with which this socket drops all packets.
     socket2::SockRef::from(&socket).attach_filter(&[socket2::SockFilter::new(6, 0, 0, 0)])?;
     until_waiting(&curl, 0).await?;

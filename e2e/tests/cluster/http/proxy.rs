@@ -36,9 +36,9 @@ impl Nginx {
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|kind| format!("{kind}_temp_path {kind};"))
             .concat();
-        // Many installations compress by default.
+        // Many installations compress by default. `user` counts only if the test runs as root.
         let config = format!(
-            "daemon off; master_process off; pid pid; error_log stderr; events {{}}
+            "user root; daemon off; master_process off; pid pid; error_log stderr; events {{}}
              http {{ access_log off; gzip on; gzip_types *; {paths} {block} }}"
         );
         std::fs::write(directory.path().join("nginx.conf"), config)?;

@@ -135,7 +135,10 @@ async fn every_call_through_every_node_is_held_against_key_guard_and_owner() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_may_use_keys_until_access_is_enforced_and_never_operate() -> Result<()> {
-    let options = ClusterOptions { has_rules: true, ..ClusterOptions::new(1, 1) };
+    let options = ClusterOptions {
+        has_rules: true,
+        ..ClusterOptions::new(1, 1).with("access.loopback_operates", true)
+    };
     let mut cluster = Cluster::start("strangers", "it has rules", options).await?;
     let origin = origin(&cluster, 1);
     let is_forbidden = async |from, path: &str| {

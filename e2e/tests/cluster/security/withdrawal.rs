@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::health::{FindingKind, Reports, assess};
 use dtkv_client::v1::failure::Reason::{Forbidden, GroupNotReady};
 use dtkv_credentials::names::Role;
-use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
@@ -49,10 +48,22 @@ async fn a_node_with_other_rules_is_reported_and_one_without_serves_no_keys() ->
     restart(&mut cluster, 3).await?;
     is_reported(&cluster, "no access.file").await?;
     refused(kv(&cluster, 3, "app").await?.put(put("k")).await, GroupNotReady, "has no access rules")?;
-    ensure!(cluster.admin(3).identity().await?.evicting_leaders);
+    Curl::with_tls(&cluster, 3).await?.expect("", "/v1/health", 503).await?;
+    // It may hand the group back before the transfer is confirmed.
+    cluster.dtkv(&["group", "transfer", "1", "--to", "3"]).await?;
     app.put("k", "secret").await?;
 
-    // It remembers that even if no other node is there.
+    // Two such nodes do not hand the group to each other.
+    cluster.node(2).unset("access.file")?;
+    restart(&mut cluster, 2).await?;
+    cluster.node_mut(1).kill()?;
+    let operator = client(&cluster, "operator").await?.group(1);
+    operator.put_temp("timer", "v", Duration::from_secs(3)).await?;
+    let term = cluster.status(3, 1).await?.term;
+    wait_until("an expiry", PATIENCE, async || Ok(operator.get("timer").await?.is_none())).await?;
+    ensure!(cluster.status(3, 1).await?.term <= term + 2);
+
+    // A node remembers the rules of others even if no other node is there.
     cluster.kill_all()?;
     cluster.restart(3).await?;
     let anyone = Curl::with_tls(&cluster, 3).await?;
@@ -75,6 +86,9 @@ async fn the_certificate_of_a_removed_node_has_no_rights_even_on_later_nodes() -
     retired.group(1).put("k", "v").await?;
     let mut watch = retired.group(1).watch("k");
     watch.next().await?;
+    // n2 has no replica, and alone would not object.
+    let mistake = cluster.dtkv(&["node", "tombstone", "1"]).await?;
+    ensure!(mistake.stderr.contains("still a member of g1"), "{mistake:?}");
     cluster.node_mut(2).terminate(PATIENCE).await?;
     cluster.admin(1).tombstone(2).await?;
     refused(tokio::time::timeout(PATIENCE, watch.next()).await?, Forbidden, "permanently removed")?;
@@ -129,12 +143,12 @@ async fn a_client_renews_and_drops_only_what_it_may_still_write() -> Result<()> 
     ensure!(group.keep_alive().await?.count == 2);
 
     keep(3).await?;
-    promise!(group.keep_alive().await?.count == 1, "the lock was renewed");
+    refused(group.keep_alive().await, Forbidden, "1 renewed, but")?;
     let release = format!("locks/pay?as_owner={}", grant["owner"].as_str().context("an owner")?);
     job.steps(&[
-        ("-X PATCH", "owners/w", 200, r#""count":1"#),
+        ("-X PATCH", "owners/w", 403, "partial"),
         ("-X DELETE", "owners/w", 200, r#""count":1"#),
-        ("-X PATCH", "owners/w", 404, ""),
+        ("-X PATCH", "owners/w", 403, "0 renewed"),
         ("-X DELETE", &format!("keys/own?as_owner={}", "1".repeat(32)), 403, "client id"),
     ])
     .await?;

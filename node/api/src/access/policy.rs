@@ -19,8 +19,6 @@ pub(super) struct Holder {
     pub grants: Grants,
     /// A node or the operator.
     pub is_insider: bool,
-    /// For those: the rules of others that audit each write.
-    pub audited: Vec<Arc<Grant>>,
 }
 
 /// The holder of a token, and when the token expires, in seconds since the Unix epoch.
@@ -34,7 +32,7 @@ pub(super) struct Policy {
     holders: HashMap<String, Arc<Holder>>,
     anyone: Arc<Holder>,
     /// The rules that audit each write.
-    audited: Vec<Arc<Grant>>,
+    pub audited: Vec<Arc<Grant>>,
     tokens: BTreeMap<String, Hashes>,
     issuers: Vec<Issuer>,
     doubtful_rules: Vec<String>,
@@ -45,13 +43,7 @@ pub(super) struct Policy {
 impl Holder {
     pub fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Holder {
         let owner_prefix = (identity != ANYONE).then(|| owner::prefix(identity));
-        Holder {
-            identity: identity.to_owned(),
-            owner_prefix,
-            grants: Grants::new(grants),
-            is_insider: false,
-            audited: Vec::new(),
-        }
+        Holder { identity: identity.to_owned(), owner_prefix, grants: Grants::new(grants), is_insider: false }
     }
 }
 
@@ -121,7 +113,7 @@ impl Policy {
         let everything =
             Arc::new(Grant::new(&Rule { verbs, prefix: Some(String::new()), ..Rule::default() }));
         let grants = [&[everything], self.holder(identity).grants.all()].concat();
-        Arc::new(Holder { is_insider: true, audited: self.audited.clone(), ..Holder::new(identity, grants) })
+        Arc::new(Holder { is_insider: true, ..Holder::new(identity, grants) })
     }
 
     /// Checks everything about a token except its expiry.

@@ -3,6 +3,7 @@
 use super::Pass;
 use super::effects::Effects;
 use super::grants::Grant;
+use super::policy::Policy;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
 use dtkv_credentials::access_file::{Mode, Verb};
@@ -28,6 +29,8 @@ impl Outcome {
         match (op.kind, code) {
             (_, Some(Code::Success | Code::SuccessOverwrite | Code::LockBySelf)) => Outcome::Ok,
             (_, None | Some(Code::SessionExpired)) => Outcome::Unknown,
+            // Its count has only the nodes that were renewed.
+            (Kind::KeepAlive, Some(Code::Forbidden)) => Outcome::Ok,
             // That renews a temporary directory.
             (Kind::Mkdir, Some(Code::DirExists)) if op.ttl_ms.is_some() => Outcome::Ok,
             (Kind::TryLock, Some(Code::LockByOther)) if op.value.iter().any(|byte| *byte != 0) => {
@@ -66,7 +69,8 @@ impl<E: Effects> Writes<E> {
     fn write(&mut self, answer: Option<&E::Answer>) {
         let Some((pass, group, request)) = self.0.take().map(|all| *all) else { return };
         let index = answer.map(E::index).filter(|index| *index != 0);
-        let mut lines = Lines { pass: &pass, group, index, sums: Vec::new() };
+        let policy = pass.policies.borrow().clone();
+        let mut lines = Lines { pass: &pass, policy, group, index, sums: Vec::new() };
         request.effects(answer, &mut |op: &Op<'_>, code, count| lines.add(op, code, count));
         for (grant, outcome, count) in &lines.sums {
             let sum =
@@ -86,6 +90,7 @@ impl<E: Effects> Drop for Writes<E> {
 /// The lines of one request.
 struct Lines<'p> {
     pass: &'p Pass,
+    policy: Arc<Policy>,
     group: u32,
     index: Option<u64>,
     sums: Vec<(&'p Arc<Grant>, Outcome, u64)>,
@@ -102,7 +107,9 @@ impl Lines<'_> {
         let (holder, outcome) = (&self.pass.holder, Outcome::of(op, code));
         // Without a rule, the write has been logged as a refusal.
         let Some(grant) = holder.grants.find(Verb::Write, self.group, op.key) else { return };
-        if grant.audits_each || holder.audited.iter().any(|other| other.is_touched(self.group, op.key)) {
+        let is_drastic = || op.recursive || holder.grants.may_operate();
+        let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(self.group, op.key);
+        if grant.audits_each || is_drastic() && self.policy.audited.iter().any(is_audited_for_others) {
             let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };
             self.pass.control.entrance.audit.single_write(line);
         }

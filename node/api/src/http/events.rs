@@ -45,6 +45,11 @@ pub struct Event {
 /// How long an `EventSource` waits before it connects again.
 const RETRY_MS: u32 = 1_000;
 
+pub fn is_watch(head: &Parts) -> bool {
+    let mut pairs = head.uri.query().unwrap_or_default().split('&');
+    head.method == Method::GET && pairs.any(|pair| pair.split('=').next() == Some(WATCH.name))
+}
+
 /// A request for `text/event-stream`, with the cursor that it has sent.
 pub struct Source(Option<WatchCursor>);
 
@@ -52,9 +57,7 @@ impl Source {
     pub fn of(head: &Parts) -> Option<Source> {
         let header = |name: &str| head.headers.get(name)?.to_str().ok();
         // Generated clients accept every type of the operation, also for reads.
-        let is_source = head.method == Method::GET
-            && header("accept")?.contains(reply::EVENTS)
-            && head.uri.query()?.split('&').any(|pair| pair.split('=').next() == Some(WATCH.name));
+        let is_source = is_watch(head) && header("accept")?.contains(reply::EVENTS);
         is_source.then(|| Source(header(LAST_EVENT_ID.name).and_then(|id| read_id(id).ok())))
     }
 }

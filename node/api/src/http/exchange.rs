@@ -1,5 +1,7 @@
 //! An authenticated request, and the calls that are made on its behalf.
 
+pub mod tokens;
+
 use super::body::Incoming;
 use super::parameters::{FORMAT, IF_MATCH, IF_NONE_MATCH, OWNER, Parameter, TIMEOUT};
 use super::problem::ProblemDetails;

@@ -1,10 +1,10 @@
 //! Locks. Unlike a gRPC call, a request can wait for its grant: the node keeps its place in the queue.
 
 use super::exchange::Exchange;
+use super::exchange::tokens::fits_header;
 use super::parameters::{AS_OWNER, HOLD, OWNER, WAIT};
 use super::problem::{ProblemDetails, accepted};
 use super::reply::{self, Headers, HttpResult};
-use super::tokens::fits_header;
 use super::tree_node::Node;
 use super::write_key::written;
 use super::write_options::Owner;
@@ -121,7 +121,7 @@ async fn grant(exchange: &Exchange, owner: Owner) -> Result<(), Failure> {
 pub async fn renew(exchange: Exchange) -> HttpResult {
     let (group_id, key, owner, guard) =
         (exchange.group_id, exchange.key.clone(), exchange.owner()?, exchange.guard()?);
-    let request = v1::UpdateLeaseRequest {
+    let mut request = v1::UpdateLeaseRequest {
         group_id,
         key,
         hold_ms: hold_ms(&exchange),
@@ -131,11 +131,27 @@ pub async fn renew(exchange: Exchange) -> HttpResult {
     if exchange.query.number(HOLD).is_none() {
         match exchange.write_or_fail::<calls::RenewLock>(&request).await {
             // The release of the leader does not know this call.
-            Err(failure) if failure.reason == Reason::Precondition && !failure.outcome_unknown => {}
+            Err(failure) if failure.reason == Reason::Precondition && !failure.outcome_unknown => {
+                request.hold_ms = read_hold_ms(&exchange, owner).await?.unwrap_or(HOLD_MS);
+            }
             answer => return granted(&exchange, owner, answer?),
         }
     }
     granted(&exchange, owner, exchange.write::<calls::UpdateLease>(&request).await?)
+}
+
+/// The hold of the owner's grant, unless the caller may not read it.
+async fn read_hold_ms(exchange: &Exchange, owner: Owner) -> Result<Option<u64>, Failure> {
+    let key = entry_key(&exchange.key, &owner.0).into();
+    match exchange
+        .call::<calls::Get>(&v1::GetRequest { group_id: exchange.group_id, key, ..Default::default() })
+        .await
+    {
+        Err(failure) if failure.reason == Reason::Forbidden => Ok(None),
+        found => Ok(found?
+            .node
+            .and_then(|node| Some(LockEntry::read(node.value())?.hold_ms.max(node.ttl_remaining_ms?)))),
+    }
 }
 
 pub async fn release(exchange: Exchange) -> HttpResult {

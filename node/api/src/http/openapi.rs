@@ -14,10 +14,9 @@ use std::sync::LazyLock;
 pub static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
 
 /// The calls on a group return those that apply.
-const HEADERS: [(&str, &str); 9] = [
+const HEADERS: [(&str, &str); 8] = [
     ("ETag", "The update index of the node that was read, in quotes."),
     ("Link", "The next page, with `rel=\"next\"`."),
-    ("Dtkv-Next", "`body`, instead of `Link`, if the token of the next page is too long for a header."),
     ("Dtkv-Index", "The index that a read saw, or at which a write was applied."),
     ("Dtkv-Kind", "The kind of the node that was read."),
     ("Dtkv-Ttl-Ms", "The remaining TTL of the node that was read."),

@@ -58,12 +58,20 @@ pub async fn renew(exchange: Exchange) -> HttpResult {
     let request = v1::KeepAliveRequest { group_id: exchange.group_id, session: owner(&exchange)?.session() };
     let done = exchange.write::<calls::KeepAlive>(&request).await?;
     if done.code() == Code::Success && done.count == 0 {
-        let detail = "this owner has no temporary node and holds no lock that you may write; they may have expired, so create them again";
+        let detail =
+            "this owner has no temporary node and holds no lock; if they have expired, create them again";
         let hint = exchange
             .key
             .contains(&b' ')
             .then_some("In ?owner=, write a blank as %20, because + is a plus sign");
         return Err(ProblemDetails::from(Code::NotFound).because(detail).with_hint(hint).at(&exchange.key));
+    }
+    if done.code() == Code::Forbidden {
+        let detail = format!(
+            "{} renewed, but no rule lets you write the other nodes of this owner, so they expire",
+            done.count
+        );
+        return Err(ProblemDetails::from(Code::Forbidden).because(detail).partial_if(done.count > 0));
     }
     counted(done)
 }

@@ -29,7 +29,7 @@ pub struct ProblemDetails {
     header: Option<(&'static str, Box<str>)>,
 }
 
-/// Whether the request has changed anything. `partial`: some items of a batch have.
+/// Whether the request has changed anything. `partial`: some items of a batch, or some nodes of an owner, have.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Outcome")]
@@ -88,9 +88,13 @@ impl ProblemDetails {
         ProblemDetails { header: Some((name, value.into())), ..self }
     }
 
+    pub fn partial_if(self, is_partial: bool) -> ProblemDetails {
+        if is_partial { ProblemDetails { outcome: Effect::Partial, ..self } } else { self }
+    }
+
     pub fn in_batch(self, codes: &[Code]) -> ProblemDetails {
-        let outcome = if codes.iter().copied().any(is_success) { Effect::Partial } else { self.outcome };
-        ProblemDetails { outcome, codes: Some(codes.iter().map(Code::as_str_name).collect()), ..self }
+        ProblemDetails { codes: Some(codes.iter().map(Code::as_str_name).collect()), ..self }
+            .partial_if(codes.iter().copied().any(is_success))
     }
 }
 
@@ -115,6 +119,7 @@ impl From<Code> for ProblemDetails {
             | Code::IndexAhead => StatusCode::BAD_REQUEST,
             Code::ValueTooLong => StatusCode::PAYLOAD_TOO_LARGE,
             Code::CasMismatch => StatusCode::PRECONDITION_FAILED,
+            Code::Forbidden => StatusCode::FORBIDDEN,
             Code::Compacted => StatusCode::GONE,
             _ => StatusCode::CONFLICT,
         };

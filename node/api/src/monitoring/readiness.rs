@@ -55,6 +55,9 @@ impl Service {
         if !tls.is_ready() {
             return Some(format!("a certificate: {}", tls.problem().unwrap_or_default()));
         }
+        if let Some(peer) = access.entrance.peers.stricter_peer() {
+            return Some(format!("rules: access.file is not set, but {peer} enforces some"));
+        }
         (!access.is_ready()).then(|| format!("rules: {}", access.problem().unwrap_or_default()))
     }
 }

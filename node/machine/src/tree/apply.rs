@@ -96,7 +96,10 @@ impl Tree {
             Kind::Batch => self.apply_batch(at, op, caller, results),
             Kind::TryLock => pack_grant(self.try_lock(at, op, caller), results),
             Kind::UpdateLease => pack_grant(self.update_lease(at, op, caller), results),
-            Kind::KeepAlive => pack_count(self.keep_alive(at, op, caller), results),
+            Kind::KeepAlive => {
+                let (code, count) = self.keep_alive(at, op, caller);
+                packed::pack_count_result(code, count, results);
+            }
             Kind::DropOwner => pack_count(self.drop_owner(at, op, caller), results),
             Kind::Expire => pack_count(self.expire(at, op), results),
             Kind::Txn => self.apply_txn(at, op, caller, results),

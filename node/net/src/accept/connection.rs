@@ -15,6 +15,8 @@ use tokio::time::Sleep;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+const AHEAD_BYTES_MAX: usize = 4 << 10;
+
 /// The bytes of a connection.
 pub(super) trait Stream: Duplex {
     /// None in a simulation.
@@ -67,15 +69,15 @@ impl Connection {
         written
     }
 
-    /// Reads ahead, and fails at the end of the input.
-    fn check_input(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        let mut bytes = [0; 256];
+    /// HTTP/1 does not read while it answers, and so would miss that the caller has gone.
+    fn read_ahead(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let mut bytes = [0; AHEAD_BYTES_MAX / 4];
         let mut ahead = ReadBuf::new(&mut bytes);
-        if self.replay.is_empty() && self.poll_stream(context, &mut ahead)?.is_ready() {
+        if self.replay.len() < AHEAD_BYTES_MAX && self.poll_stream(context, &mut ahead)?.is_ready() {
             if ahead.filled().is_empty() {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+                return self.member.origin.presence.end_input();
             }
-            self.replay = Bytes::copy_from_slice(ahead.filled());
+            self.replay = [&self.replay, ahead.filled()].concat().into();
             context.waker().wake_by_ref();
         }
         Ok(())
@@ -151,8 +153,8 @@ impl AsyncWrite for Connection {
         }
         let presence = &self.member.origin.presence;
         self.stream.tcp().map_or(Ok(()), |socket| presence.adjust(socket, context))?;
-        if self.is_http1 && presence.ends_with_input() {
-            self.check_input(context)?;
+        if self.is_http1 {
+            self.read_ahead(context)?;
         }
         Pin::new(&mut self.stream).poll_flush(context)
     }

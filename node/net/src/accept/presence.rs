@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::task::Context;
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBES_MAX: u32 = 4;
@@ -15,6 +16,7 @@ const PROBES_MAX: u32 = 4;
 #[derive(Debug, Default)]
 pub struct Presence {
     ends_with_input: AtomicBool,
+    input_end: CancellationToken,
     /// Number of requests that want probes.
     probing: AtomicU32,
     /// Whether the socket sends them.
@@ -26,14 +28,24 @@ pub struct Presence {
 pub struct Probing<'a>(&'a Presence);
 
 impl Presence {
-    /// For HTTP/1: whether the end of the input cancels the current request. A caller that has hung up looks the same as
-    /// one that has only finished sending, so short requests are answered anyway.
+    /// For HTTP/1: whether the end of the input closes the connection at once. A caller that has hung up looks the same
+    /// as one that has only finished sending.
     pub fn set_ends_with_input(&self, ends: bool) {
         self.ends_with_input.store(ends, Ordering::Relaxed);
     }
 
-    pub(super) fn ends_with_input(&self) -> bool {
-        self.ends_with_input.load(Ordering::Relaxed)
+    /// For HTTP/1: waits for the end of the input.
+    pub async fn input_ended(&self) {
+        self.input_end.cancelled().await;
+    }
+
+    pub(super) fn end_input(&self) -> io::Result<()> {
+        self.input_end.cancel();
+        if self.ends_with_input.load(Ordering::Relaxed) {
+            Err(io::ErrorKind::UnexpectedEof.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Until the result is dropped, the connection fails when the caller's machine has been silent for 5 s.

@@ -2,6 +2,7 @@
 
 use crate::group::Group;
 use crate::store::{Inner, Store};
+use dtkv_node_base::ids::NodeId;
 use futures::StreamExt;
 use std::sync::Weak;
 use std::time::Duration;
@@ -58,10 +59,20 @@ impl Store {
 }
 
 async fn evict_leaders(store: Store) {
+    let transport = &store.0.transport;
+    // Another node without them would only hand the group back.
+    let has_rules =
+        |node: &NodeId| transport.options().entrance.peers.has_rules(*node) && transport.is_connected(*node);
     let hand_over = async |group: Group| {
-        if store.is_evicting_leaders() {
+        if store.evicts_to_any_voter() {
             // While the disk is stalled, a group may not even notice that another node leads it.
             let _ = tokio::time::timeout(EVICTION_TIMEOUT, group.hand_over(EVICTION_TIMEOUT)).await;
+        } else if store.is_evicting_leaders()
+            && group.is_leader()
+            && let Some(to) = group.successors().into_iter().find(has_rules)
+        {
+            // The next round tries again.
+            let _ = group.transfer_leader(Some(to), EVICTION_TIMEOUT).await;
         }
     };
     futures::stream::iter(store.groups()).for_each_concurrent(EVICTIONS_AT_ONCE, hand_over).await;

@@ -67,7 +67,7 @@ class Requests(unittest.TestCase):
         keys = fill([f"long.{'张' * 2700}{number}" for number in range(3)])
         self.assertEqual(three_pages(url("keys", "long"), limit="1"), keys)
         text = session.get(url("keys", "long"), params={"limit": "1", "format": "raw"})
-        self.assertEqual((text.headers["Dtkv-Next"], text.links), ("body", {}))
+        self.assertEqual(session.get(urljoin(text.url, text.links["next"]["url"])).status_code, 400)
         self.assertTrue(text.text.splitlines()[-1].startswith(".next\t."))
 
     def test_the_etag_of_a_large_value_is_a_condition(self) -> None:

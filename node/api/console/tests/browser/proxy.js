@@ -24,11 +24,11 @@ test("fetch follows pages, and an EventSource outlasts the quorum and all nodes"
   const watch = `${directory}?watch&from=${index + 1}&timeout=1s`;
   await page.goto(`${origin}/console/`);
   const [inNode, inChromium] = [follow(watch), await page.evaluateHandle(follow, watch)];
-  /** @param {(seen: {keys: string[], errors: string[]}) => void} check */
+  /** @param {(seen: {keys: string[], errors: string[], ends: number}) => void} check */
   const both = (check) =>
     eventually(async () => {
       check(inNode);
-      check(await inChromium.evaluate(({ keys, errors }) => ({ keys, errors })));
+      check(await inChromium.evaluate(({ keys, errors, ends }) => ({ keys, errors, ends })));
     });
   try {
     for (const key of KEYS) await put(encodeURIComponent(key), "v");
@@ -47,6 +47,9 @@ test("fetch follows pages, and an EventSource outlasts the quorum and all nodes"
     // The first one may only be the end of the open stream.
     await both(({ errors }) => assert.ok(errors.length >= 2));
     await ask("kill all");
+    // Two more ends of streams include one that only nginx can have made.
+    const before = Math.max(inNode.ends, await inChromium.evaluate(({ ends }) => ends));
+    await both(({ ends }) => assert.ok(ends >= before + 2));
     await ask("restart all");
     await put("w.later", "v");
     await both(({ keys }) => assert.deepEqual(keys, [...KEYS, "w.later"]));
@@ -57,9 +60,9 @@ test("fetch follows pages, and an EventSource outlasts the quorum and all nodes"
 
 /** Collects the keys of all events, and the errors that nodes have sent. @param {string} url */
 function follow(url) {
-  /** @type {{source: EventSource, keys: string[], errors: string[]}} */
-  const seen = { source: new EventSource(url), keys: [], errors: [] };
+  /** @type {{source: EventSource, keys: string[], errors: string[], ends: number}} */
+  const seen = { source: new EventSource(url), keys: [], errors: [], ends: 0 };
   seen.source.onmessage = ({ data }) => seen.keys.push(JSON.parse(data).key);
-  seen.source.onerror = (event) => "data" in event && seen.errors.push(String(event.data));
+  seen.source.onerror = (event) => ("data" in event ? seen.errors.push(String(event.data)) : seen.ends++);
   return seen;
 }

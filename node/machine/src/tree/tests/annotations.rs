@@ -50,17 +50,17 @@ fn a_label_outlasts_renewals_grants_and_restarts() {
 #[test]
 fn keep_alive_and_drop_owner_reach_only_what_the_caller_may_write() {
     let keys = ["a.x", "a.y.z", "b", "a-x", "ab", "c"];
-    for (format, covered) in [(5, 6), (6, 3)] {
+    for (format, covered, code) in [(5, 6, Code::Success), (6, 3, Code::Forbidden)] {
         let mut f = Fixture { format, ..Fixture::new() };
         f.apply_all(&keys.map(|key| by(ME, temporary(key))));
-        let counted = [0, covered as u8, 0, 0, 0];
+        let counted = |code: Code| [code as u8, covered as u8, 0, 0, 0];
         let renewals = ["a a.y b", ""].map(|prefixes| annotated(prefixes, op(Kind::KeepAlive, "", "")));
-        assert_eq!(f.apply_all(&renewals), counted.repeat(2));
+        assert_eq!(f.apply_all(&renewals), counted(code).repeat(2));
         assert_eq!(
             Vec::from_iter(keys.into_iter().filter(|key| f.ttl(key).ttl_index == f.index)),
             keys[..covered]
         );
-        assert_eq!(f.apply_all(&[annotated("b a a.y", op(Kind::DropOwner, "", ""))]), counted);
+        assert_eq!(f.apply_all(&[annotated("b a a.y", op(Kind::DropOwner, "", ""))]), counted(Code::Success));
         assert_eq!(Vec::from_iter(keys.into_iter().filter(|key| f.exists(key))), keys[covered..]);
     }
 }

@@ -42,24 +42,26 @@ impl Tree {
 
     /// Restarts the TTLs of the client's temporary nodes and held locks, and returns their number.
     /// Entries that wait for a lock keep their original time limit.
+    ///
+    /// The code is `FORBIDDEN` if the caller may not write some of them, so that it does not rely on those.
     pub(in crate::tree) fn keep_alive(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
         caller: Option<ClientId>,
-    ) -> Result<u32, Code> {
-        let owner = caller.ok_or(Code::ClientReqError)?;
+    ) -> (Code, u32) {
+        let Some(owner) = caller else { return (Code::ClientReqError, 0) };
         let held = self.ttls.held_count(&owner);
         // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
         // is set after the first one begins with this entry anyway.
-        if let Some(left_out) = self.ttls.renewed.get(&owner) {
-            return Ok(held.saturating_sub(*left_out) as u32);
+        if !self.ttls.renewed.contains_key(&owner) {
+            let mut owned = self.writable_slots(at, op, &owner);
+            owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
+            owned.iter().for_each(|slot| self.renew(at, *slot));
+            self.ttls.renewed.insert(owner, held.saturating_sub(owned.len()));
         }
-        let mut owned = self.writable_slots(at, op, &owner);
-        owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
-        owned.iter().for_each(|slot| self.renew(at, *slot));
-        self.ttls.renewed.insert(owner, held.saturating_sub(owned.len()));
-        Ok(owned.len() as u32)
+        let left_out = self.ttls.renewed[&owner];
+        (if left_out == 0 { Code::Success } else { Code::Forbidden }, held.saturating_sub(left_out) as u32)
     }
 
     /// Removes everything that the client owns, in key order, and returns the number of nodes. A

@@ -1,10 +1,10 @@
 //! The tokens that a caller gets and sends back: the next page, and the guard of a lock.
 
-use super::exchange::Exchange;
-use super::parameters::{AFTER, GUARD, SKIP};
-use super::problem::ProblemDetails;
-use super::query::encode;
-use super::reply::Headers;
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{AFTER, GUARD, SKIP};
+use crate::http::problem::ProblemDetails;
+use crate::http::query::encode;
+use crate::http::reply::Headers;
 use axum::response::Response;
 use bytes::Bytes;
 use dtkv_client::url_token;
@@ -35,9 +35,8 @@ impl Exchange {
     /// Whether the next request may reach a node before 0.21.0, which reads only percent-encoded keys.
     fn is_upgrading(&self) -> bool {
         let node = &self.service.0;
-        let is_earlier = |id: NodeId| {
-            id != node.store.node_id() && (1..FORMAT_ANNOTATIONS).contains(&node.transport.data_format(id))
-        };
+        let is_earlier =
+            |id: NodeId| id != node.store.node_id() && node.transport.data_format(id) < FORMAT_ANNOTATIONS;
         node.engine.format() < FORMAT_ANNOTATIONS
             && self.service.nodes().iter().any(|other| is_earlier(NodeId(other.node_id)))
     }
@@ -46,7 +45,9 @@ impl Exchange {
     pub fn after(&self) -> Result<Bytes, ProblemDetails> {
         let after = url_token::read(&self.query.text(AFTER).unwrap_or_default());
         after.map(Bytes::from).ok_or_else(|| {
-            ProblemDetails::invalid("after is damaged; send `next` of the previous page unchanged")
+            ProblemDetails::invalid(
+                "after is damaged, or was too long for Link; send `next` from the body of the previous page",
+            )
         })
     }
 
@@ -70,11 +71,10 @@ impl Exchange {
         fits_header(&link).then_some(link)
     }
 
-    /// Says in the headers of a page whether another one follows.
+    /// Adds `Link` if another page follows. If the token does not fit, the link leads to an error: without one, callers
+    /// would take this page for the last.
     pub fn point_to(&self, next: Option<&str>, page: Response) -> Response {
-        match next.map(|next| self.link(next)) {
-            Some(None) => page.with("dtkv-next", "body"),
-            link => page.with_any("link", link.flatten()),
-        }
+        let to_error = || "<?after=.see.body>; rel=\"next\"".to_owned();
+        page.with_any("link", next.map(|next| self.link(next).unwrap_or_else(to_error)))
     }
 }

@@ -1,0 +1,37 @@
+//! Callers of HTTP/1 that close their side of the connection. Some, like `nc`, still read the answer. Most have given up,
+//! and their request must not go on waiting for a leader.
+
+use super::problem::ProblemDetails;
+use super::{events, routes};
+use axum::http::request::Parts;
+use axum::http::{Method, Version};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_net::accept::Origin;
+use std::time::Duration;
+
+/// How long such a request may still take.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// Completes when a request should be given up. Watches and acquires get no grace: nobody might learn of the grant.
+pub fn notice<'o>(
+    head: &Parts,
+    origin: Option<&'o Origin>,
+) -> impl Future<Output = ProblemDetails> + use<'o> {
+    let presence = origin.filter(|_| head.version < Version::HTTP_2).map(|origin| &origin.presence);
+    let acquires = || {
+        head.method == Method::POST
+            && routes::find(&head.method, head.uri.path()).is_ok_and(|route| route.name == "Lock")
+    };
+    presence.inspect(|presence| presence.set_ends_with_input(events::is_watch(head) || acquires()));
+    let outcome_unknown = !head.method.is_safe();
+    async move {
+        let Some(presence) = presence else { return std::future::pending().await };
+        presence.input_ended().await;
+        tokio::time::sleep(GRACE).await;
+        let message = format!(
+            "no answer was ready {GRACE:?} after you closed your side of the connection; keep it open"
+        );
+        Failure { outcome_unknown, ..Failure::new(Reason::Timeout, message) }.into()
+    }
+}
