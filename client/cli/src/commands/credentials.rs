@@ -5,9 +5,12 @@ pub mod token;
 pub mod whoami;
 
 use dtkv_cli::error::CommandError;
+use dtkv_credentials::chain::with_roots;
 use dtkv_credentials::inspect::Certificate;
-use dtkv_credentials::{CERTIFICATE, Files, Problem};
+use dtkv_credentials::{CERTIFICATE, Files, Problem, write_file};
 use std::path::Path;
+
+const CA_WITH_ROOTS: &str = "ca-with-roots.crt";
 
 fn in_directory(directory: &Path) -> impl Fn(Problem) -> CommandError {
     move |problem| CommandError::from(problem).at(directory.display())
@@ -36,7 +39,20 @@ fn of_holder(directory: &Path) -> Result<(Files, Option<Certificate>), CommandEr
 }
 
 fn write(files: &Files, directory: &Path) -> Result<(), CommandError> {
-    files
-        .write(directory)
-        .map_err(|error| CommandError::failed(format!("cannot write to {}: {error}", directory.display())))
+    files.write(directory).map_err(not_written(directory))
+}
+
+/// Adds the file for clients built on OpenSSL, if `trusted` lacks CAs of this `chain`. It is separate because a client
+/// that trusts a root accepts nodes from every CA below it.
+fn write_roots(trusted: &str, chain: Option<&str>, directory: &Path) -> Result<(), CommandError> {
+    let (path, pem) = (directory.join(CA_WITH_ROOTS), with_roots(trusted, chain)?);
+    if pem != trusted || path.exists() {
+        write_file(&path, &pem, false).map_err(not_written(directory))?;
+        eprintln!("dtkv: note: give {} to clients like Python and Node.js", path.display());
+    }
+    Ok(())
+}
+
+fn not_written(directory: &Path) -> impl Fn(std::io::Error) -> CommandError {
+    move |error| CommandError::failed(format!("cannot write to {}: {error}", directory.display()))
 }

@@ -5,7 +5,7 @@ metadata: {name: checkout}
 spec:
   clusterRef: {name: orders}
   who:
-    - serviceAccount: {name: checkout}
+    - serviceAccount: {name: checkout} # in this namespace; for another one: {namespace: shop, name: checkout}
     - certificate: {secretName: alice} # the operator creates both Secrets
     - token: {secretName: legacy}
   allow:

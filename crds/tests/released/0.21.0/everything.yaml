@@ -86,6 +86,8 @@ spec:
       group: cert-manager.io
     extraNames:
       - kv.example.com
+    omitShortNames: true
+    keyType: Rsa2048
   access:
     mode: Enforce
   podTemplate:

@@ -73,9 +73,11 @@ async fn dtkv_cert_obeys_name_constraints_and_gives_the_root_only_to_clients() -
     sign(for_clients, Some(&root))?.with_ca(&root.certificate).write(&at.join("unfit"))?;
     expect(at, &format!("{node} @/unfit"), 2, &["lacks a key usage"]).await?;
     ensure!(Files::read(&at.join("n1"))? == before && before.ca == Some(own));
+    std::fs::remove_file(at.join("ca/ca.crt"))?;
     for (name, command) in [("ci", "cert client --cluster-id c --name"), ("shop", "token")] {
         expect(at, &format!("dtkv {command} {name} @/{name} --ca @/ca"), 0, &[]).await?;
-        ensure!(Files::read(&at.join(name))?.ca.as_ref() == Some(&issuing.certificate), "{name}");
+        ensure!(Files::read(&at.join(name))?.ca == before.ca, "{name}");
+        ensure!(std::fs::read_to_string(at.join(name).join("ca-with-roots.crt"))? == issuing.certificate);
     }
     Ok(())
 }

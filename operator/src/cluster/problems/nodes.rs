@@ -115,12 +115,12 @@ fn full(node: &Node) -> Option<ClusterProblem> {
     let (reason, message) = if store.disk_low {
         (
             "DiskFull",
-            "it refuses writes because its disk is nearly full; raise spec.storage.size or add nodes",
+            "it refuses writes because its disk is nearly full; raise spec.storage.size or add nodes in its zone",
         )
     } else if store.memory_low {
         (
             "MemoryFull",
-            "it refuses writes because its memory is nearly full; raise spec.resources.limits.memory or add nodes",
+            "it refuses writes because its memory is nearly full; raise spec.resources.limits.memory or add nodes in its zone",
         )
     } else {
         return None;

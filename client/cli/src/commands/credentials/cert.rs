@@ -1,11 +1,11 @@
 //! `dtkv cert`: makes a CA, and certificates that it signs.
 
-use super::{existing, in_directory, of_holder, write};
+use super::{existing, in_directory, of_holder, write, write_roots};
 use crate::args::{CertCommand, Leaf};
 use crate::output::{self, Layout, Report};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_credentials::chain::{check_times, with_roots};
+use dtkv_credentials::chain::check_times;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{self, Name, Role};
@@ -112,14 +112,15 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
     let checked = Credentials::new(pair.with_ca(&trusted)).map_err(&in_ca)?;
     let certificate = Certificate::from_der(&checked.chain()[0])?;
     check_times(&checked.path()?, SystemTime::now()).map_err(&in_ca)?;
-    let mut files = checked.files().clone();
     if is_node {
         checked.server_config(ClientCertificate::Required, "h2").map_err(&in_ca)?;
-    } else {
-        // Not for nodes, which would then accept what any other CA below the root has signed.
-        files.ca = Some(with_roots(&trusted, Some(&authority.pair().certificate))?);
     }
-    write(&files, &leaf.dir)?;
+    write(checked.files(), &leaf.dir)?;
+    if !is_node {
+        write_roots(&trusted, Some(&authority.pair().certificate), &leaf.dir)?;
+    } else if let Err(problem) = authority.check_usages() {
+        eprintln!("dtkv: note: clients like Python and Node.js will refuse this node, because {problem}");
+    }
     let left_out = Vec::from_iter(LOOPBACK.into_iter().filter(|host| is_node && !authority.may_sign(host)));
     if !left_out.is_empty() {
         eprintln!("dtkv: note: left out {}, which the CA may not sign", left_out.join(", "));

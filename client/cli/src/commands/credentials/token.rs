@@ -1,12 +1,12 @@
 //! `dtkv token`: makes a static token, and prints only its hash.
 
-use super::{in_directory, of_holder, write};
+use super::{in_directory, of_holder, write, write_roots};
 use crate::args::TokenArgs;
 use crate::output::{self, Layout, Report};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_credentials::chain::with_roots;
-use dtkv_credentials::{CA, Files, Problem, token};
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::{CA, CERTIFICATE, Files, Problem, token};
 use serde::Serialize;
 use std::path::Path;
 
@@ -35,11 +35,13 @@ pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exi
             token::hash(old.trim())
         )));
     }
-    let ca = ca.map(|ca| trusted(&ca).map_err(in_directory(&ca))).transpose()?;
+    let (ca, chain) = ca.map(|ca| trusted(&ca).map_err(in_directory(&ca))).transpose()?.unzip();
     let (identity, hash) = (format!("token:{name}"), token::hash(&secret));
     let files = Files { ca, token: Some(secret), ..Files::default() };
     write(&files, &dir)?;
-    if files.ca.or(old.ca).is_none() {
+    if let Some(trusted) = &files.ca {
+        write_roots(trusted, chain.flatten().as_deref(), &dir)?;
+    } else if old.ca.is_none() {
         eprintln!("dtkv: note: to connect with {directory}, copy the {CA} of the cluster there");
     }
     if layout == Layout::Table {
@@ -53,8 +55,13 @@ pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exi
     Ok(Exit::Done)
 }
 
-fn trusted(directory: &Path) -> Result<String, Problem> {
+/// The CAs to trust, and the chain of the directory's own certificate.
+fn trusted(directory: &Path) -> Result<(String, Option<String>), Problem> {
     let missing = || Problem(format!("{CA} is missing; give --ca a directory that has it"));
     let Files { ca, certificate, .. } = Files::read(directory)?;
-    with_roots(&ca.ok_or_else(missing)?, certificate.as_deref())
+    let chain = certificate.as_ref().map(|pem| Certificate::all(CERTIFICATE, pem)).transpose()?;
+    let signer = chain.into_iter().flatten().next().filter(|own| own.is_ca);
+    let trusted = ca.or(signer.map(|own| own.pem())).ok_or_else(missing)?;
+    Certificate::all(CA, &trusted)?;
+    Ok((trusted, certificate))
 }
