@@ -15,7 +15,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
         ]),
     ),
     ("machine", Layers(&[&["tree", "session"], &["machine", "watch"], &["lib"]])),
-    ("net", Layers(&[&["audit", "tls"], &["accept"], &["transport"], &["lib"]])),
+    ("net", Layers(&[&["audit", "peer_access", "tls"], &["accept"], &["transport"], &["lib"]])),
     ("raft", Layers(&[&["group"], &["store"], &["lib"]])),
     (
         "api",

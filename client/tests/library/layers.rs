@@ -5,8 +5,8 @@ use std::path::Path;
 
 /// Lowest layer first.
 const LAYERS: Layers<'static> = Layers(&[
-    &["cluster_id", "limits", "packed", "v1"],
-    &["answer", "error", "input", "placement", "text", "token"],
+    &["cluster_id", "limits", "metadata", "packed", "v1"],
+    &["answer", "error", "input", "placement", "text", "token", "url_token"],
     &["check", "credentials", "retry"],
     &["connection"],
     &["channel"],

@@ -27,7 +27,9 @@ fn settings_exist() -> Result<()> {
                     !key.is_empty() && key.chars().all(|c| c.is_ascii_lowercase() || "_*".contains(c))
                 };
                 let Some((section, key)) = name.split_once('.') else { continue };
-                if !sections.contains(section) || !is_key(key) || ["rs", "crt", "key", "toml"].contains(&key)
+                if !sections.contains(section)
+                    || !is_key(key)
+                    || ["rs", "crt", "key", "toml", "local"].contains(&key)
                 {
                     continue;
                 }

@@ -406,8 +406,11 @@ mod tests {
             .collect();
         assert!(uncommented.contains("\nelection_timeout_min_ms = 1000\n"), "{uncommented}");
         let config = load(&uncommented, &[], &["node.id=7"]).expect("valid");
-        assert_eq!(config, load("", &[], &["node.id=7"]).expect("valid"));
-        assert_eq!(load(&text, &[], &["node.id=7"]).expect("valid"), config);
+        // Only this setting means more if it is given explicitly.
+        assert_eq!(config, load("", &[], &["node.id=7", "access.loopback_operates=true"]).expect("valid"));
+        let [commented, empty] =
+            [text.as_str(), ""].map(|text| load(text, &[], &["node.id=7"]).expect("valid"));
+        assert_eq!(commented, empty);
     }
 
     #[test]

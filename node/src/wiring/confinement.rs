@@ -190,6 +190,7 @@ async fn violations(seed: u64) -> BTreeSet<String> {
     let (path, rules) = (directory.path().join("access.toml"), Rules::default());
     std::fs::write(&path, file(&rules)).unwrap();
     (config.access.file, config.access.reload_interval_ms) = (Some(path.clone()), 600_000);
+    config.access.loopback_overrides_rules = Some(true);
     let (address, node) = (config.client_address(), Node::build(config).await.unwrap());
     let (access, stop) = (node.access.clone(), tokio_util::sync::CancellationToken::new());
     let running = tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())));

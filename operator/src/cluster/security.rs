@@ -83,7 +83,7 @@ pub async fn keep(
     if has_tls || (objects.cluster.tls_mode() != TlsMode::Disabled && !is_paused) {
         security.certificates = certificates::keep(&keeper).await;
         security.rules = access::keep(&keeper, &security.certificates).await;
-        if security.failure().is_none() {
+        if security.certificates.operator.is_some() {
             security.unretained = retention::keep(&keeper).await.err().filter(Failure::is_denial);
         }
         let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());

@@ -21,7 +21,7 @@ use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Admin, GroupsReport, NodeInfo};
+use dtkv_client::admin::{Admin, GroupInfo, GroupsReport, NodeInfo};
 use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GroupStatus, NodeAddress};
@@ -309,9 +309,13 @@ async fn tombstone(admin: &Admin, id: u64) -> Result<Confirmation, CommandError>
     }
     // Each node checks only its own groups, and one tombstone is enough to stop the node.
     let groups = admin.groups().await?.groups;
-    if let Some(group) =
-        groups.iter().find(|group| group.voters.contains(&id) || group.learners.contains(&id))
-    {
+    let has_member = |group: &&GroupInfo| {
+        let current =
+            group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
+        let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
+        group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)
+    };
+    if let Some(group) = groups.iter().find(has_member) {
         let message =
             format!("n{id} is still a member of g{}; move its replicas to other nodes first", group.group_id);
         return Err(CommandError::refused(message));

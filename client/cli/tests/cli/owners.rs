@@ -35,7 +35,7 @@ fn commands_on_an_owner_need_one() {
         let ran = user.run(line);
         assert!(ran.code == 2 && ran.err.contains("--owner"), "{line}: {ran:?}");
     }
-    assert_eq!(user.run("keep-alive --owner 12").code, 2);
+    assert_eq!(user.run(&format!("keep-alive --owner {}", &OWNER[1..])).code, 2, "a mistyped id is no name");
     let shell = run_with_text(&user, &["shell"], "put a 1 --ttl 30s\nkeep-alive\nkeep-alive --owner 12\n");
     assert!(shell.out.contains("1 node renewed"), "the shell's lines share an owner: {shell:?}");
 }

@@ -33,7 +33,7 @@ fn empty_variables_are_ignored_and_invalid_ones_are_named() {
     let empty: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "")).collect();
     assert_eq!(run(&["put", "k", "v"], &empty).code, 0);
     for name in names.iter().filter(|name| *name != "DTKV_CONFIG") {
-        let wrong = run(&["get", "k"], &[(name, "?")]);
+        let wrong = run(&["get", "k"], &[(name, &"?".repeat(300))]);
         assert!(wrong.code == 2 && wrong.err.contains(&format!("'{name}'")), "{wrong:?}");
         assert!(!wrong.err.contains("for '--"), "{wrong:?}");
     }

@@ -78,6 +78,10 @@ async fn clients_get_the_root_and_nodes_do_not(managed: &Managed) -> Result<()> 
     let verify = ["verify", "-purpose", "sslserver", "-CAfile", &bundle.path().to_string_lossy()];
     namespace.cluster().run("openssl", &verify, &certificate).await?.success()?;
 
+    // A Secret that loses its root must not take it away from the clients.
+    let given = namespace.kubectl(&["get", "dtkv/kv", "-o=jsonpath={.spec.tls.caSecretName}"]).await?;
+    let damage = json!({"stringData": {CA: "damaged"}}).to_string();
+    namespace.kubectl(&["patch", "secret", given.trim(), "-p", &damage]).await?;
     namespace.kubectl(&["delete", "pod", "kv-1"]).await?;
     namespace.wait_ready("kv-1", LONG).await?;
     dtkv(managed, "kv-1", "put order 1").await?;
@@ -85,6 +89,7 @@ async fn clients_get_the_root_and_nodes_do_not(managed: &Managed) -> Result<()> 
         secret_file(namespace, "kv-1-tls", CERTIFICATE).await? == certificate,
         "renewed without a reason"
     );
+    ensure!(file(&namespace.get("kv-trust").await?, CA_WITH_ROOTS) == file(&trust, CA_WITH_ROOTS));
     wait_tls(managed, "CaExpiring", "").await.map(drop)
 }
 

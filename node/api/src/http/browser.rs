@@ -109,7 +109,9 @@ mod tests {
             ("10.0.0.1:9332", "sec-fetch-site", "same-site", false),
         ] {
             let request = axum::http::Request::get("/").header("host", host).header(name, value);
-            let result = check(&request.body(()).unwrap().into_parts().0, |name| name == "kv.example");
+            let result = check(&request.body(()).unwrap().into_parts().0, |name| {
+                name.eq_ignore_ascii_case("kv.example")
+            });
             assert_eq!(result.is_ok(), is_allowed, "{host}, {name}: {value}");
         }
     }

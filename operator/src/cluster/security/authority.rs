@@ -62,7 +62,8 @@ async fn given(keeper: &Keeper<'_>, name: &str, trust: &Trust) -> Result<Authori
             // Nodes need no CA above this one, so a damaged or expired copy of one must not stop the renewals.
             let usable = |pem: &str| valid(keeper, pem).iter().map(|ca| ca.pem()).collect::<String>();
             let certificate = usable(&pair.certificate);
-            let known = certificate.clone() + &usable(parents);
+            let published: String = trust.parents_of(ca).iter().map(|parent| parent.pem()).collect();
+            let known = certificate.clone() + &usable(parents) + &usable(&published);
             return Authority::load(Pair { certificate, key: pair.key })?.with_parents(&known);
         }
         let authority =

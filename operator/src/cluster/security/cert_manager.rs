@@ -82,15 +82,18 @@ pub async fn request(
 }
 
 async fn ensure(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Result<Certificate, Failure> {
-    let spec = spec(keeper, issuer, holder);
+    let mut spec = spec(keeper, issuer, holder);
     if let Some(live) = keeper.api.get::<Certificate>(&holder.secret).await? {
         keeper.check_owner(&live, &holder.owner)?;
         // A request without a common name that has been issued stays so, because a policy may permit nothing else.
-        let mut compared = live.spec.clone();
-        if compared["commonName"].is_null() && !live.status["notAfter"].is_null() {
-            compared["commonName"] = spec["commonName"].clone();
+        let is_issued = !live.status["notAfter"].is_null() && live.spec["issuerRef"] == spec["issuerRef"];
+        if is_issued
+            && live.spec["commonName"].is_null()
+            && let Some(fields) = spec.as_object_mut()
+        {
+            fields.remove("commonName");
         }
-        if is_part_of(&spec, &compared) {
+        if is_part_of(&spec, &live.spec) {
             return Ok(live);
         }
     }

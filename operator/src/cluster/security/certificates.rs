@@ -2,7 +2,7 @@
 
 use super::authority::Authorities;
 use super::cert_manager;
-use super::holder::{Holder, needed_hosts};
+use super::holder::{Holder, canonical, needed_hosts};
 use super::keeper::{AT_ONCE, Keeper, owner, seconds};
 use super::secret::Stored;
 use super::trust::{self, Parents, Trust};
@@ -127,7 +127,8 @@ impl Certificates {
         let hosts: Vec<String> =
             holder.hosts.iter().filter(|host| authority.may_sign(host)).cloned().collect();
         // Only a name that cannot wait is a reason to use a CA that some do not trust yet.
-        let names = hosts.iter().filter(|host| is_established || needed.contains(*host));
+        let urgent = &needed - &keeper.tls.extra_names.iter().map(|name| canonical(name)).collect();
+        let names = hosts.iter().filter(|host| is_established || urgent.contains(*host));
         let names = names.cloned().chain([holder.name.to_string()]).collect();
         if self
             .usable(holder, stored.pair(PAIR))

@@ -82,6 +82,6 @@ pub fn is_free(host: &str) -> bool {
 }
 
 /// As it is read back from a certificate.
-fn canonical(host: &str) -> String {
+pub fn canonical(host: &str) -> String {
     host.parse().map_or_else(|_| host.trim_end_matches('.').to_ascii_lowercase(), |ip: IpAddr| ip.to_string())
 }

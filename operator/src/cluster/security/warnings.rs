@@ -22,10 +22,6 @@ pub fn all(security: &Security, cluster: &str) -> Vec<Warning> {
         let secret = names::ca_secret(cluster);
         all.push(("CaReplaced", format!("Secret {secret} had no usable CA, so the operator has created one; update your copies of ca.crt")));
     }
-    if authorities.is_some_and(|it| it.current.root().is_none()) {
-        let advice = "clients that use OpenSSL need the root of the CA, which is missing, damaged or expired; put it as ca.crt into the Secret of spec.tls.caSecretName";
-        all.push(("RootMissing", advice.to_owned()));
-    }
     let unpublished = security.rules.unpublished.iter().flatten().find(|(_, it)| !it.is_harmless());
     all.extend(
         unpublished.map(|(namespace, failure)| ("TrustNotPublished", bundles::explain(namespace, failure).1)),
@@ -49,6 +45,10 @@ pub fn of_ca(security: &Security) -> Vec<Warning> {
             CA_EXPIRING,
             format!("the CA {} expires at {end}, and all certificates with it; replace it", ca.subject),
         ));
+    }
+    if certificates.authorities.as_ref().is_some_and(|it| it.current.root().is_none()) {
+        let advice = "clients that use OpenSSL need the root of the CA, which is missing, damaged or expired; put it as ca.crt into the Secret of spec.tls.caSecretName";
+        all.push(("RootMissing", advice.to_owned()));
     }
     // Clients are most likely to use the shortest ones.
     let mut names = Vec::from_iter(&certificates.unsigned_names);

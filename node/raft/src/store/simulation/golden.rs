@@ -119,6 +119,8 @@ fn a_snapshot_that_was_interrupted_leaves_nothing_and_the_next_one_has_its_own_e
         cluster.wait_equal(&[1, 2, 3]).await;
         eventually("one epoch is left", || async { cluster.epochs(3).len() == 1 }).await;
         assert!(cluster.epochs(3)[0] > 2, "the interrupted snapshot had epoch 2: {:?}", cluster.epochs(3));
+        let is_answered = || async { network.trace().iter().any(|line| line == "installed at n3") };
+        eventually("the sender has the answer", is_answered).await;
         network.note("n3 has the new state".into());
         cluster.crash(3).await;
         cluster.restart(3).await.expect("it starts again");

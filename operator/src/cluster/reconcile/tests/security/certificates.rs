@@ -114,6 +114,10 @@ async fn cert_manager_issues_all_certificates_until_the_operator_takes_them_back
     (earlier.spec["commonName"], earlier.status["notAfter"]) = (Value::Null, json!("2099-01-01T00:00:00Z"));
     server.put(&earlier);
     assert_at_rest(&server).await;
+    edit(&server, |spec| spec.tls.get_or_insert_default().extra_names = vec!["kv.example".to_owned()]);
+    often(&context).await;
+    let spec = server.get::<Certificate>("orders-3-tls").expect("a Certificate").spec;
+    assert!(spec["commonName"].is_null() && spec.to_string().contains("kv.example"), "{spec}");
 
     edit(&server, |spec| spec.tls = None);
     while_nodes_load(&server, &context, 5).await;
@@ -164,13 +168,14 @@ async fn a_deleted_ca_is_replaced_with_a_warning() {
 }
 
 #[tokio::test]
-async fn other_short_names_wait_until_a_new_ca_is_trusted() {
+async fn other_names_wait_until_a_new_ca_is_trusted() {
     let (server, context) = running(json!({})).await;
     let old = loaded(&server, 1).certificate;
     put_secret(&server, json!({"name": "company"}), &authority(900).pair().clone().with_ca(""));
     edit(&server, |spec| {
         let tls = spec.tls.get_or_insert_default();
         (tls.ca_secret_name, tls.omit_short_names) = (Some("company".to_owned()), Some(true));
+        tls.extra_names = vec!["kv.example".to_owned()];
     });
     often(&context).await;
     assert_eq!(loaded(&server, 1).certificate, old);
