@@ -116,10 +116,12 @@ impl Service {
     ) -> Result<Option<v1::RestoreGroupRequest>, Failure> {
         let next = self.0.stopping.run_until_cancelled(timeout(SILENCE_MAX, messages.message())).await;
         let next = next.ok_or_else(|| Failure::stopping("this node"))?.map_err(|_| silent())?;
-        // A status with details is the gate's refusal for lack of memory, and one with a source a broken connection. Both are
-        // worth another attempt.
         next.map_err(|status| {
-            match status.details().is_empty() && std::error::Error::source(&status).is_none() {
+            let mut causes =
+                std::iter::successors(std::error::Error::source(&status), |cause| cause.source());
+            // A status with details is the gate's refusal for lack of memory. Like a broken connection, that is worth
+            // another attempt.
+            match status.details().is_empty() && !causes.any(|cause| cause.is::<hyper::Error>()) {
                 true => self.unreadable(&status),
                 false => Failure::new(
                     Reason::GroupNotReady,
