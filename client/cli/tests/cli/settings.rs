@@ -33,7 +33,8 @@ fn empty_variables_are_ignored_and_invalid_ones_are_named() {
     let empty: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "")).collect();
     assert_eq!(run(&["put", "k", "v"], &empty).code, 0);
     for name in names.iter().filter(|name| *name != "DTKV_CONFIG") {
-        let wrong = run(&["get", "k"], &[(name, &"?".repeat(300))]);
+        // As an owner, this is an id that lacks a digit.
+        let wrong = run(&["get", "k"], &[(name, &"f".repeat(31))]);
         assert!(wrong.code == 2 && wrong.err.contains(&format!("'{name}'")), "{wrong:?}");
         assert!(!wrong.err.contains("for '--"), "{wrong:?}");
     }
