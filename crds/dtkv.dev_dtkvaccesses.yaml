@@ -53,12 +53,25 @@ spec:
                       - Each
                       type: string
                     groups:
-                      description: Ids of the groups that the rule is for. Defaults to all.
+                      description: >-
+                        Ids of the numbered groups that the rule is for. Defaults to all, unless the
+                        rule has keyspaces.
                       items:
                         format: int32
                         minimum: 1
                         type: integer
                       maxItems: 256
+                      minItems: 1
+                      type: array
+                    keyspaces:
+                      description: >-
+                        Names of the keyspaces that the rule is for instead of groups, like shop.carts,
+                        or "*" for all. Without it, the rule opens no keyspace. Requires version 0.22.0.
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
                       minItems: 1
                       type: array
                     prefix:
@@ -68,7 +81,7 @@ spec:
                       maxLength: 1024
                       type: string
                     verbs:
-                      description: "read: get, list and watch. write: put, remove, mkdir, TTLs and locks. operate: change nodes and groups, in a rule without prefix and groups."
+                      description: "read: get, list and watch. write: put, remove, mkdir, TTLs and locks. operate: change nodes and groups, in a rule without prefix, groups and keyspaces."
                       items:
                         description: What a rule allows.
                         enum:

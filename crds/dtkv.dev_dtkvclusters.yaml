@@ -70,7 +70,7 @@ spec:
             description: The desired cluster. The operator never changes it.
             properties:
               access:
-                description: Whether the rules in DtKvAccess objects apply. Requires TLS.
+                description: Whether the rules in DtKvAccess and DtKvKeyspace objects apply. Requires TLS.
                 properties:
                   mode:
                     default: "Off"
@@ -89,8 +89,8 @@ spec:
                 properties:
                   backup:
                     description: >-
-                      A backup of all groups. groups.count must be at least their number; further
-                      groups begin empty.
+                      A backup of all groups and keyspaces. groups.count must be at least the number
+                      of its numbered groups; further groups begin empty.
                     properties:
                       copy:
                         default: false
@@ -300,7 +300,9 @@ spec:
                 default:
                   count: 16
                   replicas: 3
-                description: The Raft groups that store the keys.
+                description: >-
+                  The numbered Raft groups, and the number of replicas, which also applies to
+                  keyspaces.
                 properties:
                   count:
                     default: 16
@@ -353,6 +355,41 @@ spec:
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
+                x-kubernetes-list-type: map
+              keyspaces:
+                description: >-
+                  The namespaces that may have DtKvKeyspace objects in this cluster, with their
+                  limits. Lowering a limit changes no existing keyspace; removing a namespace
+                  withdraws its rights and keeps its data. Requires version 0.22.0.
+                items:
+                  description: What all keyspaces of one namespace may use together.
+                  properties:
+                    namespace:
+                      description: The namespace. It controls all keyspaces whose names begin with this and a dot.
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    quota:
+                      description: >-
+                        Limit for the sum of their quotas, like 20Gi. Without it, keyspaces need no
+                        quota and can fill the cluster.
+                      maxLength: 32
+                      pattern: ^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$
+                      x-kubernetes-int-or-string: true
+                    shards:
+                      default: 64
+                      description: Limit for the sum of their shards.
+                      format: int32
+                      maximum: 4096
+                      minimum: 0
+                      type: integer
+                  required:
+                  - namespace
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
                 x-kubernetes-list-type: map
               leaders:
                 description: >-

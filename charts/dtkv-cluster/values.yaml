@@ -23,7 +23,9 @@ annotations: {}
 #     zonePriorities: {zone-a: 2}        # leaders in this zone
 #     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead
 #   tls: {mode: Required}                # clients must use TLS
-#   access: {mode: Enforce}              # and may do only what DtKvAccess objects allow
+#   access: {mode: Enforce}              # and may do only what DtKvKeyspace and DtKvAccess objects allow
+#   keyspaces:                           # the namespaces that may have DtKvKeyspace objects, and their totals
+#     - {namespace: shop, quota: 20Gi, shards: 32}
 #   bootstrap:                           # only at the installation: begin with the data of a backup
 #     backup: {from: {url: "s3://bucket/orders", credentialsSecretName: bucket}, id: latest}
 spec:
@@ -50,7 +52,7 @@ networkPolicy:
   # Labels of the operator's pods, in any namespace.
   operatorLabels: {app.kubernetes.io/name: dtkv-operator}
   # Sources that may connect to the port for clients, as a list of NetworkPolicy peers. Empty: all. Every client that
-  # can connect can read and write all data, unless spec.access.mode is Enforce.
+  # can connect can read and write all data, unless spec.access.mode is Enforce. The namespaces in spec.keyspaces are added.
   clientsFrom: []
   # Sources that may connect to the port for clients outside the Kubernetes cluster, which is open with spec.external.
   # Empty: all. The policy sees the addresses of clients only with spec.external.trafficPolicy: Local.

@@ -56,7 +56,8 @@ crds:
 rbac:
   create: true
   # Let the operator read nodes, storage classes and persistent volumes of the Kubernetes cluster. Without this, it does
-  # not know zones, cordoned or lost machines, or which volumes can grow.
+  # not know zones, cordoned or lost machines, or which volumes can grow. It also lets the operator read DtKvKeyspace
+  # objects in all namespaces, and write their status.
   clusterReader: true
   # Let the operator keep certificates in Secrets of the managed namespaces; it cannot list them. Without this, clusters
   # have no TLS. With watchAllNamespaces, each namespace grants it instead: see operator/docs/security.md.
@@ -66,6 +67,10 @@ rbac:
   # Let the operator write one ConfigMap, dtkv-ca-bundles, in namespaces that it does not manage, so that applications
   # there get the CAs of their clusters. It is a ClusterRole, and so is only created together with clusterReader.
   caBundles: true
+  # Other namespaces than the managed ones in which teams have DtKvKeyspace objects; they must exist. The operator writes
+  # a ConfigMap for each object, so it may read and write all ConfigMaps there. ["*"] grants that in every namespace,
+  # including kube-system.
+  keyspaceNamespaces: []
   # Add permissions for the objects of DtKV to the roles view, edit and admin.
   aggregate: true
 

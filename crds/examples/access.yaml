@@ -1,4 +1,5 @@
-# Three clients may change the key order and all below it, and read the prices in two groups.
+# Three clients may change the key order and all below it, in a keyspace and in all numbered groups.
+# They may also read the prices in two groups.
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvAccess
 metadata: {name: checkout}
@@ -9,5 +10,6 @@ spec:
     - certificate: {secretName: alice} # the operator creates both Secrets
     - token: {secretName: legacy}
   allow:
+    - {prefix: order, verbs: [read, write], keyspaces: [sales]}
     - {prefix: order, verbs: [read, write]}
     - {prefix: price, verbs: [read], groups: [1, 2]}

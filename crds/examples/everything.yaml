@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: everything
 spec:
-  version: 0.21.0
+  version: 0.22.0
   image: registry.example/dtkv/node
   imagePullPolicy: IfNotPresent
   imagePullSecrets:
@@ -90,6 +90,8 @@ spec:
     keyType: Rsa2048
   access:
     mode: Enforce
+  keyspaces:
+    - {namespace: shop, quota: 20Gi, shards: 32}
   podTemplate:
     metadata:
       labels:

@@ -3,6 +3,6 @@ apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata: {name: orders}
 spec:
-  version: 0.21.0
+  version: 0.22.0
   tls: {mode: Required}
   access: {mode: Enforce}

@@ -104,17 +104,22 @@ pub struct ClientSecret {
 #[non_exhaustive]
 pub struct Allow {
     /// read: get, list and watch. write: put, remove, mkdir, TTLs and locks. operate: change nodes and groups, in a
-    /// rule without prefix and groups.
+    /// rule without prefix, groups and keyspaces.
     #[schemars(length(min = 1, max = 3))]
     pub verbs: Vec<Verb>,
     /// A key. The rule is for it and all keys below it; "" means every key. Required for read and write.
     #[schemars(length(max = 1024))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// Ids of the groups that the rule is for. Defaults to all.
+    /// Ids of the numbered groups that the rule is for. Defaults to all, unless the rule has keyspaces.
     #[schemars(with = "Option<Vec<i32>>", length(min = 1, max = 256), inner(range(min = 1)))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<u32>>,
+    /// Names of the keyspaces that the rule is for instead of groups, like shop.carts, or "*" for all. Without it, the
+    /// rule opens no keyspace. Requires version 0.22.0.
+    #[schemars(length(min = 1, max = 64), inner(length(min = 1, max = 128)))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyspaces: Option<Vec<String>>,
     /// How the audit log records writes. Summary: one line a minute. Each: one line for each write.
     #[serde(default)]
     pub audit: Audit,

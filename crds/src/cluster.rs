@@ -18,7 +18,7 @@ pub use parts::{
 pub use security::{Access, AccessMode, IssuerRef, KeyType, Tls, TlsMode, TlsStage};
 pub use status::{DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation};
 
-use crate::rules;
+use crate::{Allowance, rules};
 use k8s_openapi::api::core::v1::{LocalObjectReference, ResourceRequirements};
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
@@ -149,7 +149,7 @@ pub struct DtKvClusterSpec {
     #[serde(default = "nodes")]
     pub nodes: u32,
 
-    /// The Raft groups that store the keys.
+    /// The numbered Raft groups, and the number of replicas, which also applies to keyspaces.
     #[x_kube(validation = rules::replicas_odd())]
     #[serde(default)]
     pub groups: Groups,
@@ -207,9 +207,16 @@ pub struct DtKvClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
-    /// Whether the rules in DtKvAccess objects apply. Requires TLS.
+    /// Whether the rules in DtKvAccess and DtKvKeyspace objects apply. Requires TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
+
+    /// The namespaces that may have DtKvKeyspace objects in this cluster, with their limits. Lowering a limit changes no
+    /// existing keyspace; removing a namespace withdraws its rights and keeps its data. Requires version 0.22.0.
+    #[schemars(length(max = 256))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["namespace".into()]))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keyspaces: Vec<Allowance>,
 
     /// The first data of a new cluster; without it, the cluster begins empty. It has no effect on volumes that already
     /// have data. It cannot be added or changed later, and can be removed after the restore. Requires version 0.20.0.
@@ -250,6 +257,7 @@ impl DtKvClusterSpec {
             external: None,
             tls: None,
             access: None,
+            keyspaces: Vec::new(),
             bootstrap: None,
             pod_template: PodTemplate::default(),
             paused: false,

@@ -31,6 +31,10 @@ pub const TLS_DISABLED: &str = "Disabled";
 pub const ACCESS_READY: &str = "AccessReady";
 /// The namespaces of all ServiceAccounts of a `DtKvAccess` have the current CAs of the cluster.
 pub const TRUST_PUBLISHED: &str = "TrustPublished";
+/// The operator can read the `DtKvKeyspace` objects of all allowed namespaces. Missing without `spec.keyspaces`.
+pub const KEYSPACES_OBSERVED: &str = "KeyspacesObserved";
+/// A keyspace accepts writes that grow its data.
+pub const WITHIN_QUOTA: &str = "WithinQuota";
 
 /// A node serves; a cluster serves and matches its specification.
 pub const READY: &str = "Ready";

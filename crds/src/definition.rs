@@ -1,7 +1,8 @@
 //! The definitions (CRDs) and the schema of the chart's values, as generated files.
 
 use crate::{
-    DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery,
+    DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvKeyspace, DtKvNode, DtKvRebalance,
+    DtKvUnsafeRecovery,
 };
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
@@ -42,6 +43,7 @@ pub fn definitions() -> serde_json::Result<Vec<Definition>> {
         DtKvBackup::crd(),
         DtKvBackupSchedule::crd(),
         DtKvCluster::crd(),
+        DtKvKeyspace::crd(),
         DtKvNode::crd(),
         DtKvRebalance::crd(),
         DtKvUnsafeRecovery::crd(),
@@ -75,6 +77,7 @@ pub fn chart_values() -> serde_json::Result<Value> {
         "external",
         "tls",
         "access",
+        "keyspaces",
         "bootstrap",
     ] {
         spec.pointer_mut(&format!("/properties/{field}/type")).into_iter().for_each(or_null);

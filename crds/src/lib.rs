@@ -1,5 +1,6 @@
-//! The Kubernetes objects of DtKV: [`DtKvCluster`], [`DtKvAccess`], [`DtKvBackupSchedule`] and [`DtKvUnsafeRecovery`]
-//! (written by users), [`DtKvNode`] (written by the operator), [`DtKvBackup`] and [`DtKvRebalance`] (written by either).
+//! The Kubernetes objects of DtKV: [`DtKvCluster`], [`DtKvKeyspace`], [`DtKvAccess`], [`DtKvBackupSchedule`] and
+//! [`DtKvUnsafeRecovery`] (written by users), [`DtKvNode`] (written by the operator), [`DtKvBackup`] and
+//! [`DtKvRebalance`] (written by either).
 //!
 //! This crate has their types, schema and validation rules (CEL), the names and labels of all objects of a cluster, and
 //! the conditions. It does no I/O.
@@ -11,6 +12,7 @@ mod backup;
 mod cluster;
 pub mod condition;
 mod definition;
+mod keyspace;
 mod limits;
 pub mod names;
 mod node;
@@ -34,6 +36,10 @@ pub use cluster::{
 pub use cluster::{DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation};
 pub use cluster::{External, ExternalStatus, ExternalType, TrafficPolicy};
 pub use definition::{Definition, chart_values, definitions};
+pub use keyspace::{
+    Allowance, DtKvKeyspace, DtKvKeyspaceSpec, DtKvKeyspaceStatus, KeyspaceAccess, KeyspaceClusterRef,
+    KeyspaceVerb,
+};
 pub use limits::{GROUPS_LISTED_MAX, ITEMS_MAX, MESSAGE_MAX, bounded, shortened};
 pub use node::{ClusterRef, DtKvNode, DtKvNodeSpec, DtKvNodeStatus, HostedGroup, NodeState, Role};
 pub use overlay::{Laid, OverlayFault, overlay};

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 pub const LABEL_CLUSTER: &str = "dtkv.dev/cluster";
 /// Label with the id of the node, on its object, pod and volume claim.
 pub const LABEL_NODE_ID: &str = "dtkv.dev/node-id";
+/// Label with the name of a `DtKvKeyspace`, on its ConfigMap.
+pub const LABEL_KEYSPACE: &str = "dtkv.dev/keyspace";
 /// Annotation with the id of the store, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_CLUSTER_ID: &str = "dtkv.dev/cluster-id";
 /// Annotation with the number of groups that exist, on volume claims, because they outlive the cluster's object.
@@ -165,6 +167,26 @@ pub fn is_own_secret(cluster: &str, name: &str) -> bool {
 /// Name of the cluster in which a schedule tests its backups. That of a cluster has at most 40 characters.
 pub fn restore_test(schedule: &str) -> String {
     format!("{schedule:.27}-restore-test")
+}
+
+/// Name of the keyspace of a `DtKvKeyspace`. Namespaces have no dots, so no two objects get the same.
+pub fn keyspace(namespace: &str, name: &str) -> String {
+    format!("{namespace}.{name}")
+}
+
+/// The namespace whose objects can name this keyspace.
+pub fn namespace_of_keyspace(keyspace: &str) -> Option<&str> {
+    keyspace.split_once('.').map(|(namespace, _)| namespace)
+}
+
+/// Name of the ConfigMap with which pods connect to the keyspace of a `DtKvKeyspace`.
+pub fn keyspace_config(name: &str) -> String {
+    format!("{name}-dtkv")
+}
+
+/// The `host:port` of the service for clients.
+pub fn service_address(cluster: &str, namespace: &str) -> String {
+    format!("{}.{namespace}.svc:{PORT_CLIENT}", client_service(cluster))
 }
 
 /// The audience of ServiceAccount tokens. It names the cluster, so that no other one accepts them.

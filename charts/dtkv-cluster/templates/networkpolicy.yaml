@@ -25,6 +25,10 @@ spec:
         {{- toYaml . | nindent 8 }}
         - podSelector:
             matchLabels: {app.kubernetes.io/component: backup, dtkv.dev/cluster: {{ include "dtkv-cluster.name" $ }}}
+        {{- range $.Values.spec.keyspaces }}
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: {{ quote .namespace }}}
+        {{- end }}
       {{- end }}
     {{- if $.Values.spec.external }}
     - ports:

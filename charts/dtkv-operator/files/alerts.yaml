@@ -252,6 +252,44 @@ groups:
         annotations:
           summary: The audit log of {{ $labels.pod }} is incomplete
           description: Its disk is full or slow, or rules audit more single writes than the limit allows.
+  - name: dtkv-keyspaces
+    rules:
+      - alert: DtkvKeyspaceNearQuota
+        # While leadership changes, two nodes may report the same shard.
+        expr: >-
+          sum by (namespace, cluster, keyspace) (max by (namespace, cluster, keyspace, shard) (dtkv_keyspace_shard_bytes))
+          / max by (namespace, cluster, keyspace) (dtkv_keyspace_quota_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} uses over 80 % of its quota
+          description: At the quota it refuses writes that grow its data. Remove keys, or raise spec.quota of its DtKvKeyspace.
+      - alert: DtkvKeyspaceFull
+        expr: >-
+          sum by (namespace, cluster, keyspace) (max by (namespace, cluster, keyspace, shard) (dtkv_keyspace_shard_bytes))
+          / max by (namespace, cluster, keyspace) (dtkv_keyspace_quota_bytes) >= 1
+          or sum by (namespace, cluster, keyspace) (increase(dtkv_keyspace_quota_refusals_total[5m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} has reached its quota
+          description: It refuses writes that grow its data. Remove keys, or raise spec.quota of its DtKvKeyspace.
+      - alert: DtkvShardLarge
+        expr: max by (namespace, cluster, keyspace) (dtkv_keyspace_shard_bytes) > 4 * 1024 ^ 3
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: A shard of the keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} has over 4 GiB
+          description: >-
+            A shard must fit into the memory of one node, and moves as a whole. `dtkv keyspace show` lists the sizes.
+            Copy the keys to a keyspace with more shards, or with a greater partition depth if they are uneven.
+      - alert: DtkvKeyspacesNotObserved
+        expr: max by (namespace, cluster) (dtkv_operator_condition{type="KeyspacesObserved"}) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The operator cannot read all DtKvKeyspace objects of {{ $labels.namespace }}/{{ $labels.cluster }}
+          description: Rights that were withdrawn may still apply. The condition KeyspacesObserved has the reason.
   - name: dtkv-backups
     rules:
       - alert: DtkvBackupOld

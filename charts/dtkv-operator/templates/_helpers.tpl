@@ -61,6 +61,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [dtkv.dev]
+  resources: [dtkvaccesses]
+  verbs: [patch]
+{{ include "dtkv-operator.keyspaceRules" false }}
+- apiGroups: [dtkv.dev]
   resources: [dtkvnodes]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [dtkv.dev]
@@ -96,6 +100,21 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
+{{- end -}}
+
+{{/* Permissions for DtKvKeyspace objects. Takes whether to include their ConfigMaps. */}}
+{{- define "dtkv-operator.keyspaceRules" -}}
+- apiGroups: [dtkv.dev]
+  resources: [dtkvkeyspaces]
+  verbs: [list, watch]
+- apiGroups: [dtkv.dev]
+  resources: [dtkvkeyspaces/status]
+  verbs: [patch]
+{{- if . }}
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get, create, patch]
+{{- end }}
 {{- end -}}
 
 {{/* Permissions for certificates. */}}

@@ -112,3 +112,24 @@ tests:
       - expr: sum by (schedule) (ALERTS{alertname=~"Dtkv(Backup|Restore).*", alertstate="firing"})
         eval_time: 35m
         exp_samples: [{labels: '{schedule="bad"}', value: 3}]
+
+  - name: a keyspace raises one alert near its quota and another at it, and a shard counts once
+    interval: 1m
+    input_series:
+      - {series: 'dtkv_keyspace_shard_bytes{keyspace="half",shard="0",pod="a"}', values: 50x40}
+      - {series: 'dtkv_keyspace_shard_bytes{keyspace="half",shard="0",pod="b"}', values: 50x40}
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="half"}', values: 100x40}
+      - {series: 'dtkv_keyspace_shard_bytes{keyspace="near",shard="0"}', values: 45x40}
+      - {series: 'dtkv_keyspace_shard_bytes{keyspace="near",shard="1"}', values: 45x40}
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="near",pod="a"}', values: 100x40}
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="near",pod="b"}', values: 100x40}
+      - {series: 'dtkv_keyspace_shard_bytes{keyspace="full",shard="0"}', values: 100x40}
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="full"}', values: 100x40}
+      - {series: 'dtkv_keyspace_shard_bytes{keyspace="large",shard="0"}', values: 5000000000x40}
+    promql_expr_test:
+      - expr: sum by (keyspace) (ALERTS{keyspace!="", alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{keyspace="near"}', value: 1}
+          - {labels: '{keyspace="full"}', value: 2}
+          - {labels: '{keyspace="large"}', value: 1}

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Bootstrap {
-    /// A backup of all groups. groups.count must be at least their number; further groups begin empty.
+    /// A backup of all groups and keyspaces. groups.count must be at least the number of its numbered groups;
+    /// further groups begin empty.
     pub backup: BackupSource,
 }
 

@@ -118,7 +118,7 @@ fn the_operator_may_do_no_more_than_it_has_to() {
     let mut namespaces: Vec<Value> =
         of_kind(&everything, "Role").into_iter().map(|role| role["metadata"]["namespace"].clone()).collect();
     namespaces.sort_by_key(Value::to_string);
-    assert_eq!(namespaces, ["bank", "prod", "shop"], "one for each namespace, and one for the lease");
+    assert_eq!(namespaces, ["bank", "prod", "shop", "team"], "one for each namespace, and one for the lease");
     let reads_only = |role: &Value| {
         let rules = role["rules"].as_array().expect("rules");
         let verbs = rules.iter().flat_map(|rule| rule["verbs"].as_array().expect("verbs"));
@@ -137,7 +137,11 @@ fn the_operator_may_do_no_more_than_it_has_to() {
     assert_eq!(
         writes,
         [
-            json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": one_name, "verbs": verbs}])
+            json!([
+                {"apiGroups": ["dtkv.dev"], "resources": ["dtkvkeyspaces"], "verbs": ["list", "watch"]},
+                {"apiGroups": ["dtkv.dev"], "resources": ["dtkvkeyspaces/status"], "verbs": ["patch"]},
+            ]),
+            json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": one_name, "verbs": verbs}]),
         ]
     );
 }

@@ -1,7 +1,9 @@
 //! The examples: each is accepted as it is, and one names every field.
 
 use crate::schema::{definition, schema, store};
-use dtkv_crds::{DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvRebalance, DtKvUnsafeRecovery};
+use dtkv_crds::{
+    DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvKeyspace, DtKvRebalance, DtKvUnsafeRecovery,
+};
 use serde_json::Value;
 use std::path::Path;
 
@@ -9,16 +11,18 @@ fn examples() -> Vec<(String, Value)> {
     objects(&Path::new(env!("CARGO_MANIFEST_DIR")).join("examples"))
 }
 
-/// The objects in the files of a directory, by name.
+/// The objects of DtKV in the files of a directory, by name.
 fn objects(directory: &Path) -> Vec<(String, Value)> {
     let files = std::fs::read_dir(directory).expect("directory").map(|entry| entry.expect("entry").path());
     let mut all: Vec<(String, Value)> = files
-        .map(|path| {
+        .flat_map(|path| {
             let text = std::fs::read_to_string(&path).expect("file");
             let name = path.file_name().expect("name").to_string_lossy().into_owned();
-            (name, serde_saphyr::from_str(&text).expect("YAML"))
+            let read = |document| (name.clone(), serde_saphyr::from_str(document).expect("YAML"));
+            text.split("\n---\n").map(read).collect::<Vec<_>>()
         })
         .collect();
+    all.retain(|(_, object)| object["apiVersion"] != "v1");
     all.sort_by(|a, b| a.0.cmp(&b.0));
     all
 }
@@ -49,6 +53,7 @@ fn accept(objects: Vec<(String, Value)>) {
         let read = match kind {
             "DtKvAccess" => serde_json::from_value::<DtKvAccess>(stored).map(drop),
             "DtKvCluster" => serde_json::from_value::<DtKvCluster>(stored).map(drop),
+            "DtKvKeyspace" => serde_json::from_value::<DtKvKeyspace>(stored).map(drop),
             "DtKvRebalance" => serde_json::from_value::<DtKvRebalance>(stored).map(drop),
             "DtKvBackup" => serde_json::from_value::<DtKvBackup>(stored).map(drop),
             "DtKvBackupSchedule" => serde_json::from_value::<DtKvBackupSchedule>(stored).map(drop),

@@ -123,3 +123,8 @@ fn schedules_keep_their_rules() {
 fn recoveries_keep_their_rules() {
     check(include_str!("../cases/recovery.yaml"));
 }
+
+#[test]
+fn keyspaces_keep_their_rules() {
+    check(include_str!("../cases/keyspace.yaml"));
+}

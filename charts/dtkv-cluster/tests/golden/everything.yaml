@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.21.0
+    helm.sh/chart: dtkv-cluster-0.22.0
 spec:
   podSelector:
     matchLabels:
@@ -46,6 +46,8 @@ spec:
               dtkv-client: "true"
         - podSelector:
             matchLabels: {app.kubernetes.io/component: backup, dtkv.dev/cluster: orders}
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: "shop"}
     - ports:
         - {port: 9333, protocol: TCP}
       from:
@@ -72,7 +74,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.21.0
+    helm.sh/chart: dtkv-cluster-0.22.0
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -99,7 +101,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.21.0
+    helm.sh/chart: dtkv-cluster-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: orders-dtkv-secrets}
 subjects:
   - kind: ServiceAccount
@@ -117,13 +119,17 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.21.0
+    helm.sh/chart: dtkv-cluster-0.22.0
   annotations:
     note: orders of the shop
 spec:
   groups:
     count: 64
     replicas: 3
+  keyspaces:
+  - namespace: shop
+    quota: 20Gi
+    shards: 32
   nodes: 6
   placement:
     enforcement: Required

@@ -14,6 +14,7 @@ spec:
     nodeSelector: {disk: nvme}
     tolerations:
       - {key: dedicated, operator: Equal, value: stores, effect: NoSchedule}
+  keyspaces: [{namespace: shop, quota: 20Gi, shards: 32}]
   settings: {log.format: json}
   podTemplate:
     spec: {runtimeClassName: runc}

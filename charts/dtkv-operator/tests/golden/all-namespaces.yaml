@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   podSelector:
     matchLabels:
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -57,9 +57,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 automountServiceAccountToken: false
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -71,14 +71,23 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
     verbs: [get, list, watch, create, delete]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvaccesses]
+    verbs: [patch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
@@ -125,9 +134,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -151,9 +160,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -162,7 +171,7 @@ rules:
     resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
+    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvkeyspaces, dtkvkeyspaces/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
     verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -174,14 +183,14 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvrebalances, dtkvunsaferecoveries]
+    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvkeyspaces, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]
@@ -200,9 +209,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -216,9 +225,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -233,9 +242,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -257,9 +266,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -279,9 +288,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -296,9 +305,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -313,9 +322,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   replicas: 2
   selector:
@@ -329,9 +338,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.21.0"
+        app.kubernetes.io/version: "0.22.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.21.0
+        helm.sh/chart: dtkv-operator-0.22.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -349,7 +358,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/dtkv/operator:0.21.0"
+          image: "localhost/dtkv/operator:0.22.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/dtkv-operator]
           args:
@@ -411,9 +420,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   selector:
     matchLabels:
@@ -434,9 +443,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   namespaceSelector:
     any: true

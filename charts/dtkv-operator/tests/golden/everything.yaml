@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   podSelector:
     matchLabels:
@@ -38,9 +38,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -61,9 +61,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
   annotations:
     note: hello
 automountServiceAccountToken: false
@@ -78,9 +78,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     grafana_dashboard: "1"
   annotations:
     folder: Stores
@@ -1003,9 +1003,178 @@ data:
         "overrides": []
        },
        "id": 27
+      },
+      {
+       "type": "row",
+       "title": "Keyspaces",
+       "gridPos": {
+        "h": 1,
+        "w": 24,
+        "x": 0,
+        "y": 56
+       },
+       "collapsed": false,
+       "panels": [],
+       "id": 28
+      },
+      {
+       "type": "timeseries",
+       "title": "Size",
+       "description": "The ten largest keyspaces",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "h": 8,
+        "w": 6,
+        "x": 0,
+        "y": 57
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "expr": "topk(10, sum by (keyspace) (max by (keyspace, shard) (dtkv_keyspace_shard_bytes{namespace=\"$namespace\",cluster=\"$cluster\"})))",
+         "legendFormat": "{{keyspace}}"
+        }
+       ],
+       "fieldConfig": {
+        "defaults": {
+         "unit": "bytes",
+         "custom": {
+          "fillOpacity": 8,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "id": 29
+      },
+      {
+       "type": "timeseries",
+       "title": "Quota used",
+       "description": "The ten fullest keyspaces",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "h": 8,
+        "w": 6,
+        "x": 6,
+        "y": 57
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "expr": "topk(10, sum by (keyspace) (max by (keyspace, shard) (dtkv_keyspace_shard_bytes{namespace=\"$namespace\",cluster=\"$cluster\"})) / max by (keyspace) (dtkv_keyspace_quota_bytes{namespace=\"$namespace\",cluster=\"$cluster\"}))",
+         "legendFormat": "{{keyspace}}"
+        }
+       ],
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 8,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "id": 30
+      },
+      {
+       "type": "timeseries",
+       "title": "Largest shard",
+       "description": "It must fit into the memory of one node",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "h": 8,
+        "w": 6,
+        "x": 12,
+        "y": 57
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "expr": "topk(10, max by (keyspace) (dtkv_keyspace_shard_bytes{namespace=\"$namespace\",cluster=\"$cluster\"}))",
+         "legendFormat": "{{keyspace}}"
+        }
+       ],
+       "fieldConfig": {
+        "defaults": {
+         "unit": "bytes",
+         "custom": {
+          "fillOpacity": 8,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "id": 31
+      },
+      {
+       "type": "timeseries",
+       "title": "Refused for quota",
+       "description": "Requests per second",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "h": 8,
+        "w": 6,
+        "x": 18,
+        "y": 57
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "expr": "topk(10, sum by (keyspace) (rate(dtkv_keyspace_quota_refusals_total{namespace=\"$namespace\",cluster=\"$cluster\"}[$__rate_interval])))",
+         "legendFormat": "{{keyspace}}"
+        }
+       ],
+       "fieldConfig": {
+        "defaults": {
+         "unit": "reqps",
+         "custom": {
+          "fillOpacity": 8,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "id": 32
       }
      ]
     }
+---
+# Source: dtkv-operator/templates/rbac-keyspaces.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: prod-stores-dtkv-operator-keyspaces
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.22.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.22.0
+rules:
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1016,9 +1185,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -1034,9 +1203,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -1060,9 +1229,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -1071,7 +1240,7 @@ rules:
     resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
+    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvkeyspaces, dtkvkeyspaces/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
     verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -1083,14 +1252,14 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvrebalances, dtkvunsaferecoveries]
+    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvkeyspaces, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]
@@ -1099,6 +1268,22 @@ rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [patch]
+---
+# Source: dtkv-operator/templates/rbac-keyspaces.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: prod-stores-dtkv-operator-keyspaces
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.22.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.22.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-keyspaces}
+subjects:
+  - {kind: ServiceAccount, name: stores, namespace: prod}
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1109,9 +1294,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-ca-bundles}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1125,12 +1310,36 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
+---
+# Source: dtkv-operator/templates/rbac-keyspaces.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: prod-stores-dtkv-operator-keyspaces
+  namespace: "team"
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.22.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.22.0
+rules:
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    verbs: [get, create, patch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1142,14 +1351,23 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
     verbs: [get, list, watch, create, delete]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvaccesses]
+    verbs: [patch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
@@ -1206,14 +1424,23 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
     verbs: [get, list, watch, create, delete]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvaccesses]
+    verbs: [patch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
@@ -1270,9 +1497,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -1282,6 +1509,23 @@ rules:
     resourceNames: [stores]
     verbs: [get, update]
 ---
+# Source: dtkv-operator/templates/rbac-keyspaces.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: prod-stores-dtkv-operator-keyspaces
+  namespace: "team"
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.22.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.22.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: prod-stores-dtkv-operator-keyspaces}
+subjects:
+  - {kind: ServiceAccount, name: stores, namespace: prod}
+---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -1292,9 +1536,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1309,9 +1553,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1326,9 +1570,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1343,9 +1587,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   replicas: 3
   selector:
@@ -1360,9 +1604,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.21.0"
+        app.kubernetes.io/version: "0.22.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.21.0
+        helm.sh/chart: dtkv-operator-0.22.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
         note: hello
@@ -1458,9 +1702,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     release: prometheus
 spec:
   selector:
@@ -1482,9 +1726,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -1511,9 +1755,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     release: prometheus
 spec:
   groups:
@@ -1770,6 +2014,44 @@ spec:
           annotations:
             summary: The audit log of {{ $labels.pod }} is incomplete
             description: Its disk is full or slow, or rules audit more single writes than the limit allows.
+    - name: dtkv-keyspaces
+      rules:
+        - alert: DtkvKeyspaceNearQuota
+          # While leadership changes, two nodes may report the same shard.
+          expr: >-
+            sum by (namespace, cluster, keyspace) (max by (namespace, cluster, keyspace, shard) (dtkv_keyspace_shard_bytes))
+            / max by (namespace, cluster, keyspace) (dtkv_keyspace_quota_bytes) > 0.8
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: The keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} uses over 80 % of its quota
+            description: At the quota it refuses writes that grow its data. Remove keys, or raise spec.quota of its DtKvKeyspace.
+        - alert: DtkvKeyspaceFull
+          expr: >-
+            sum by (namespace, cluster, keyspace) (max by (namespace, cluster, keyspace, shard) (dtkv_keyspace_shard_bytes))
+            / max by (namespace, cluster, keyspace) (dtkv_keyspace_quota_bytes) >= 1
+            or sum by (namespace, cluster, keyspace) (increase(dtkv_keyspace_quota_refusals_total[5m])) > 0
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: The keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} has reached its quota
+            description: It refuses writes that grow its data. Remove keys, or raise spec.quota of its DtKvKeyspace.
+        - alert: DtkvShardLarge
+          expr: max by (namespace, cluster, keyspace) (dtkv_keyspace_shard_bytes) > 4 * 1024 ^ 3
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: A shard of the keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} has over 4 GiB
+            description: >-
+              A shard must fit into the memory of one node, and moves as a whole. `dtkv keyspace show` lists the sizes.
+              Copy the keys to a keyspace with more shards, or with a greater partition depth if they are uneven.
+        - alert: DtkvKeyspacesNotObserved
+          expr: max by (namespace, cluster) (dtkv_operator_condition{type="KeyspacesObserved"}) == 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: The operator cannot read all DtKvKeyspace objects of {{ $labels.namespace }}/{{ $labels.cluster }}
+            description: Rights that were withdrawn may still apply. The condition KeyspacesObserved has the reason.
     - name: dtkv-backups
       rules:
         - alert: DtkvBackupOld

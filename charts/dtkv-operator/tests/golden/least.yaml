@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 automountServiceAccountToken: false
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -24,14 +24,23 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
     verbs: [get, list, watch, create, delete]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvaccesses]
+    verbs: [patch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
@@ -79,9 +88,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -101,9 +110,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -118,9 +127,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -135,9 +144,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   replicas: 1
   selector:
@@ -151,9 +160,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.21.0"
+        app.kubernetes.io/version: "0.22.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.21.0
+        helm.sh/chart: dtkv-operator-0.22.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -171,7 +180,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/dtkv/operator:0.21.0"
+          image: "localhost/dtkv/operator:0.22.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/dtkv-operator]
           args:

@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   podSelector:
     matchLabels:
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -57,15 +57,35 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 automountServiceAccountToken: false
 ---
 # Source: dtkv-operator/templates/extraobjects.yaml
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: 'stores-dtkv-operator-notes'}
+---
+# Source: dtkv-operator/templates/rbac-keyspaces.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: prod-stores-dtkv-operator-keyspaces
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.22.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.22.0
+rules:
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -76,9 +96,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -94,9 +114,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -120,9 +140,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -131,7 +151,7 @@ rules:
     resources: [dtkvaccesses, dtkvaccesses/status, dtkvclusters, dtkvclusters/status, dtkvclusters/scale, dtkvnodes, dtkvnodes/status, dtkvrebalances, dtkvrebalances/status]
     verbs: [get, list, watch]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
+    resources: [dtkvbackups, dtkvbackups/status, dtkvbackupschedules, dtkvbackupschedules/status, dtkvkeyspaces, dtkvkeyspaces/status, dtkvunsaferecoveries, dtkvunsaferecoveries/status]
     verbs: [get, list, watch]
 ---
 # Source: dtkv-operator/templates/rbac.yaml
@@ -143,14 +163,14 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvrebalances, dtkvunsaferecoveries]
+    resources: [dtkvaccesses, dtkvbackups, dtkvbackupschedules, dtkvclusters, dtkvkeyspaces, dtkvrebalances, dtkvunsaferecoveries]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [dtkv.dev]
     resources: [dtkvclusters/scale]
@@ -159,6 +179,22 @@ rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [patch]
+---
+# Source: dtkv-operator/templates/rbac-keyspaces.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: prod-stores-dtkv-operator-keyspaces
+  labels:
+    app.kubernetes.io/name: dtkv-operator
+    app.kubernetes.io/instance: stores
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.22.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: dtkv-operator-0.22.0
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-keyspaces}
+subjects:
+  - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
 ---
 # Source: dtkv-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -169,9 +205,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-ca-bundles}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -185,9 +221,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -202,14 +238,23 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
     resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
     verbs: [get, list, watch, create, delete]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvaccesses]
+    verbs: [patch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces]
+    verbs: [list, watch]
+  - apiGroups: [dtkv.dev]
+    resources: [dtkvkeyspaces/status]
+    verbs: [patch]
   - apiGroups: [dtkv.dev]
     resources: [dtkvnodes]
     verbs: [get, list, watch, create, patch, delete]
@@ -266,9 +311,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -288,9 +333,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -305,9 +350,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores-dtkv-operator, namespace: prod}
@@ -322,9 +367,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.21.0"
+    app.kubernetes.io/version: "0.22.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.21.0
+    helm.sh/chart: dtkv-operator-0.22.0
 spec:
   replicas: 2
   selector:
@@ -338,9 +383,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.21.0"
+        app.kubernetes.io/version: "0.22.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.21.0
+        helm.sh/chart: dtkv-operator-0.22.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:

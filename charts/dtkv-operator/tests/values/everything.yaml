@@ -13,6 +13,8 @@ concurrency: 4
 extraEnv:
   - name: RUST_BACKTRACE
     value: "1"
+rbac:
+  keyspaceNamespaces: [team]
 crds:
   keep: false
 serviceAccount:

@@ -1,0 +1,269 @@
+//! `DtKvKeyspace`: a team's store in a cluster, and the allowance that the cluster's owner gives the team.
+
+use crate::condition::Condition;
+use crate::{names, rules};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::core::Rule;
+use kube::{CustomResource, KubeSchema, ResourceExt};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The desired keyspace.
+#[derive(CustomResource, KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "dtkv.dev",
+    version = "v1alpha1",
+    kind = "DtKvKeyspace",
+    plural = "dtkvkeyspaces",
+    shortname = "dtkvk",
+    category = "dtkv-all",
+    namespaced,
+    derive = "PartialEq",
+    status = "DtKvKeyspaceStatus",
+    doc = "The keyspace NAMESPACE.NAME in a DtKvCluster. Pods connect with the ConfigMap NAME-dtkv. Deleting the object withdraws its rights and keeps the data.",
+    printcolumn(
+        name = "Cluster",
+        type_ = "string",
+        json_path = ".spec.clusterRef.name",
+        description = "Cluster that stores the keys"
+    ),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type=='Ready')].status",
+        description = "Whether pods can use the keyspace as specified"
+    ),
+    printcolumn(
+        name = "Shards",
+        type_ = "integer",
+        json_path = ".status.shards",
+        description = "Shards that the keyspace has"
+    ),
+    printcolumn(
+        name = "Usage",
+        type_ = "string",
+        json_path = ".status.usage",
+        description = "Size of the data, and the quota"
+    ),
+    printcolumn(
+        name = "Enforced",
+        type_ = "boolean",
+        json_path = ".status.enforced",
+        description = "Whether the cluster refuses clients without rights"
+    ),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type=='Ready')].reason",
+        description = "Why the keyspace is ready or not ready"
+    ),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type=='Ready')].message",
+        priority = 1,
+        description = "How to connect, or what to do"
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    validation = name_fits(),
+    validation = destroy_repeats_the_name()
+)]
+#[x_kube(validation = shards_have_a_depth(), validation = quota_is_a_size())]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DtKvKeyspaceSpec {
+    /// Cluster that stores the keys. Its spec.keyspaces must list the namespace of this object. Immutable.
+    #[x_kube(validation = rules::immutable("spec.clusterRef"))]
+    pub cluster_ref: KeyspaceClusterRef,
+    /// Number of leading segments of a key that form its partition, like 2 for cart.alice.book and cart.alice.pen. A
+    /// transaction stays within one partition. 0 makes the whole keyspace one partition. Immutable.
+    #[schemars(with = "i32", range(min = 0, max = 8))]
+    #[x_kube(validation = fixed("spec.partitionDepth cannot be changed"))]
+    #[serde(default)]
+    pub partition_depth: u32,
+    /// Number of Raft groups that share the partitions: 1, 2, 4, 8, 16, 32 or 64. More than one requires
+    /// partitionDepth. It cannot be changed for now.
+    #[schemars(with = "i32")]
+    #[x_kube(validation = power_of_two(), validation = fixed("spec.shards is fixed for now"))]
+    #[serde(default = "one")]
+    pub shards: u32,
+    /// Size of the data at which the keyspace refuses growth, like 8Gi. Required if the namespace's allowance has a quota.
+    #[schemars(extend("maxLength" = 32))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quantity>,
+    /// Rights of ServiceAccounts in this namespace.
+    #[schemars(length(max = 32))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub access: Vec<KeyspaceAccess>,
+    /// Set it to the name of this object to DELETE ALL DATA of the keyspace. Removing it afterwards creates an empty one.
+    #[schemars(length(max = 253))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub destroy: Option<String>,
+}
+
+impl DtKvKeyspace {
+    /// Name of the keyspace in the store.
+    pub fn keyspace(&self) -> String {
+        names::keyspace(&self.namespace().unwrap_or_default(), &self.name_any())
+    }
+
+    /// Namespace and name of its cluster.
+    pub fn cluster(&self) -> (String, String) {
+        let KeyspaceClusterRef { name, namespace } = self.spec.cluster_ref.clone();
+        (namespace.or(self.namespace()).unwrap_or_default(), name)
+    }
+
+    /// Whether the specification asks to delete the data.
+    pub fn asks_to_destroy(&self) -> bool {
+        self.spec.destroy.as_ref().is_some_and(|name| *name == self.name_any())
+    }
+}
+
+/// A cluster in any namespace.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyspaceClusterRef {
+    /// Name of the DtKvCluster.
+    #[schemars(length(max = 40), pattern(LABEL))]
+    pub name: String,
+    /// Its namespace. Defaults to that of this object.
+    #[schemars(length(max = 63), pattern(LABEL))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+}
+
+/// What one ServiceAccount may do in a keyspace.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct KeyspaceAccess {
+    /// Name of a ServiceAccount in the namespace of this object.
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account: String,
+    /// A key. The rule is for it and all keys below it. Defaults to every key.
+    #[schemars(length(max = 256))]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub prefix: String,
+    /// read: get, list and watch. write: put, remove, mkdir, TTLs and locks.
+    #[schemars(length(min = 1, max = 2))]
+    pub verbs: Vec<KeyspaceVerb>,
+}
+
+/// What a rule allows in a keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyspaceVerb {
+    /// Get, list and watch.
+    Read,
+    /// Put, remove, mkdir, TTLs and locks.
+    Write,
+}
+
+/// The observed state of a keyspace.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DtKvKeyspaceStatus {
+    /// Generation of the specification that this status describes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Name of the keyspace in the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyspace: Option<String>,
+    /// Size of the data in all shards. It is updated when it has changed by 3 %, or crosses the quota.
+    #[schemars(with = "Option<i64>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub used_bytes: Option<u64>,
+    /// The quota that is in force.
+    #[schemars(with = "Option<i64>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
+    /// Both as text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<String>,
+    /// Number of shards.
+    #[schemars(with = "Option<i32>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shards: Option<u32>,
+    /// Shards with a leader.
+    #[schemars(with = "Option<i32>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serving_shards: Option<u32>,
+    /// Whether the cluster enforces access rules. If not, all its clients can read and write this keyspace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enforced: Option<bool>,
+    /// Name of the ConfigMap for pods, once it is written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config_map: Option<String>,
+    /// Conditions: Ready, and WithinQuota if there is a quota.
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
+}
+
+/// What all keyspaces of one namespace may use together.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Allowance {
+    /// The namespace. It controls all keyspaces whose names begin with this and a dot.
+    #[schemars(length(max = 63), pattern(LABEL))]
+    pub namespace: String,
+    /// Limit for the sum of their quotas, like 20Gi. Without it, keyspaces need no quota and can fill the cluster.
+    #[schemars(extend("maxLength" = 32, "pattern" = SIZE))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quantity>,
+    /// Limit for the sum of their shards.
+    #[schemars(with = "i32", range(min = 0, max = 4096))]
+    #[serde(default = "allowed_shards")]
+    pub shards: u32,
+}
+
+const LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
+/// A rule for each item of a list would exceed the cost limit of the API server.
+const SIZE: &str = "^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$";
+
+fn one() -> u32 {
+    1
+}
+
+fn allowed_shards() -> u32 {
+    64
+}
+
+/// With its namespace, it must fit the name of a keyspace.
+fn name_fits() -> Rule {
+    Rule::new("size(self.metadata.name) <= 63")
+        .message("the name of a DtKvKeyspace must have at most 63 characters")
+}
+
+fn destroy_repeats_the_name() -> Rule {
+    Rule::new("!has(self.spec.destroy) || self.spec.destroy == self.metadata.name")
+        .message("spec.destroy deletes all data of the keyspace; to confirm that, set it to the name of this object")
+        .field_path(".spec.destroy")
+}
+
+fn fixed(what: &str) -> Rule {
+    Rule::new("self == oldSelf")
+        .message(format!("{what}; create another keyspace and copy the keys").as_str())
+}
+
+fn power_of_two() -> Rule {
+    Rule::new("self in [1, 2, 4, 8, 16, 32, 64]").message("spec.shards must be 1, 2, 4, 8, 16, 32 or 64")
+}
+
+fn shards_have_a_depth() -> Rule {
+    Rule::new("self.shards <= 1 || self.partitionDepth > 0")
+        .message("more than one shard requires spec.partitionDepth: the number of leading segments that keep keys together, like 2 for cart.alice.book and cart.alice.pen")
+        .field_path(".partitionDepth")
+}
+
+/// The lower limit catches 0, which nodes take as no limit, and 500m for 500M.
+fn quota_is_a_size() -> Rule {
+    Rule::new(
+        "!has(self.quota) || (isQuantity(string(self.quota)) && \
+         quantity(string(self.quota)).compareTo(quantity('1Ki')) >= 0)",
+    )
+    .message("spec.quota must be a quantity of at least 1Ki, like 8Gi")
+    .field_path(".quota")
+}

@@ -1,0 +1,22 @@
+# Rules of DtKvKeyspace; see cluster.yaml.
+kind: DtKvKeyspace
+base:
+  apiVersion: dtkv.dev/v1alpha1
+  kind: DtKvKeyspace
+  metadata: {name: carts}
+  spec: {clusterRef: {name: orders}}
+cases:
+- {name: the least that there is, new: {}}
+- {name: the limits, new: {metadata: {name: kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk}, spec: {partitionDepth: 8, shards: 64, quota: 1024}}}
+- {name: a long name, new: {metadata: {name: kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk}}, refused: at most 63}
+- {name: shards without a depth, new: {spec: {shards: 2}}, refused: requires spec.partitionDepth}
+- {name: three shards, new: {spec: {partitionDepth: 1, shards: 3}}, refused: "32 or 64"}
+- {name: a quota of nothing, new: {spec: {quota: 0}}, refused: at least 1Ki}
+- {name: a unit of the command line, new: {spec: {quota: 8GiB}}, refused: like 8Gi}
+- {name: the right to operate, new: {spec: {access: [{serviceAccount: a, verbs: [operate]}]}}, refused: verbs}
+- {name: destroy, old: {}, new: {spec: {destroy: carts}}}
+- {name: destroy another, old: {}, new: {spec: {destroy: bank.carts}}, refused: the name of this object}
+- {name: a quota, old: {}, new: {spec: {quota: 8Gi}}}
+- {name: a depth, old: {}, new: {spec: {partitionDepth: 1}}, refused: partitionDepth cannot be changed}
+- {name: more shards, old: {spec: {partitionDepth: 1}}, new: {spec: {shards: 2}}, refused: fixed for now}
+- {name: another cluster, old: {}, new: {spec: {clusterRef: {namespace: other}}}, refused: clusterRef cannot be changed}
