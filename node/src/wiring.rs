@@ -228,6 +228,7 @@ impl Node {
         let failed = tokio::select! {
             () = shutdown => Ok(()),
             never = security::keep_reading(&config, access.clone(), store.clone()) => match never {},
+            never = service.follow_keyspaces() => match never {},
             never = service.keep_history() => match never {},
             Some(ended) = ports.join_next() => ended.unwrap_or_else(|e| stopped("unknown", Err(e))),
             broken = store.broken_replica(STEADY_AFTER) => Err(NodeError::Replica(broken)),

@@ -25,6 +25,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
             &["metrics"],
             &["calls"],
             &["watch", "monitoring"],
+            &["keyspace"],
             &["grpc", "http"],
             &["port"],
             &["service", "lib"],

@@ -12,6 +12,8 @@ mod external;
 mod harness;
 #[path = "service/health.rs"]
 mod health;
+#[path = "service/keyspaces.rs"]
+mod keyspaces;
 #[path = "service/lifecycle.rs"]
 mod lifecycle;
 #[path = "service/once.rs"]

@@ -7,6 +7,7 @@ pub mod cluster_id;
 #[doc(hidden)]
 pub mod cost;
 pub mod details;
+pub mod keyspace;
 pub mod leaders;
 pub mod limits;
 pub mod metadata;

@@ -18,3 +18,14 @@ pub const ERRORS_FAILURE: &str = "failure";
 pub const OWNER_NAME: &str = "dtkv-owner-name";
 /// The host for that label; percent-encoded.
 pub const HOST: &str = "dtkv-host";
+
+/// The name of the keyspace that a call is for, instead of a group id.
+pub const KEYSPACE: &str = "dtkv-keyspace";
+/// A percent-encoded key. A call for an owner goes only to the shard that has it.
+pub const PARTITION: &str = "dtkv-partition";
+/// The stamp of the shard that a call names by its group id, in decimal.
+pub const SHARD_STAMP: &str = "dtkv-shard-stamp";
+/// With [`SHARDS_ON`], `ListGroups` includes shards and the catalog.
+pub const SHARDS: &str = "dtkv-shards";
+/// See [`SHARDS`].
+pub const SHARDS_ON: &str = "on";

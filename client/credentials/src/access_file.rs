@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 /// In `who`: every caller, with or without credentials. Also the identity of a caller without any.
 pub const ANYONE: &str = "anyone";
 
+/// In `keyspaces`: every keyspace, as a backup needs it.
+pub const ALL_KEYSPACES: &str = "*";
+
 /// The whole file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -66,9 +69,12 @@ pub enum Audit {
 pub struct Rule {
     /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME` or [`ANYONE`].
     pub who: Vec<String>,
-    /// `None`: all.
+    /// `None`: all numbered groups, unless the rule is for keyspaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<u32>>,
+    /// Names, or [`ALL_KEYSPACES`]. `None`: the rule covers no keyspace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyspaces: Option<Vec<String>>,
     /// This key and all below it; empty for the whole group. Required for `read` and `write`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
@@ -181,6 +187,18 @@ impl Rule {
         }
         if self.groups.as_ref().is_some_and(Vec::is_empty) {
             return problem("groups is empty; leave it out for all groups");
+        }
+        if let Some(keyspaces) = &self.keyspaces {
+            if self.groups.is_some() || self.verbs.contains(&Verb::Operate) {
+                return problem(
+                    "a rule for keyspaces has neither groups nor operate; write another rule for those",
+                );
+            }
+            if keyspaces.is_empty() {
+                return problem("keyspaces is empty; list names, or \"*\" for all");
+            }
+            let mut names = keyspaces.iter().filter(|name| *name != ALL_KEYSPACES);
+            names.try_for_each(|name| dtkv_contract::keyspace::check_name(name)).map_err(Problem)?;
         }
         let prefix = self.prefix.as_deref().unwrap_or_default();
         if self.verbs.contains(&Verb::Operate) && (self.groups.is_some() || !prefix.is_empty()) {

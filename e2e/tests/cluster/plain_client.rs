@@ -71,11 +71,11 @@ pub fn failure<T>(result: Result<T, Status>) -> Result<Failure> {
     let any = details.details.iter().find(|any| any.type_url == "type.googleapis.com/dtkv.v1.Failure");
     let failure = Failure::decode(&any.context("no Failure")?.value[..])?;
     let code = match failure.reason() {
-        Reason::GroupNotFound => Code::NotFound,
+        Reason::GroupNotFound | Reason::KeyspaceNotFound => Code::NotFound,
         Reason::GroupNotReady | Reason::Stopping => Code::Unavailable,
         Reason::Overloaded => Code::ResourceExhausted,
         Reason::Timeout => Code::DeadlineExceeded,
-        Reason::InvalidArgument => Code::InvalidArgument,
+        Reason::InvalidArgument | Reason::CrossPartition | Reason::AbovePartition => Code::InvalidArgument,
         Reason::Internal => Code::Internal,
         Reason::Unauthenticated => Code::Unauthenticated,
         Reason::Forbidden => Code::PermissionDenied,

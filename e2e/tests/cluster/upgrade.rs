@@ -71,7 +71,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
                 let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
                 let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
                 let has_tables = files.map(|file| file.path()).any(is_table);
-                Ok(if format == "dtkv data format 6\n" && has_tables { Ok(()) } else { Err(format) })
+                Ok(if format == "dtkv data format 7\n" && has_tables { Ok(()) } else { Err(format) })
             })
             .await?;
             node.terminate(Duration::from_secs(15)).await?;

@@ -14,12 +14,14 @@ mod label;
 mod needs;
 mod pass;
 mod policy;
+mod realm;
 mod writes;
 
 pub(crate) use frame::FrameOps;
 pub use grants::Right;
 pub use needs::{Need, needs};
 pub use pass::Pass;
+pub(crate) use realm::Realm;
 pub(crate) use writes::Writes;
 
 use dtkv_client::input;
@@ -36,7 +38,7 @@ use policy::Policy;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 /// The rules of one node.
@@ -51,6 +53,7 @@ pub struct AccessControl {
     loopback_overrides_rules: bool,
     connections_max: u32,
     policy: watch::Sender<Arc<Policy>>,
+    find_realm: OnceLock<realm::FindRealm>,
     reading: LastReading,
     refused: IntCounterVec,
     mode: IntGaugeVec,
@@ -93,6 +96,7 @@ impl AccessControl {
                 .connections_per_identity_max
                 .unwrap_or(limits.connections_max.div_ceil(2)),
             policy: watch::Sender::new(Arc::new(Policy::without_rules(mode))),
+            find_realm: OnceLock::new(),
             reading: LastReading::new(registered(registry, failures)),
             refused,
         }

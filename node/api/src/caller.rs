@@ -9,7 +9,9 @@ use crate::errors::{self, DetailsFormat};
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
-use dtkv_contract::metadata::{ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON};
+use dtkv_contract::metadata::{
+    ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON, SHARD_STAMP,
+};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use std::time::{Duration, Instant};
@@ -39,6 +41,8 @@ pub(crate) type Once = Option<[u8; 16]>;
 pub(crate) struct Author<'a> {
     pub pass: &'a Pass,
     pub once: Once,
+    /// See [`Caller::stamp`].
+    pub stamp: u64,
 }
 
 /// The caller of one call.
@@ -53,6 +57,8 @@ pub(crate) struct Caller {
     /// A little later: when the caller gets a timeout, even if the work has not ended.
     pub cutoff: Option<Instant>,
     pub once: Once,
+    /// What it takes the shard for; 0 if it does not say.
+    pub stamp: u64,
 }
 
 impl Caller {
@@ -75,10 +81,19 @@ impl Caller {
         let (now, timeout) = (clock::now(), timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX)));
         let deadline = timeout.map(|timeout| now + timeout - margin(timeout));
         let cutoff = timeout.map(|timeout| now + timeout - margin(timeout) / 2);
+        let stamp = stamp(headers);
         let forwards_frames = forwarding == Forwarding::On && headers.contains_key(FORWARD);
         (
-            Caller { forwarding, forwards_frames, details, deadline, cutoff, once: None },
-            forwards.and(is_standard).err(),
+            Caller {
+                forwarding,
+                forwards_frames,
+                details,
+                deadline,
+                cutoff,
+                once: None,
+                stamp: stamp.clone().unwrap_or(0),
+            },
+            forwards.and(is_standard).and(stamp).err(),
         )
     }
 
@@ -113,6 +128,13 @@ fn choice(headers: &HeaderMap, name: &str, yes: &str, no: &str, default: bool) -
                 .in_field(name))
         }
     }
+}
+
+fn stamp(headers: &HeaderMap) -> Result<u64, Failure> {
+    let number = headers.get(SHARD_STAMP).map_or(Some(0), |value| value.to_str().ok()?.parse().ok());
+    number.ok_or_else(|| {
+        Failure::invalid(format!("the metadata {SHARD_STAMP} must be a decimal number")).in_field(SHARD_STAMP)
+    })
 }
 
 fn timeout(headers: &HeaderMap) -> Option<Duration> {

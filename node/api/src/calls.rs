@@ -12,8 +12,8 @@ mod request;
 pub(crate) mod rights;
 pub(crate) mod scan;
 pub(crate) mod submit;
-mod txn;
-mod unary;
+pub(crate) mod txn;
+pub(crate) mod unary;
 
 use crate::access::Pass;
 use crate::access::effects::Effects;
@@ -111,13 +111,13 @@ macro_rules! calls {
             pass: Pass,
             request: Bytes,
             deadline: Instant,
-            once: Once,
+            (once, stamp): (Once, u64),
         ) -> Result<Vec<u8>, Failure> {
             match method {
                 $($method::METHOD => {
                     let (request, pass) = (decode(request)?, &pass.for_call($method::METHOD));
                     $method::check(pass, &request)?;
-                    Ok(service.answer_here::<$method>(&request, deadline, Author { pass, once }).await?.encode_to_vec())
+                    Ok(service.answer_here::<$method>(&request, deadline, Author { pass, once, stamp }).await?.encode_to_vec())
                 })*
                 _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
             }

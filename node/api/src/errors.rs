@@ -11,14 +11,17 @@ use tonic::{Code, Status};
 pub fn code(reason: Reason) -> Code {
     match reason {
         Reason::Unspecified => Code::Unknown,
-        Reason::NotLeader | Reason::Precondition | Reason::GroupDestroyed | Reason::ClusterMismatch => {
-            Code::FailedPrecondition
-        }
-        Reason::GroupNotFound => Code::NotFound,
+        Reason::NotLeader
+        | Reason::Precondition
+        | Reason::GroupDestroyed
+        | Reason::ClusterMismatch
+        | Reason::WrongShard
+        | Reason::QuotaExceeded => Code::FailedPrecondition,
+        Reason::GroupNotFound | Reason::KeyspaceNotFound => Code::NotFound,
         Reason::GroupNotReady | Reason::Stopping => Code::Unavailable,
         Reason::Overloaded => Code::ResourceExhausted,
         Reason::Timeout => Code::DeadlineExceeded,
-        Reason::InvalidArgument => Code::InvalidArgument,
+        Reason::InvalidArgument | Reason::CrossPartition | Reason::AbovePartition => Code::InvalidArgument,
         Reason::Internal => Code::Internal,
         Reason::Unauthenticated => Code::Unauthenticated,
         Reason::Forbidden => Code::PermissionDenied,
@@ -42,6 +45,11 @@ pub fn label(reason: Reason) -> &'static str {
         Reason::Unauthenticated => "unauthenticated",
         Reason::Forbidden => "forbidden",
         Reason::ClusterMismatch => "cluster_mismatch",
+        Reason::KeyspaceNotFound => "keyspace_not_found",
+        Reason::WrongShard => "wrong_shard",
+        Reason::QuotaExceeded => "quota_exceeded",
+        Reason::CrossPartition => "cross_partition",
+        Reason::AbovePartition => "above_partition",
     }
 }
 
@@ -114,7 +122,7 @@ mod tests {
     use super::*;
     use dtkv_node_base::ids::GroupId;
 
-    const REASONS: [Reason; 14] = [
+    const REASONS: [Reason; 19] = [
         Reason::Unspecified,
         Reason::NotLeader,
         Reason::GroupNotFound,
@@ -129,6 +137,11 @@ mod tests {
         Reason::Unauthenticated,
         Reason::Forbidden,
         Reason::ClusterMismatch,
+        Reason::KeyspaceNotFound,
+        Reason::WrongShard,
+        Reason::QuotaExceeded,
+        Reason::CrossPartition,
+        Reason::AbovePartition,
     ];
 
     #[test]

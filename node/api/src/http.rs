@@ -15,6 +15,7 @@ mod exchange;
 mod hang_up;
 mod health;
 mod input;
+mod keyspaces;
 mod locks;
 mod openapi;
 mod owners;

@@ -1,7 +1,8 @@
 //! What a store node serves to clients: gRPC, HTTP, the console and metrics, and who may use them.
 //!
 //! A request arrives at a [`port`], and [`grpc`] or `http` decodes it. Both use the same `calls` and [`watch`]es, which
-//! check [`access`] and [`admission`] before they reach a group.
+//! check [`access`] and [`admission`] before they reach a group. If it names a `keyspace`, that module first turns
+//! it into requests for shards.
 
 pub mod access;
 pub mod admission;
@@ -10,6 +11,7 @@ mod calls;
 pub mod errors;
 pub mod grpc;
 mod http;
+mod keyspace;
 pub mod metrics;
 pub mod monitoring;
 pub mod port;

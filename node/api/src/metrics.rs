@@ -1,4 +1,4 @@
-//! Metrics of the service. The labels are methods and reasons, which are fixed sets.
+//! Metrics of the service. The labels are methods and reasons, which are fixed sets, and keyspaces.
 
 pub(crate) mod latency;
 pub(crate) mod traffic;
@@ -38,6 +38,8 @@ pub struct ServiceMetrics {
     pub lookups: IntCounter,
     /// Responses of the HTTP API, by status.
     pub http_responses: IntCounterVec,
+    /// Requests that were refused for the quota of a keyspace.
+    pub quota_refusals: IntCounterVec,
     /// Connections of clients.
     pub accept: AcceptMetrics,
     /// Bytes of requests and responses in flight; set at each scrape.
@@ -152,6 +154,11 @@ impl ServiceMetrics {
                 "Responses of the HTTP API and the console, by status.",
                 &["status"],
             ),
+            quota_refusals: counters(
+                "dtkv_keyspace_quota_refusals_total",
+                "Calls and frames that were refused because their keyspace had reached its quota.",
+                &["keyspace"],
+            ),
             accept: AcceptMetrics {
                 open: gauge("dtkv_service_connections", "Open client connections."),
                 refused: counter(
@@ -172,7 +179,8 @@ impl ServiceMetrics {
     }
 
     fn register_own(&self, registry: &Registry) {
-        let all: [Box<dyn Collector>; 11] = [
+        let all: [Box<dyn Collector>; 12] = [
+            Box::new(self.quota_refusals.clone()),
             Box::new(self.http_responses.clone()),
             Box::new(self.requests.clone()),
             Box::new(self.request_seconds.clone()),

@@ -1,12 +1,14 @@
 //! The state that all parts of the API share. Each part adds its own methods to [`Service`].
 
-use crate::access::AccessControl;
+use crate::access::{AccessControl, Realm};
 use crate::admission::Budget;
 use crate::admission::arriving::Arrivals;
 use crate::admission::unsent::Unsent;
 use crate::caller::audience::Audience;
 use crate::calls::forward::Directory;
 use crate::errors;
+use crate::keyspace::catalog::Follower;
+use crate::keyspace::quota::Quotas;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::{load, overview};
 use crate::watch::packed::WatchLimits;
@@ -65,6 +67,8 @@ pub(crate) struct Inner {
     pub transport: Transport,
     pub access: Arc<AccessControl>,
     pub directory: Directory,
+    pub catalog: Follower,
+    pub quotas: Quotas,
     pub history: load::LoadHistory,
     pub overview: overview::Cache,
     pub options: ServiceOptions,
@@ -110,6 +114,8 @@ impl Service {
             transport,
             access,
             directory,
+            catalog: Follower::default(),
+            quotas: Quotas::default(),
             history: load::LoadHistory::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),
@@ -123,6 +129,8 @@ impl Service {
             stop,
         };
         let service = Service(Arc::new(inner), Audience::Inner);
+        let inner = Arc::downgrade(&service.0);
+        service.0.access.find_realms_with(move |id| Some(Realm::find(&inner.upgrade()?.store, id)));
         service.answer_peers();
         service
     }

@@ -11,7 +11,7 @@ pub use record::{
 
 /// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
 /// rolled back until then.
-pub const FORMAT_VERSION: u32 = FORMAT_ANNOTATIONS;
+pub const FORMAT_VERSION: u32 = FORMAT_KEYSPACES;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -34,6 +34,10 @@ pub const FORMAT_DELAY_IN_ENTRY: u32 = 5;
 /// Since this format, leaders add the label and the rights of the caller to operations, and records keep the label. Also,
 /// a repeated try-lock leaves the index of its entry alone. Earlier releases would reach another state.
 pub const FORMAT_ANNOTATIONS: u32 = 6;
+
+/// Since this format, a group can be a shard of a keyspace. Earlier releases would take it for a numbered group, and open
+/// it to the rules for those.
+pub const FORMAT_KEYSPACES: u32 = dtkv_contract::keyspace::DATA_FORMAT;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
@@ -113,6 +117,7 @@ const REPLICA_TOMBSTONE: u8 = 3;
 const EXTERNAL_ADDRESSES: u8 = 4;
 const DISK_HISTORY: u8 = 8;
 const PEER_DISKS: u8 = 9;
+const CATALOG: u8 = 10;
 
 /// A key of [`Family::Meta`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -131,6 +136,8 @@ pub enum MetaKey {
     DiskHistory,
     /// `storage_v1::PeerDisks`
     PeerDisks,
+    /// `storage_v1::CatalogCopy`
+    Catalog,
 }
 
 impl MetaKey {
@@ -145,6 +152,7 @@ impl MetaKey {
             MetaKey::ExternalAddresses => node(EXTERNAL_ADDRESSES, &[]),
             MetaKey::DiskHistory => node(DISK_HISTORY, &[]),
             MetaKey::PeerDisks => node(PEER_DISKS, &[]),
+            MetaKey::Catalog => node(CATALOG, &[]),
         }
     }
 
@@ -169,6 +177,7 @@ fn decode_node_key(bytes: &[u8]) -> Option<MetaKey> {
         EXTERNAL_ADDRESSES if id.is_empty() => Some(MetaKey::ExternalAddresses),
         DISK_HISTORY if id.is_empty() => Some(MetaKey::DiskHistory),
         PEER_DISKS if id.is_empty() => Some(MetaKey::PeerDisks),
+        CATALOG if id.is_empty() => Some(MetaKey::Catalog),
         ADDRESS => Some(MetaKey::Address(NodeId(u64::from_be_bytes(id.try_into().ok()?)))),
         REPLICA_TOMBSTONE => {
             Some(MetaKey::ReplicaTombstone(GroupId(u32::from_be_bytes(id.try_into().ok()?))))
@@ -355,6 +364,7 @@ mod tests {
             (MetaKey::Address(node), "6e020000000000000a0b"),
             (MetaKey::ReplicaTombstone(group), "6e0301020304"),
             (MetaKey::ExternalAddresses, "6e04"),
+            (MetaKey::Catalog, "6e0a"),
             (MetaKey::Group(group, GroupKind::Counted), "670102030407"),
             (MetaKey::DiskHistory, "6e08"),
             (MetaKey::PeerDisks, "6e09"),

@@ -297,6 +297,12 @@ mistakes! {
     ReplacedLeaderSleeps,
     /// A watch goes on although the rules no longer allow it.
     WatchNotJudgedAgain,
+    /// A rule for all numbered groups covers keyspaces too.
+    OldRuleOpensKeyspace,
+    /// A merged page continues past the end of a shard's page.
+    PageCutTooLate,
+    /// A guard may name a lock in another partition.
+    GuardAcrossPartitions,
     /// A backup takes the last checkpoint, however old it is.
     BackupOfOldCheckpoint,
     /// The descriptor of a restored group is written before its records are durable.

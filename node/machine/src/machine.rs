@@ -23,6 +23,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{self, StateKey};
+use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
 use record::MachineRecord;
@@ -154,6 +155,14 @@ impl Machine {
         Ok(())
     }
 
+    /// Takes what the next entry says about the shard. To be called before every [`Machine::apply`] of a shard.
+    #[inline]
+    pub fn note_shard(&mut self, note: Option<&ShardNote>) {
+        let definition = note.map(|note| &note.definition[..]).filter(|bytes| !bytes.is_empty());
+        definition.and_then(record::read_shard).into_iter().for_each(|shard| self.tree.define(shard));
+        self.tree.assume_level(note.map(|note| note.level));
+    }
+
     fn apply_scope(
         &mut self,
         at: ApplyContext,
@@ -276,6 +285,7 @@ impl Machine {
                 self.frozen = record.to_vec();
                 let record = MachineRecord::decode(record).ok_or(BadState::Machine)?;
                 self.tree.restore_counters(record.counters);
+                record.shard.into_iter().for_each(|shard| self.tree.define(shard));
                 self.sessions.set_suspect_until_ms(record.suspect_until_ms);
                 Ok(())
             }
@@ -283,7 +293,11 @@ impl Machine {
     }
 
     fn record(&self) -> MachineRecord {
-        MachineRecord { counters: self.tree.counters(), suspect_until_ms: self.sessions.suspect_until_ms() }
+        MachineRecord {
+            counters: self.tree.counters(),
+            suspect_until_ms: self.sessions.suspect_until_ms(),
+            shard: self.tree.shard().cloned(),
+        }
     }
 }
 

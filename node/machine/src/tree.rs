@@ -25,6 +25,7 @@ mod record;
 mod remove;
 mod scan;
 mod segment;
+mod shard;
 mod slab;
 mod spare;
 mod temp;
@@ -41,7 +42,7 @@ pub use digest::{Digest, TreeHasher};
 pub use dirty::Dirty;
 pub use event::{Event, EventKind};
 pub use forecast::Demand;
-pub use list::{ListPage, ListQuery};
+pub use list::{ListPage, ListQuery, NODE_OVERHEAD_BYTES, PageToken};
 pub use node::{ListedNode, Meta, NodeView};
 pub use record::{BadRecord, NodeRecord};
 pub use scan::{ScanPage, ScanQuery};
@@ -54,7 +55,7 @@ use allowance::Allowance;
 use dirty::{Mark, NodeChanges};
 use dtkv_contract::limits::{check_key, check_key_or_root};
 use dtkv_contract::packed::lock::LockEntry;
-use dtkv_contract::v1::Code;
+use dtkv_contract::v1::{Code, Shard};
 use event::Events;
 use node::{Body, NewNode, Node};
 use segment::Children;
@@ -105,6 +106,9 @@ pub struct Tree {
     counters: Counters,
     undo: Undo,
     allowance: Allowance,
+    shard: Option<Box<Shard>>,
+    /// Whether the current entry assumes another level than the shard has.
+    is_level_wrong: bool,
     nodes: u64,
     bytes: u64,
 }
@@ -145,6 +149,8 @@ impl Tree {
             counters: Counters::default(),
             undo: Undo::default(),
             allowance: Allowance::default(),
+            shard: None,
+            is_level_wrong: false,
             nodes: 1,
             bytes,
         }
@@ -160,7 +166,7 @@ impl Tree {
             return Ok(NodeView(&self.slab[slot]));
         }
         check_key_or_root(key)?;
-        if key.is_empty() { Ok(NodeView(&self.slab[ROOT])) } else { Err(Code::NotFound) }
+        if key.is_empty() { Ok(NodeView(&self.slab[ROOT])) } else { Err(self.absence(key)) }
     }
 
     /// Returns the node or, if it does not exist, its deepest existing ancestor.
@@ -376,6 +382,7 @@ impl Tree {
         let parent = self.disown(slot);
         self.empty_slot(slot);
         self.touch(at, parent);
+        self.prune(at, parent);
     }
 
     /// Takes a node out of its directory, and returns the directory.

@@ -40,6 +40,8 @@ pub struct Line {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyspace: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -73,7 +75,7 @@ enum Task {
 }
 
 /// Lines with the same identity, verb, outcome, group, and rule or first key segment are aggregated.
-type Same = (String, &'static str, &'static str, Option<u32>, Option<String>);
+type Same = (String, &'static str, &'static str, Option<u32>, [Option<String>; 2]);
 
 /// Lines that are being aggregated.
 #[derive(Debug)]
@@ -171,7 +173,8 @@ impl Audit {
 impl Line {
     fn same(&self) -> Same {
         let subject = self.rule.as_deref().or_else(|| self.key.as_ref()?.split('.').next());
-        (self.who.clone(), self.verb, self.outcome, self.group, subject.map(str::to_owned))
+        let subject = [self.keyspace.as_deref(), subject].map(|part| part.map(str::to_owned));
+        (self.who.clone(), self.verb, self.outcome, self.group, subject)
     }
 }
 

@@ -8,6 +8,7 @@ pub mod memory;
 pub mod metrics;
 pub mod parking;
 pub mod requests;
+pub mod shard;
 pub mod status;
 pub mod storage;
 pub mod ttl;
@@ -48,6 +49,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery, Tree};
 use dtkv_node_machine::watch::WatchOptions;
@@ -133,6 +135,9 @@ struct Inner {
     node_id: NodeId,
     generation: u64,
     origin: Option<Box<v1::GroupOrigin>>,
+    is_of_keyspaces: bool,
+    /// A copy from the machine, so that requests need not lock the state.
+    shard: OnceLock<Box<shard::Defined>>,
     /// Whether the replica was stopped to be revived.
     is_reviving: AtomicBool,
     options: GroupOptions,
@@ -194,6 +199,11 @@ impl Group {
 
     /// Proposes packed writes without blocking. The reply is called exactly once.
     pub fn propose(&self, frame: WriteFrame) {
+        self.propose_noted(frame, None);
+    }
+
+    /// The same, with what the entry says about the shard.
+    pub fn propose_noted(&self, frame: WriteFrame, shard: Option<ShardNote>) {
         self.touch();
         // A damaged follower names the leader, like any other.
         let sound = self
@@ -202,7 +212,7 @@ impl Group {
             .check_sound()
             .or_else(|failure| if self.is_leader() { Err(failure) } else { Ok(()) });
         match sound.and_then(|()| self.check_quorum()) {
-            Ok(()) => self.0.proposals.propose(frame),
+            Ok(()) => self.0.proposals.propose(frame, shard),
             Err(failure) => (frame.reply)(Err(failure)),
         }
         // It may have been parked in between.

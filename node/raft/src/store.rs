@@ -2,6 +2,7 @@
 
 pub mod admin;
 mod balance;
+pub mod catalog;
 mod disks;
 mod external;
 mod format;
@@ -14,6 +15,7 @@ pub mod records;
 mod recovery;
 mod removal;
 pub mod roll_call;
+mod shards;
 mod sweep;
 pub mod ticker;
 
@@ -111,6 +113,7 @@ struct Inner {
     evicting_until: Mutex<Option<Instant>>,
     is_stopping: AtomicBool,
     external: external::ExternalAddresses,
+    catalog: RwLock<Arc<catalog::Catalog>>,
     set_aside: Arc<SetAside>,
     digests: tokio::sync::Semaphore,
     /// Tasks that run as long as the store.
@@ -155,6 +158,7 @@ impl Store {
             evicting_until: Mutex::new(None),
             is_stopping: AtomicBool::new(false),
             external: external::ExternalAddresses::default(),
+            catalog: RwLock::default(),
             tasks: Mutex::default(),
         }));
         // Boxed, so that crates that await it do not compile the whole function and openraft again.
@@ -168,6 +172,7 @@ impl Store {
         self.0.tasks.lock().spawn(memory::release(Arc::downgrade(&self.0)));
         let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
+        *self.0.catalog.write() = Arc::new(catalog::Catalog::read(records::catalog(&self.0.engine)?));
         let descriptors = futures::stream::iter(records::descriptors(&self.0.engine)?);
         let start = async |descriptor: pb::Descriptor| {
             let (store, id) = (self.clone(), GroupId(descriptor.group_id));
@@ -232,6 +237,7 @@ impl Store {
 
     /// The identity and state of this node.
     pub fn identity(&self) -> v1::IdentityResponse {
+        let knows_catalog = self.knows_catalog();
         let identity = self.0.identity.read();
         let groups = self.0.groups.read();
         let (disk, memory) = (self.0.engine.disk_space(), self.0.options.memory.state());
@@ -256,6 +262,7 @@ impl Store {
             memory_limit_bytes: memory.limit_bytes,
             memory_low: memory.is_low || groups.values().any(|group| group.unloaded_bytes().is_some()),
             backups: Some(backup::history(&identity.backups)),
+            knows_catalog,
             states_set_aside: self.0.set_aside.count(),
             // The service adds the remaining fields, which describe the process.
             ..v1::IdentityResponse::default()
@@ -363,6 +370,7 @@ impl Store {
             node_id: self.node_id(),
             generation: descriptor.generation,
             origin: origin::of(&descriptor.layout_hash),
+            is_of_keyspaces: shards::is_of_keyspaces(id.0, &descriptor.layout_hash),
             first_epoch: descriptor.first_epoch,
             options: self.0.options.group.clone(),
             engine: self.0.engine.clone(),

@@ -28,10 +28,16 @@ impl Contract {
             return Ok(());
         }
         let is_for = |template: &str| {
-            template.split('/').zip(path.split(['/', '?'])).all(|(a, b)| a == b || a.starts_with('{'))
+            let mut parts = path.split('?').next().unwrap_or_default().split('/');
+            let fits = |part: &str| {
+                parts.next().map_or(part == "{key}", |found| part == found || part.starts_with('{'))
+            };
+            template.split('/').all(fits)
         };
-        let (_, calls) =
-            fields(&self.0["paths"]).find(|(template, _)| is_for(template)).context("an unknown path")?;
+        let (_, calls) = fields(&self.0["paths"])
+            .filter(|(template, _)| is_for(template))
+            .max_by_key(|(template, _)| template.len())
+            .context("an unknown path")?;
         let status = if answer.status < 400 { answer.status.to_string() } else { "default".to_owned() };
         let response = calls[method.to_lowercase()]["responses"].get(status).context("an unknown status")?;
         if answer.status == 304 {
@@ -78,7 +84,7 @@ fn shows(line: &str, method: &str, path: &str) -> bool {
     ];
     let used =
         options.into_iter().find(|(option, _)| line.contains(option)).map_or("get", |(_, method)| method);
-    let path = path.replace("/v1/groups/{group}", "$KV");
+    let path = path.replace("/v1/groups/{group}/", "$KV/").replace("/v1/keyspaces/{keyspace}/", "$KV/");
     line.starts_with("$ ") && used == method && line.contains(path.split('{').next().unwrap_or_default())
 }
 

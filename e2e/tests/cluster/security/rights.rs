@@ -103,8 +103,8 @@ async fn every_call_through_every_node_is_held_against_key_guard_and_owner() -> 
         let kv = &mut kv(&cluster, node, "cart").await?;
         let [none, all] = forbidden(kv, "cart.b", "cart.lock", "token:cart").await?;
         ensure!(none.is_empty(), "{none:?}");
-        // All but the packed streams.
-        ensure!(all.len() + 2 == paths()?.iter().filter(|(path, _)| path.contains(".Kv/")).count());
+        // All but the packed streams and WatchKeyspace.
+        ensure!(all.len() + 3 == paths()?.iter().filter(|(path, _)| path.contains(".Kv/")).count());
         for (key, lock, owner, expected) in [
             ("carts", "cart.lock", "token:cart", [&all[..11], &all[14..]].concat()),
             ("cart.b", "lock", "token:cart", all[..10].to_vec()),

@@ -1,7 +1,8 @@
 //! Checks a call against the caller's rights.
 
 use super::bar::Bar;
-use super::{Need, Pass};
+use super::{Need, Pass, Realm};
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_credentials::owner;
@@ -11,7 +12,7 @@ use dtkv_node_net::audit::{Line, shortened};
 /// The check of one call or frame.
 pub(super) struct Check<'p> {
     pass: &'p Pass,
-    group: u32,
+    realm: Realm,
     /// The first need that no rule meets.
     denial: Option<Denial>,
     /// Operations with such a need.
@@ -32,13 +33,11 @@ impl Pass {
     /// # Errors
     /// `FORBIDDEN`.
     pub fn require(&self, group: u32, need: Need<'_>) -> Result<(), Failure> {
-        if self.mode == Mode::Off && (need != Need::Operate || self.may_operate()) {
-            return Ok(());
+        match need {
+            Need::Operate if self.mode == Mode::Off && self.may_operate() => Ok(()),
+            Need::Operate => self.check_in(Realm::Group(group), |report| report(need)),
+            _ => self.check_call(group, |report| report(need)),
         }
-        let mut check = Check::new(self, group);
-        check.need(need);
-        check.end_operation();
-        check.finish()
     }
 
     /// Checks a call on keys, which `needs` describes.
@@ -50,10 +49,41 @@ impl Pass {
         group: u32,
         needs: impl FnOnce(&mut dyn FnMut(Need<'_>)),
     ) -> Result<(), Failure> {
-        if self.mode == Mode::Off {
-            return Ok(());
+        match self.mode {
+            _ if self.is_catalog(group) => self.require(0, Need::Operate),
+            Mode::Off => Ok(()),
+            _ => self.check_in(self.realm(group), needs),
         }
-        let mut check = Check::new(self, group);
+    }
+
+    /// Refuses a call before its keyspace is looked up, so that the caller does not learn whether that exists, and no
+    /// shard gets a part of it. What is only to be logged is left to the checks for the shards.
+    pub(crate) fn check_keyspace(
+        &self,
+        name: &str,
+        needs: impl FnOnce(&mut dyn FnMut(Need<'_>)),
+    ) -> Result<(), Failure> {
+        if self.mode == Mode::Enforce {
+            self.check_in(Realm::Keyspace(name.into(), None), needs)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the caller may see a keyspace in the catalog.
+    pub(crate) fn may_see(&self, name: &str) -> bool {
+        self.mode != Mode::Enforce
+            || self.may_operate()
+            || self.holder.grants.any_in(&Realm::Keyspace(name.into(), None)).is_some()
+    }
+
+    #[inline]
+    pub(super) fn is_catalog(&self, group: u32) -> bool {
+        group == CATALOG_GROUP && self.realm(group) == Realm::Catalog
+    }
+
+    fn check_in(&self, realm: Realm, needs: impl FnOnce(&mut dyn FnMut(Need<'_>))) -> Result<(), Failure> {
+        let mut check = Check::new(self, realm);
         needs(&mut |need| check.need(need));
         check.end_operation();
         check.finish()
@@ -65,30 +95,30 @@ impl Pass {
 }
 
 impl<'p> Check<'p> {
-    pub fn new(pass: &'p Pass, group: u32) -> Check<'p> {
-        Check { pass, group, denial: None, denied: 0, is_denied: false }
+    pub fn new(pass: &'p Pass, realm: Realm) -> Check<'p> {
+        Check { pass, realm, denial: None, denied: 0, is_denied: false }
     }
 
     /// Notes a need of the current operation.
     #[inline]
     pub fn need(&mut self, need: Need<'_>) {
-        let (pass, group, grants) = (self.pass, self.group, &self.pass.holder.grants);
+        let (pass, realm, grants) = (self.pass, &self.realm, &self.pass.holder.grants);
         let is_met = match need {
-            Need::Read(key) => grants.find(Verb::Read, group, key).is_some(),
-            Need::Write(key) => grants.find(Verb::Write, group, key).is_some(),
-            Need::AnyWrite => grants.writing(group).next().is_some() || grants.may_operate(),
+            Need::Read(key) => grants.find(Verb::Read, realm, key).is_some(),
+            Need::Write(key) => grants.find(Verb::Write, realm, key).is_some(),
+            Need::AnyWrite => grants.writing(realm).next().is_some() || grants.may_operate(),
             Need::AnyRule => !grants.all().is_empty() || pass.has_right_to_operate(),
-            Need::Group => grants.any_in(group).is_some() || grants.may_operate(),
+            Need::Group => grants.any_in(realm).is_some() || grants.may_operate(),
             Need::Owner(client) => pass.is_own(client) || grants.may_operate(),
             Need::Owned(client) => {
                 let is_own = pass.holder.owner_prefix.is_some_and(|prefix| client.starts_with(&prefix));
-                (is_own && grants.any_in(group).is_some()) || grants.find(Verb::Read, group, b"").is_some()
+                (is_own && grants.any_in(realm).is_some()) || grants.find(Verb::Read, realm, b"").is_some()
             }
             Need::Operate => pass.has_right_to_operate(),
         };
         if !pass.bar.map_or(is_met, |bar| bar.lets_pass(pass, need)) {
             self.is_denied = true;
-            self.denial.get_or_insert_with(|| Denial::new(pass, group, need));
+            self.denial.get_or_insert_with(|| Denial::new(pass, realm, need));
         }
     }
 
@@ -102,6 +132,13 @@ impl<'p> Check<'p> {
     /// Records a denial. Returns the failure for the first refused operation.
     pub fn finish(self) -> Result<(), Failure> {
         let Some(Denial { line, message, is_refused }) = self.denial else { return Ok(()) };
+        // The caller may well have the right, and another node may know that.
+        if let (Realm::Nameless(id), true) = (&self.realm, is_refused) {
+            return Err(Failure::new(
+                Reason::GroupNotFound,
+                format!("this node knows no keyspace with the shard g{id}"),
+            ));
+        }
         let barred = self.pass.bar.map(Bar::failure);
         let detail = barred.as_ref().map(|failure| failure.message.clone()).or(line.detail);
         self.pass.record_refusal(Line { count: self.denied, detail, ..line });
@@ -115,7 +152,7 @@ impl<'p> Check<'p> {
 
 impl Denial {
     #[cold]
-    fn new(pass: &Pass, group: u32, need: Need<'_>) -> Denial {
+    fn new(pass: &Pass, realm: &Realm, need: Need<'_>) -> Denial {
         let has_credentials = pass.holder.owner_prefix.is_some();
         let (verb, key) = match need {
             Need::Read(key) => ("read", Some(shortened(key))),
@@ -128,10 +165,10 @@ impl Denial {
         };
         let rules = format!("rules for it: {}", shortened(pass.holder.grants.text().as_bytes()));
         let what = match (need, key.as_deref()) {
-            (_, Some("")) => format!("{verb} every key of g{group}; {rules}"),
-            (_, Some(key)) => format!("{verb} {key:.200} in g{group}; {rules}"),
-            (Need::AnyWrite, _) => format!("write in g{group}; {rules}"),
-            (Need::Group, _) => format!("use g{group}; {rules}"),
+            (_, Some("")) => format!("{verb} every key of {realm}; {rules}"),
+            (_, Some(key)) => format!("{verb} {key:.200} in {realm}; {rules}"),
+            (Need::AnyWrite, _) => format!("write in {realm}; {rules}"),
+            (Need::Group, _) => format!("use {realm}; {rules}"),
             (Need::Owner(_), _) if has_credentials => {
                 "use this client id; begin it with the owner_prefix of WhoAmI".to_owned()
             }
@@ -148,13 +185,14 @@ impl Denial {
         };
         let who = if has_credentials { pass.identity() } else { "a caller without credentials" };
         let is_refused = pass.mode == Mode::Enforce || (need == Need::Operate && !pass.may_operate());
-        let group = (!matches!(need, Need::AnyRule | Need::Operate)).then_some(group);
         let outcome = if is_refused { "forbidden" } else { "logged" };
         let detail = pass.nameless_certificate();
         let message = match &detail {
             Some(cause) => format!("{cause}. Without one, it may not {what}"),
             None => format!("{who} may not {what}"),
         };
-        Denial { line: Line { group, key, outcome, detail, ..pass.line(verb) }, message, is_refused }
+        let line = Line { key, outcome, detail, ..pass.line(verb) };
+        let line = if matches!(need, Need::AnyRule | Need::Operate) { line } else { realm.add_to(line) };
+        Denial { line, message, is_refused }
     }
 }

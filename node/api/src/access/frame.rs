@@ -25,18 +25,21 @@ impl Pass {
         count: u32,
         is_read: bool,
     ) -> Result<Vec<usize>, Failure> {
-        let grants = &self.holder.grants;
-        let reads_all = || grants.find(Verb::Read, group, b"").is_some();
-        if self.mode == Mode::Off || (is_read && reads_all()) {
+        if self.mode == Mode::Off || self.is_catalog(group) {
+            return self.require(group, Need::Group).map(|()| Vec::new());
+        }
+        let (grants, realm) = (&self.holder.grants, self.realm(group));
+        let reads_all = || grants.find(Verb::Read, &realm, b"").is_some();
+        if is_read && reads_all() {
             return Ok(Vec::new());
         }
         if let Some(scope) = scope {
             self.require(group, Need::Owner(&scope.client_id))?;
-            if grants.find(Verb::Write, group, b"").is_some() && reads_all() {
+            if grants.find(Verb::Write, &realm, b"").is_some() && reads_all() {
                 return Ok(Vec::new());
             }
         }
-        let (mut check, mut refused) = (Check::new(self, group), Vec::new());
+        let (mut check, mut refused) = (Check::new(self, realm), Vec::new());
         for (at, op) in packed::ops(ops).flatten().enumerate() {
             needs(&op, &mut |need| check.need(need));
             if check.end_operation() {

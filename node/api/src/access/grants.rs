@@ -1,6 +1,8 @@
 //! The rules that apply to one identity.
 
-use dtkv_credentials::access_file::{Audit, Rule, Verb};
+use super::Realm;
+use dtkv_credentials::access_file::{ALL_KEYSPACES, Audit, Rule, Verb};
+use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
 
 /// A refusal names at most this many rules, and a rule this many groups.
@@ -12,6 +14,8 @@ pub(super) struct Grant {
     prefix: Box<[u8]>,
     /// Sorted; `None`: all.
     groups: Option<Vec<u32>>,
+    /// Sorted. With these, the rule is for no numbered group.
+    keyspaces: Option<Vec<String>>,
     /// By [`Verb`].
     verbs: [bool; 3],
     pub audits_each: bool,
@@ -24,15 +28,21 @@ pub(super) struct Grant {
 pub struct Right {
     /// Empty for all keys.
     prefix: String,
-    /// Absent for all groups.
+    /// Absent for all numbered groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     groups: Option<Vec<u32>>,
+    /// Names, or `*` for all. Absent for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyspaces: Option<Vec<String>>,
     read: bool,
     write: bool,
 }
 
 impl Right {
-    pub(super) const ALL: Right = Right { prefix: String::new(), groups: None, read: true, write: true };
+    pub(super) fn all() -> Right {
+        let keyspaces = Some(vec![ALL_KEYSPACES.to_owned()]);
+        Right { prefix: String::new(), groups: None, keyspaces, read: true, write: true }
+    }
 }
 
 impl Grant {
@@ -46,7 +56,13 @@ impl Grant {
         if let Some(groups) = &groups {
             text = format!("{text} in {}", list(groups.iter().map(|id| format!("g{id}")), ", "));
         }
+        let mut keyspaces = rule.keyspaces.clone();
+        if let Some(names) = &mut keyspaces {
+            names.sort_unstable();
+            text = format!("{text} in keyspace {}", list(names.iter().cloned(), ", "));
+        }
         Grant {
+            keyspaces,
             prefix: rule.prefix.as_deref().unwrap_or_default().as_bytes().into(),
             groups,
             verbs: [Verb::Read, Verb::Write, Verb::Operate].map(|verb| rule.verbs.contains(&verb)),
@@ -59,19 +75,34 @@ impl Grant {
     pub fn right(&self) -> Option<Right> {
         let [read, write, _] = self.verbs;
         let prefix = String::from_utf8_lossy(&self.prefix).into_owned();
-        (read || write).then(|| Right { prefix, groups: self.groups.clone(), read, write })
+        let groups = if self.keyspaces.is_some() { Some(Vec::new()) } else { self.groups.clone() };
+        (read || write).then(|| Right { prefix, groups, keyspaces: self.keyspaces.clone(), read, write })
     }
 
     #[inline]
-    pub fn has(&self, verb: Verb, group: u32) -> bool {
-        self.verbs[verb as usize]
-            && self.groups.as_ref().is_none_or(|groups| groups.binary_search(&group).is_ok())
+    pub fn has(&self, verb: Verb, realm: &Realm) -> bool {
+        self.verbs[verb as usize] && self.is_for(realm)
+    }
+
+    #[inline]
+    fn is_for(&self, realm: &Realm) -> bool {
+        let has =
+            |names: &[String], name: &str| names.binary_search_by(|other| other.as_str().cmp(name)).is_ok();
+        match (realm, &self.keyspaces) {
+            (Realm::Group(id), None) => {
+                self.groups.as_ref().is_none_or(|groups| groups.binary_search(id).is_ok())
+            }
+            (Realm::Keyspace(name, _), Some(names)) => has(names, name) || has(names, ALL_KEYSPACES),
+            (Realm::Nameless(_), Some(names)) => has(names, ALL_KEYSPACES),
+            (Realm::Keyspace(..), None) => planted::has(Mistake::OldRuleOpensKeyspace),
+            _ => false,
+        }
     }
 
     /// Whether a write of this key, or the removal of all below it, reaches a key that the rule may write.
-    pub fn is_touched(&self, group: u32, key: &[u8]) -> bool {
+    pub fn is_touched(&self, realm: &Realm, key: &[u8]) -> bool {
         let is_above = self.prefix.strip_prefix(key).is_some_and(|rest| rest.starts_with(b"."));
-        self.has(Verb::Write, group) && (is_above || self.covers(key))
+        self.has(Verb::Write, realm) && (is_above || self.covers(key))
     }
 
     /// Compares single bytes first, because this runs for every rule and operation.
@@ -100,24 +131,24 @@ impl Grants {
 
     /// The first rule that allows this for a key and all below it.
     #[inline]
-    pub fn find(&self, verb: Verb, group: u32, key: &[u8]) -> Option<&Arc<Grant>> {
-        self.0.iter().find(|grant| grant.covers(key) && grant.has(verb, group))
+    pub fn find(&self, verb: Verb, realm: &Realm, key: &[u8]) -> Option<&Arc<Grant>> {
+        self.0.iter().find(|grant| grant.covers(key) && grant.has(verb, realm))
     }
 
-    /// The first rule for any keys of the group.
-    pub fn any_in(&self, group: u32) -> Option<&Arc<Grant>> {
-        self.0.iter().find(|grant| grant.has(Verb::Read, group) || grant.has(Verb::Write, group))
+    /// The first rule for any keys of the realm.
+    pub fn any_in(&self, realm: &Realm) -> Option<&Arc<Grant>> {
+        self.0.iter().find(|grant| grant.has(Verb::Read, realm) || grant.has(Verb::Write, realm))
     }
 
-    /// The rules for writes in the group.
-    pub fn writing(&self, group: u32) -> impl Iterator<Item = &Arc<Grant>> {
-        self.0.iter().filter(move |grant| grant.has(Verb::Write, group))
+    /// The rules for writes in the realm.
+    pub fn writing(&self, realm: &Realm) -> impl Iterator<Item = &Arc<Grant>> {
+        self.0.iter().filter(move |grant| grant.has(Verb::Write, realm))
     }
 
     /// Their prefixes, separated by blanks; None if one covers every key.
-    pub fn writable_prefixes(&self, group: u32) -> Option<Vec<u8>> {
+    pub fn writable_prefixes(&self, realm: &Realm) -> Option<Vec<u8>> {
         let prefixes =
-            self.writing(group).map(|grant| (!grant.prefix.is_empty()).then_some(&grant.prefix[..]));
+            self.writing(realm).map(|grant| (!grant.prefix.is_empty()).then_some(&grant.prefix[..]));
         Some(prefixes.collect::<Option<Vec<_>>>()?.join(&b' '))
     }
 
@@ -138,4 +169,32 @@ fn list(items: impl ExactSizeIterator<Item = String>, separator: &str) -> String
     let more = items.len().saturating_sub(SHOWN_MAX);
     let shown = items.take(SHOWN_MAX).collect::<Vec<_>>().join(separator);
     if more == 0 { shown } else { format!("{shown} and {more} more") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rule_that_names_keyspaces_opens_them() {
+        let (shard, keyspace) =
+            (1_000_001_000, |name: &str| Realm::Keyspace(name.into(), Some(1_000_001_000)));
+        let realms = [
+            Realm::Group(1),
+            keyspace("shop"),
+            keyspace("shop.carts"),
+            Realm::Nameless(shard),
+            Realm::Catalog,
+        ];
+        let opened = |groups, name: Option<&str>| {
+            let keyspaces = name.map(|name| vec!["z".to_owned(), name.to_owned()]);
+            let grant = Grant::new(&Rule { groups, keyspaces, verbs: vec![Verb::Read], ..Rule::default() });
+            Vec::from_iter((0..realms.len()).filter(|at| grant.has(Verb::Read, &realms[*at])))
+        };
+        assert_eq!([opened(None, None), opened(Some(vec![1, shard]), None)], [[0], [0]]);
+        assert_eq!(opened(None, Some("shop")), [1]);
+        assert_eq!(opened(None, Some("*")), [1, 2, 3]);
+        let _planted = Mistake::OldRuleOpensKeyspace.plant();
+        assert_ne!(opened(None, None), [0]);
+    }
 }

@@ -172,7 +172,11 @@ impl Pass {
 
     /// The prefixes within which the caller may renew and drop what an owner has, separated by blanks. None for all keys.
     pub fn writable_prefixes(&self, group: u32) -> Option<Vec<u8>> {
-        if self.may_act_for_owners() { None } else { self.holder.grants.writable_prefixes(group) }
+        if self.may_act_for_owners() {
+            None
+        } else {
+            self.holder.grants.writable_prefixes(&self.realm(group))
+        }
     }
 
     /// The connection of the caller. None for a call that a peer has forwarded.
@@ -248,7 +252,7 @@ impl Pass {
     pub fn rights(&self) -> Vec<Right> {
         match self.mode {
             Mode::Enforce => self.holder.grants.all().iter().filter_map(|grant| grant.right()).collect(),
-            _ => vec![Right::ALL],
+            _ => vec![Right::all()],
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::grants::{Grant, Grants};
 use super::jwt::{self, Issuer};
-use dtkv_credentials::access_file::{ANYONE, AccessFile, Hashes, Mode, Rule, Verb};
+use dtkv_credentials::access_file::{ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb};
 use dtkv_credentials::{Problem, owner, sha256, token};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -110,9 +110,11 @@ impl Policy {
     /// Anyone with a node's private key can read its data, so rules for nodes would protect nothing.
     pub fn insider(&self, identity: &str) -> Arc<Holder> {
         let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
-        let everything =
-            Arc::new(Grant::new(&Rule { verbs, prefix: Some(String::new()), ..Rule::default() }));
-        let grants = [&[everything], self.holder(identity).grants.all()].concat();
+        let of_groups = Rule { verbs, prefix: Some(String::new()), ..Rule::default() };
+        let keyspaces = Some(vec![ALL_KEYSPACES.to_owned()]);
+        let of_keyspaces = Rule { verbs: vec![Verb::Read, Verb::Write], keyspaces, ..of_groups.clone() };
+        let everything = [of_groups, of_keyspaces].map(|rule| Arc::new(Grant::new(&rule)));
+        let grants = [&everything, self.holder(identity).grants.all()].concat();
         Arc::new(Holder { is_insider: true, ..Holder::new(identity, grants) })
     }
 

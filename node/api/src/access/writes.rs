@@ -1,9 +1,9 @@
 //! Audits the writes of a call or frame once their outcome is known.
 
-use super::Pass;
 use super::effects::Effects;
 use super::grants::Grant;
 use super::policy::Policy;
+use super::{Pass, Realm};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
 use dtkv_credentials::access_file::{Mode, Verb};
@@ -12,7 +12,7 @@ use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
 
 /// A request that the rules have allowed, with its caller and group. None if there is nothing to record.
-pub(crate) struct Writes<E: Effects>(Option<Box<(Pass, u32, E)>>);
+pub(crate) struct Writes<E: Effects>(Option<Box<(Pass, Realm, E)>>);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Outcome {
@@ -54,7 +54,8 @@ impl<E: Effects> Writes<E> {
     /// Without a pass, nothing is recorded: the request only reads, or another node audits it.
     pub fn new(pass: Option<&Pass>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
         Writes(
-            pass.filter(|pass| pass.mode != Mode::Off).map(|pass| Box::new((pass.clone(), group, request()))),
+            pass.filter(|pass| pass.mode != Mode::Off)
+                .map(|pass| Box::new((pass.clone(), pass.realm(group), request()))),
         )
     }
 
@@ -67,10 +68,10 @@ impl<E: Effects> Writes<E> {
     }
 
     fn write(&mut self, answer: Option<&E::Answer>) {
-        let Some((pass, group, request)) = self.0.take().map(|all| *all) else { return };
+        let Some((pass, realm, request)) = self.0.take().map(|all| *all) else { return };
         let index = answer.map(E::index).filter(|index| *index != 0);
         let policy = pass.policies.borrow().clone();
-        let mut lines = Lines { pass: &pass, policy, group, index, sums: Vec::new() };
+        let mut lines = Lines { pass: &pass, policy, realm, index, sums: Vec::new() };
         request.effects(answer, &mut |op: &Op<'_>, code, count| lines.add(op, code, count));
         for (grant, outcome, count) in &lines.sums {
             let sum =
@@ -91,7 +92,7 @@ impl<E: Effects> Drop for Writes<E> {
 struct Lines<'p> {
     pass: &'p Pass,
     policy: Arc<Policy>,
-    group: u32,
+    realm: Realm,
     index: Option<u64>,
     sums: Vec<(&'p Arc<Grant>, Outcome, u64)>,
 }
@@ -102,13 +103,17 @@ impl Lines<'_> {
         match op.kind {
             Kind::Get => return,
             Kind::KeepAlive | Kind::DropOwner => return self.add_owner(op, code, count),
+            _ if self.realm == Realm::Catalog => {
+                let line = Line { verb: "operate", key: Some(shortened(op.key)), ..self.single(op, code) };
+                return self.pass.control.entrance.audit.write(line);
+            }
             _ => {}
         }
         let (holder, outcome) = (&self.pass.holder, Outcome::of(op, code));
         // Without a rule, the write has been logged as a refusal.
-        let Some(grant) = holder.grants.find(Verb::Write, self.group, op.key) else { return };
+        let Some(grant) = holder.grants.find(Verb::Write, &self.realm, op.key) else { return };
         let is_drastic = || op.recursive || holder.grants.may_operate();
-        let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(self.group, op.key);
+        let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(&self.realm, op.key);
         if grant.audits_each || is_drastic() && self.policy.audited.iter().any(is_audited_for_others) {
             let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };
             self.pass.control.entrance.audit.single_write(line);
@@ -143,8 +148,8 @@ impl Lines<'_> {
     }
 
     fn line(&self, outcome: Outcome) -> Line {
-        let (group, indexes) = (Some(self.group), self.index.map(|index| [index; 2]));
-        Line { group, indexes, outcome: outcome.name(), ..self.pass.line("write") }
+        let indexes = self.index.map(|index| [index; 2]);
+        self.realm.add_to(Line { indexes, outcome: outcome.name(), ..self.pass.line("write") })
     }
 }
 

@@ -3,11 +3,12 @@
 
 use super::forward::{Hop, Route, Target};
 use super::{Call, Needs};
-use crate::access::{Pass, Writes};
+use crate::access::{Pass, Realm, Writes};
 use crate::admission::Access;
 use crate::caller::{Author, Caller, margin};
 use crate::service::Service;
 use bytes::Bytes;
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -33,16 +34,17 @@ impl Service {
     }
 
     /// Rights are checked, and writes audited, where the call enters.
-    async fn answer_allowed<C: Call>(
+    pub(crate) async fn answer_allowed<C: Call>(
         &self,
         caller: Caller,
         pass: &Pass,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
-        C::check(pass, request)?;
         let (group, needs) = C::destination(request);
+        let realm = pass.realm(group.0);
+        C::check(pass, request)?;
         let writes = Writes::new((needs == Needs::Write).then_some(pass), group.0, || request);
-        let result = self.answer::<C>(caller, pass, request).await;
+        let result = self.answer::<C>(caller, pass, &realm, request).await;
         writes.record(result.as_ref());
         result
     }
@@ -52,6 +54,7 @@ impl Service {
         &self,
         caller: Caller,
         pass: &Pass,
+        checked: &Realm,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
@@ -60,7 +63,15 @@ impl Service {
         loop {
             let result = match target {
                 Target::Here => {
-                    self.answer_here::<C>(request, deadline, Author { pass, once: caller.once }).await
+                    if pass.realm(group.0) != *checked {
+                        C::check(pass, request)?;
+                    }
+                    self.answer_here::<C>(
+                        request,
+                        deadline,
+                        Author { pass, once: caller.once, stamp: caller.stamp },
+                    )
+                    .await
                 }
                 Target::Peer(to) => {
                     let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
@@ -72,6 +83,7 @@ impl Service {
                         label: if needs == Needs::Write { pass.label() } else { Bytes::new() },
                         group,
                         once: caller.once,
+                        stamp: caller.stamp,
                         is_write: needs == Needs::Write,
                         timeout: left - margin(left),
                         deadline,
@@ -93,9 +105,13 @@ impl Service {
         deadline: Instant,
         by: Author<'_>,
     ) -> Result<C::Response, Failure> {
+        let (group, needs) = C::destination(request);
+        if group.0 > CATALOG_GROUP {
+            self.0.store.group(group)?.check_stamp(by.stamp, needs == Needs::Write)?;
+        }
         // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
         let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, by)).await;
-        answer.unwrap_or_else(|_| Err(late(C::destination(request))))
+        answer.unwrap_or_else(|_| Err(late((group, needs))))
     }
 }
 

@@ -33,6 +33,7 @@ pub(crate) struct Hop<'a> {
     pub label: Bytes,
     pub group: GroupId,
     pub once: Once,
+    pub stamp: u64,
     /// A write cannot be sent twice, so the lane is checked first.
     pub is_write: bool,
     /// How long the peer may take.
@@ -43,7 +44,7 @@ pub(crate) struct Hop<'a> {
 
 impl Hop<'_> {
     /// A question of this node, rather than of a client.
-    fn own(to: NodeId, method: &'static str, group: GroupId, timeout: Duration) -> Hop<'static> {
+    pub fn own(to: NodeId, method: &'static str, group: GroupId, timeout: Duration) -> Hop<'static> {
         let deadline = clock::now() + timeout;
         Hop {
             to,
@@ -52,6 +53,7 @@ impl Hop<'_> {
             label: Bytes::new(),
             group,
             once: None,
+            stamp: 0,
             is_write: false,
             timeout,
             deadline,
@@ -84,6 +86,7 @@ impl Service {
             request: request.encode_to_vec().into(),
             identity: hop.identity.to_owned(),
             owner_label: hop.label,
+            shard_stamp: hop.stamp,
             once: hop.once.into_iter().flatten().collect(),
             timeout_us: hop.timeout.as_micros() as u64,
             onward: way.map(|node| node.0).collect(),

@@ -79,6 +79,7 @@ impl Service {
             access: Access::of(frame.read),
             consistency,
             generation: frame.generation,
+            stamp: frame.shard_stamp,
             has_other_owner: false,
             judged: Judged::Here,
         })
@@ -136,6 +137,8 @@ impl Service {
                         label,
                         group,
                         once: None,
+                        // The frame has its own.
+                        stamp: 0,
                         is_write,
                         timeout,
                         deadline,

@@ -20,17 +20,17 @@ const ROWS: &[(&str, Row, &[&str])] = &[
     ("dtkv.v1.Kv", Row::AnyRule, &[
         "Get", "Put", "List", "Remove", "Mkdir", "BatchPut", "BatchGet", "BatchGetPage", "BatchRemove", "CompareAndSet",
         "UpdateTtl", "KeepAlive", "DropOwner", "ListOwned", "TryLock", "Unlock", "UpdateLease", "Txn", "WatchState",
-        "WatchEvents", "Watch", "Pipe",
+        "WatchEvents", "WatchKeyspace", "Watch", "Pipe",
     ]),
     ("dtkv.v1.Admin", Row::AnyRule, &[
         "Identity", "WhoAmI", "Limits", "ListGroups", "GroupStatus", "ListNodes", "ListExternalAddresses", "TreeDigest",
-        "ListSetAside", "ReadSetAside", "BackupGroup", "RecordBackup",
+        "ListSetAside", "ReadSetAside", "BackupGroup", "RecordBackup", "GetKeyspace", "ListKeyspaces",
     ]),
     ("dtkv.v1.Admin", Row::Operate, &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
         "AcceptLoss", "RepairReplica", "RemoveSetAside", "RestoreGroup", "ReviveGroup", "DestroyGeneration",
-        "RecordRestore", "TombstoneLost",
+        "RecordRestore", "TombstoneLost", "DefineShard",
     ]),
     ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
     ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),

@@ -1,7 +1,8 @@
 //! The call behind the listings of the HTTP API. It is not part of the gRPC contract, but nodes forward it like the others.
 
-use crate::service::Service;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
+use dtkv_contract::limits::LIST_BYTES_MAX;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -60,6 +61,11 @@ pub struct ScanResponse {
     pub bytes: u32,
     #[prost(bool, tag = "11")]
     pub is_full: bool,
+    #[prost(fixed64, tag = "12")]
+    pub generation: u64,
+    /// Only for a directory above partitions, whose shards were merged: where a watch continues.
+    #[prost(bytes = "bytes", tag = "13")]
+    pub cursor: Bytes,
 }
 
 impl ScanRequest {
@@ -77,7 +83,8 @@ impl Service {
         request: &ScanRequest,
     ) -> Result<ScanResponse, Failure> {
         let group = self.0.store.group(GroupId(request.group_id))?;
-        let _hold = self.hold_page()?;
+        let room = LIST_BYTES_MAX.saturating_sub(request.bytes_before as usize);
+        let (_hold, generation) = (self.0.budget.take(room + REQUEST_OVERHEAD_BYTES)?, group.generation());
         let step = |tree: &Tree, clock_ms| {
             Ok::<_, Code>((
                 tree.get(&request.key)?.to_listed(request.keys_only),
@@ -87,7 +94,7 @@ impl Service {
         };
         let (found, index, lag_ms) = group.read_tree(request.consistency(), deadline, step).await?;
         Ok(match found {
-            Err(code) => ScanResponse { code: code.into(), index, lag_ms, ..Default::default() },
+            Err(code) => ScanResponse { code: code.into(), index, lag_ms, generation, ..Default::default() },
             Ok((directory, page, clock_ms)) => ScanResponse {
                 code: Code::Success.into(),
                 index,
@@ -100,6 +107,8 @@ impl Service {
                 matched: page.matched,
                 bytes: page.bytes,
                 is_full: page.is_full,
+                generation,
+                cursor: Bytes::new(),
             },
         })
     }

@@ -10,6 +10,7 @@ use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::group::propose::WriteFrame;
 use dtkv_node_raft::group::read::ReadFrame;
@@ -26,6 +27,8 @@ pub(crate) struct Submission {
     pub deadline: Instant,
     /// Generation of the group for which the scope's sequence was issued; 0: not known.
     pub generation: u64,
+    /// What the caller takes the shard for; 0 if it does not say.
+    pub stamp: u64,
     /// The only operation names another client than its scope, which frames must not do; see `caller::Once`.
     pub has_other_owner: bool,
     pub judged: Judged,
@@ -41,6 +44,16 @@ pub(crate) enum Judged {
     AtEntry(Vec<usize>),
 }
 
+/// A submission that may go to its group.
+struct Admitted {
+    checked: Checked,
+    group: Group,
+    note: Option<ShardNote>,
+    hold: Hold,
+    /// The positions of the operations that are forbidden.
+    forbidden: Vec<usize>,
+}
+
 impl Service {
     /// Passes operations to their group. `reply` is called exactly once, with the memory reserved for the answer.
     pub(crate) fn submit<F>(&self, mut submission: Submission, pass: &Pass, reply: F)
@@ -48,16 +61,16 @@ impl Service {
         F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
     {
         match self.admit(&mut submission, pass) {
-            Ok((_, group, ..)) if has_invalid_sequence(&submission, &group) => {
+            Ok(Admitted { group, .. }) if has_invalid_sequence(&submission, &group) => {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
-            Ok((checked, group, hold, forbidden)) => {
+            Ok(Admitted { checked, group, note, hold, forbidden }) => {
                 let is_audited =
                     submission.access == Access::Write && matches!(submission.judged, Judged::Here);
                 let ops = || FrameOps { ops: submission.ops.clone(), forbidden };
                 let writes = Writes::new(is_audited.then_some(pass), submission.group.0, ops);
-                pass_to_group(submission, checked, &group, hold, move |answer, hold| {
+                pass_to_group(submission, checked, &group, note, hold, move |answer, hold| {
                     writes.record(answer.as_ref());
                     reply(answer, hold);
                 });
@@ -66,14 +79,10 @@ impl Service {
         }
     }
 
-    /// Also returns the positions of the operations that are forbidden.
-    fn admit(
-        &self,
-        submission: &mut Submission,
-        pass: &Pass,
-    ) -> Result<(Checked, Group, Hold, Vec<usize>), Failure> {
+    fn admit(&self, submission: &mut Submission, pass: &Pass) -> Result<Admitted, Failure> {
         let Submission { ref ops, count, access, .. } = *submission;
         let group = self.0.store.group(submission.group)?;
+        let note = group.check_stamp(submission.stamp, access == Access::Write)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
         let (mut checked, mut forbidden) = (admission::check(&ops[from..], count, access)?, Vec::new());
         // Check rights first: a refusal because of cost reveals something about the values that the request names.
@@ -96,7 +105,7 @@ impl Service {
             annotate(proceeding, pass, group.id().0, self.0.options.request_bytes_max)?;
         }
         let hold = self.reserve(submission, &checked, &group)?;
-        Ok((checked, group, hold, forbidden))
+        Ok(Admitted { checked, group, note, hold, forbidden })
     }
 
     /// Reserves memory for a request, and for what its writes will probably create and read.
@@ -109,6 +118,7 @@ impl Service {
             Checked::All => &submission.ops,
             Checked::Partly(partly) => &partly.ops,
         };
+        self.check_quota(group, proceeding)?;
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
@@ -162,8 +172,14 @@ fn has_invalid_sequence(submission: &Submission, group: &Group) -> bool {
     (submission.generation != 0 && submission.generation != group.generation()) || group.is_given_up(&scope)
 }
 
-fn pass_to_group<F>(submission: Submission, checked: Checked, group: &Group, hold: Hold, reply: F)
-where
+fn pass_to_group<F>(
+    submission: Submission,
+    checked: Checked,
+    group: &Group,
+    note: Option<ShardNote>,
+    hold: Hold,
+    reply: F,
+) where
     F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
 {
     let Submission { ops, count, access, consistency, deadline, .. } = submission;
@@ -187,7 +203,7 @@ where
         }
     };
     match access {
-        Access::Write => group.propose(WriteFrame { ops, count, deadline, reply }),
+        Access::Write => group.propose_noted(WriteFrame { ops, count, deadline, reply }, note),
         Access::Read => group.read(ReadFrame { ops, count, consistency, deadline, reply }),
     }
 }

@@ -26,6 +26,7 @@ pub(crate) struct Write<'a> {
     pub(crate) scope: Option<Scope>,
     /// Generation of the group for which the sequence was issued; 0: not known.
     generation: u64,
+    stamp: u64,
     pass: &'a Pass,
 }
 
@@ -162,6 +163,7 @@ impl Service {
             consistency: Consistency::Linearizable,
             deadline,
             generation: write.generation,
+            stamp: write.stamp,
             has_other_owner: write.has_other_owner(),
             judged: Judged::AsCall,
         };
@@ -190,6 +192,7 @@ impl Service {
             consistency,
             deadline,
             generation: 0,
+            stamp: by.stamp,
             has_other_owner: false,
             judged: Judged::AsCall,
         };
@@ -296,7 +299,7 @@ pub(crate) fn owned<'a>(
     op: Op<'a>,
     session_of: &Option<v1::Session>,
     guard: &'a Option<v1::Guard>,
-    Author { pass, once }: Author<'a>,
+    Author { pass, once, stamp }: Author<'a>,
 ) -> Result<Write<'a>, Failure> {
     let (session, scope) = match session_of.as_ref().map(scope::of_session).transpose()? {
         None => (None, None),
@@ -307,7 +310,7 @@ pub(crate) fn owned<'a>(
     let scope = once.map(only_write).or(scope);
     let guard = guard.as_ref().map(|guard| (guard.fencing_token, guard.lock.as_ref()));
     let generation = session_of.as_ref().map_or(0, |session| session.generation);
-    Ok(Write { op: Op { session, guard, ..op }, scope, generation, pass })
+    Ok(Write { op: Op { session, guard, ..op }, scope, generation, stamp, pass })
 }
 
 pub(crate) fn put_item(item: &v1::KeyValue, create_parents: bool) -> Op<'_> {
@@ -337,7 +340,7 @@ fn batch_response(answer: &FrameResult, refused: &[Option<Code>]) -> Result<v1::
 }
 
 /// Checks the limits for a batch of gets, and returns the size of its keys.
-fn check_keys(keys: &[Bytes]) -> Result<usize, Failure> {
+pub(crate) fn check_keys(keys: &[Bytes]) -> Result<usize, Failure> {
     let bytes = keys.iter().map(Bytes::len).sum();
     check::check_batch_size(keys.len(), bytes).map_err(|what| Failure::invalid(what).in_field("keys"))?;
     Ok(bytes)
@@ -404,7 +407,7 @@ mod tests {
 
     fn anyone() -> Author<'static> {
         let control = AccessControl::new(&Default::default(), Arc::default(), &prometheus::Registry::new());
-        Author { pass: Box::leak(Box::new(Arc::new(control).vouched("", ""))), once: None }
+        Author { stamp: 0, pass: Box::leak(Box::new(Arc::new(control).vouched("", ""))), once: None }
     }
 
     fn put() -> Op<'static> {

@@ -8,6 +8,7 @@ use crate::errors;
 use crate::monitoring::statuses;
 use crate::service::Service;
 use dtkv_contract::leaders::{PIN_DEFAULT, PIN_MAX, PIN_METADATA};
+use dtkv_contract::metadata::{SHARDS, SHARDS_ON};
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
 use dtkv_credentials::names::cluster_label;
@@ -19,6 +20,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, TryFutureExt};
 use std::fmt::Debug;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
@@ -47,8 +49,11 @@ impl Admin for Service {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> CallResult<v1::ListGroupsResponse> {
+        let has_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
         self.ask_store("ListGroups", request, |store, _| async move {
-            Ok(v1::ListGroupsResponse { groups: statuses(&store) })
+            let mut groups = statuses(&store);
+            groups.retain(|status| has_shards || !status.of_keyspaces);
+            Ok(v1::ListGroupsResponse { groups })
         })
         .await
     }
@@ -322,13 +327,57 @@ impl Admin for Service {
         &self,
         request: Request<v1::RecordBackupRequest>,
     ) -> CallResult<v1::BackupHistory> {
-        let (pass, groups) = (Pass::of(&request), self.0.store.groups());
+        let (pass, mut groups) = (Pass::of(&request), self.0.store.groups());
+        groups.retain(|group| !group.is_of_keyspaces());
         // No group has the id 0, so a node without replicas asks for a rule that covers all groups.
         let mut ids = groups.iter().map(|group| group.id().0).chain(groups.is_empty().then_some(0));
-        let allowed = ids.try_for_each(|id| pass.require(id, Need::Read(b"")));
+        // Programs before 0.22.0 leave keyspaces out, and their backups must not count as complete.
+        let sees_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
+        let covers = |keyspace: &Arc<v1::Keyspace>| match sees_shards {
+            true => pass.check_keyspace(&keyspace.name, |need| need(Need::Read(b""))),
+            false => Err(Failure::precondition(
+                "this backup lacks the keyspaces; take it with dtkv 0.22.0 or later",
+            )),
+        };
+        let allowed = ids
+            .try_for_each(|id| pass.require(id, Need::Read(b"")))
+            .and_then(|()| self.0.store.catalog().all().try_for_each(covers));
         self.ask_store("RecordBackup", request, |store, request| async move {
             allowed?;
             store.record_backup(request).await
+        })
+        .await
+    }
+
+    async fn get_keyspace(&self, request: Request<v1::GetKeyspaceRequest>) -> CallResult<v1::Keyspace> {
+        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
+        self.ask_store("GetKeyspace", request, |_, request| async move {
+            service.show_keyspace(caller, &pass, &request.name, request.fresh).await.map(Arc::unwrap_or_clone)
+        })
+        .await
+    }
+
+    async fn list_keyspaces(
+        &self,
+        request: Request<v1::ListKeyspacesRequest>,
+    ) -> CallResult<v1::ListKeyspacesResponse> {
+        let (service, deadline, pass) =
+            (self.clone(), self.deadline_of(Caller::of(&request)), Pass::of(&request));
+        self.ask_store("ListKeyspaces", request, |_, request| async move {
+            if request.fresh {
+                service.refresh_catalog(deadline).await?;
+            }
+            Ok(service.visible_keyspaces(&pass))
+        })
+        .await
+    }
+
+    async fn define_shard(
+        &self,
+        request: Request<v1::DefineShardRequest>,
+    ) -> CallResult<v1::DefineShardResponse> {
+        self.ask_leader("DefineShard", request.get_ref().group_id, request, |store, request| async move {
+            store.define_shard(request).await
         })
         .await
     }

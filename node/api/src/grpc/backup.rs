@@ -61,7 +61,7 @@ impl Service {
                 format!("this node is streaming {limit} groups, which is its limit (limits.backups_max)");
             Failure::overloaded(message, BUSY_RETRY_AFTER_MS)
         })?;
-        let line = Line { group: Some(request.group_id), ..pass.line("backup") };
+        let line = pass.realm(request.group_id).add_to(pass.line("backup"));
         let too_slow = || {
             let advice = "raise its rate, or raft.snapshot_bytes_per_second";
             Failure::precondition(format!("the backup of a group may take at most an hour; {advice}"))
@@ -81,6 +81,10 @@ impl Service {
         parts: mpsc::Sender<Part>,
     ) -> Result<v1::RecordsSum, Failure> {
         let (header, mut chunks) = self.0.store.backup_group(request).await?;
+        header
+            .shard
+            .iter()
+            .try_for_each(|shard| pass.check_keyspace(&shard.keyspace, |need| need(Need::Read(b""))))?;
         parts.send_timeout(Part::Header(header), SILENCE_MAX).await.map_err(|_| silent())?;
         let mut hasher = Hasher::default();
         while let Some(chunk) = chunks.next().await {

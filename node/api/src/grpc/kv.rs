@@ -4,11 +4,15 @@ use super::CallResult;
 use super::unbuffered::{self, Diverted};
 use crate::access::Pass;
 use crate::caller::Caller;
-use crate::calls::{self, Call};
+use crate::calls;
+use crate::keyspace::{Address, Routed};
 use crate::service::Service;
 use crate::watch::plain::{Plain, StateWatch};
+use dtkv_contract::metadata::KEYSPACE;
 use dtkv_contract::v1;
 use dtkv_contract::v1::kv_server::Kv;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -16,16 +20,21 @@ use tonic::{Request, Response, Status, Streaming};
 type StreamResult<A> = CallResult<BoxStream<'static, Result<A, Status>>>;
 
 impl Service {
-    async fn unary<C: Call>(&self, request: Request<C::Request>) -> CallResult<C::Response> {
+    async fn unary<C: Routed>(&self, request: Request<C::Request>) -> CallResult<C::Response> {
         let caller = Caller::of(&request);
-        let result = self.answer_measured::<C>(caller, &Pass::of(&request), &request.into_inner()).await;
-        result.map(Response::new).map_err(|failure| self.status(caller, failure))
+        let status = |failure| self.status(caller, failure);
+        let address = Address::of(request.metadata(), C::destination(request.get_ref()).0).map_err(status)?;
+        let result =
+            self.answer_at::<C>(address.as_ref(), caller, &Pass::of(&request), &request.into_inner()).await;
+        result.map(Response::new).map_err(status)
     }
 
     async fn open_plain_watch<W: Plain>(&self, request: Request<W>) -> StreamResult<W::Response> {
         let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
         let status = move |failure| service.status(caller, failure);
-        let responses = self.plain_watch(caller, pass, request.into_inner()).await.map_err(&status)?;
+        let address = Address::of(request.metadata(), request.get_ref().group()).map_err(&status)?;
+        let responses =
+            self.watch_at(address.as_ref(), caller, pass, request.into_inner()).await.map_err(&status)?;
         Ok(unbuffered::respond(responses.map_err(status)))
     }
 }
@@ -125,6 +134,24 @@ impl Kv for Service {
         request: Request<v1::WatchEventsRequest>,
     ) -> StreamResult<v1::WatchEventsResponse> {
         self.open_plain_watch(request).await
+    }
+
+    async fn watch_keyspace(
+        &self,
+        request: Request<v1::WatchKeyspaceRequest>,
+    ) -> StreamResult<v1::WatchKeyspaceResponse> {
+        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
+        let status = move |failure| service.status(caller, failure);
+        let missing =
+            || Failure::invalid(format!("name the keyspace in the metadata {KEYSPACE}")).in_field(KEYSPACE);
+        let address = Address::of(request.metadata(), GroupId(0))
+            .and_then(|address| address.ok_or_else(missing))
+            .map_err(&status)?;
+        let responses = self
+            .watch_keyspace_events(&address, caller, pass, request.into_inner())
+            .await
+            .map_err(&status)?;
+        Ok(unbuffered::respond(responses.map_err(status)))
     }
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> StreamResult<v1::WatchResponse> {

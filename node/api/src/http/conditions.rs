@@ -79,6 +79,11 @@ impl Conditions {
         Ok(self.none_of.as_ref().is_some_and(|tags| tags.contain(node.update_index)))
     }
 
+    /// The same for a node without an ETag.
+    pub fn is_unchanged_without_tag(&self, node: &v1::Node) -> Result<bool, ProblemDetails> {
+        self.is_unchanged(&v1::Node { update_index: u64::MAX, ..node.clone() })
+    }
+
     /// For a write: how the update index, which is 0 without a node, must compare.
     pub fn comparisons(&self) -> Result<Vec<(Relation, u64)>, ProblemDetails> {
         let mut all = match &self.one_of {

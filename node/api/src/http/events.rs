@@ -2,18 +2,22 @@
 
 use super::exchange::Exchange;
 use super::parameters::{
-    AFTER, CONSISTENCY, COUNT, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP, TEMPORARY, WATCH,
+    AFTER, CONSISTENCY, COUNT, CURSOR, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP, TEMPORARY, WATCH,
 };
 use super::problem::ProblemDetails;
 use super::reply::{self, Headers, HttpResult};
 use super::tree_node::{self, Content, Place};
+use crate::keyspace::{Address, WATCH_METHOD};
 use crate::watch::plain::{Responses, StateWatch};
 use axum::body::Body;
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use bytes::Bytes;
+use dtkv_contract::keyspace::cursor::Cursor;
 use dtkv_contract::v1::{self, Code, EventKind, WatchCursor};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::convert::Infallible;
@@ -42,6 +46,26 @@ pub struct Event {
     place: Place,
 }
 
+impl From<&v1::WatchedEvent> for Event {
+    fn from(change: &v1::WatchedEvent) -> Event {
+        Event {
+            event: match change.kind() {
+                EventKind::EventMkdir => "mkdir",
+                EventKind::EventRemove => "remove",
+                EventKind::EventExpire => "expire",
+                EventKind::EventPut | EventKind::EventUnspecified => "put",
+            },
+            content: Content::new(&change.key, if change.lock { &[] } else { &change.value }),
+            place: Place::of(change.lock, &change.value),
+            kind: Some(tree_node::kind(change.lock, change.dir)),
+            index: change.index,
+            exists: None,
+            prev_index: Some(change.prev_index),
+            time_ms: Some(change.time_ms),
+        }
+    }
+}
+
 /// How long an `EventSource` waits before it connects again.
 const RETRY_MS: u32 = 1_000;
 
@@ -50,22 +74,23 @@ pub fn is_watch(head: &Parts) -> bool {
     head.method == Method::GET && pairs.any(|pair| pair.split('=').next() == Some(WATCH.name))
 }
 
-/// A request for `text/event-stream`, with the cursor that it has sent.
-pub struct Source(Option<WatchCursor>);
+/// A request for `text/event-stream`, with the id that it has sent.
+pub struct Source(Option<String>);
 
 impl Source {
     pub fn of(head: &Parts) -> Option<Source> {
         let header = |name: &str| head.headers.get(name)?.to_str().ok();
         // Generated clients accept every type of the operation, also for reads.
         let is_source = is_watch(head) && header("accept")?.contains(reply::EVENTS);
-        is_source.then(|| Source(header(LAST_EVENT_ID.name).and_then(|id| read_id(id).ok())))
+        let is_ours = |id: &&str| read_id(id).is_ok() || read_cursor(id.as_bytes()).is_ok();
+        is_source.then(|| Source(header(LAST_EVENT_ID.name).filter(is_ours).map(str::to_owned)))
     }
 }
 
 /// An `EventSource` gives up at any status but 200. So it gets a problem that may pass as a stream of one event.
 pub fn keep_trying(source: Option<Source>, problem: ProblemDetails) -> HttpResult {
-    let Some(Source(cursor)) = source.filter(|_| problem.may_pass()) else { return Err(problem) };
-    let same_id = cursor.map(|cursor| block(cursor, None)).unwrap_or_default();
+    let Some(Source(id)) = source.filter(|_| problem.may_pass()) else { return Err(problem) };
+    let same_id = id.map(|id| block(&id, None)).unwrap_or_default();
     Ok(reply::typed(reply::EVENTS, format!("{same_id}retry: {RETRY_MS}\n{}", error_block(&problem))))
 }
 
@@ -76,10 +101,15 @@ fn error_block(problem: &ProblemDetails) -> String {
 pub async fn watch(exchange: &Exchange) -> HttpResult {
     let Exchange { group_id, ref key, ref query, .. } = *exchange;
     query.refuse(&[CONSISTENCY, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT], "with watch")?;
-    let last =
-        exchange.header(LAST_EVENT_ID).filter(|id| !id.is_empty()).as_deref().map(read_id).transpose()?;
+    let last = exchange.header(LAST_EVENT_ID).filter(|id| !id.is_empty());
+    let is_state = query.text(WATCH).is_some_and(|mode| mode == "state");
+    if !is_state && let Some(address) = exchange.above_partitions().await? {
+        return watch_shards(exchange, address, last).await;
+    }
+    query.refuse(&[CURSOR], "within a partition, or with watch=state")?;
+    let last = last.as_deref().map(read_id).transpose()?;
     let keys_only = query.flag(KEYS_ONLY);
-    if query.text(WATCH).is_some_and(|mode| mode == "state") {
+    if is_state {
         query.refuse(&[FROM], "with watch=state")?;
         let keys = vec![v1::WatchedKey { key: key.clone(), index: last.map(|last| last.index) }];
         let request = v1::WatchStateRequest {
@@ -95,6 +125,49 @@ pub async fn watch(exchange: &Exchange) -> HttpResult {
         v1::WatchEventsRequest { group_id, keys: vec![key.clone()], cursor, keys_only, kinds: Vec::new() };
     let mut cursor = cursor.unwrap_or_default();
     send(exchange.watch(request).await?, move |response| changes(&mut cursor, response)).await
+}
+
+async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<String>) -> HttpResult {
+    let Exchange { service, pass, key, query, .. } = exchange;
+    if query.number(FROM).is_some() {
+        return Err(ProblemDetails::invalid(
+            "this directory spans partitions, which have no common index; instead of from, send the cursor of its listing",
+        ));
+    }
+    let cursor = last.map(Bytes::from).or(query.text(CURSOR)).as_deref().map(read_cursor).transpose()?;
+    let request = v1::WatchKeyspaceRequest {
+        keys: vec![key.clone()],
+        cursor: cursor.unwrap_or_default(),
+        keys_only: query.flag(KEYS_ONLY),
+        kinds: Vec::new(),
+    };
+    let responses = service
+        .watch_keyspace_events(address, exchange.caller(), pass.for_call(WATCH_METHOD), request)
+        .await?;
+    let mut last = Bytes::new();
+    // Each id has a position for every shard, so the text of all events of a response could be very large.
+    let parts =
+        responses.map_ok(move |response| stream::iter(one_by_one(&mut last, response).map(Ok))).try_flatten();
+    send(parts.boxed(), |part: v1::WatchKeyspaceResponse| {
+        check_end(part.end).map_err(|problem| problem.at(format!("shard {}", part.shard)))?;
+        Ok(block(&write_cursor(&part.cursor), part.events.first().map(Event::from).as_ref()))
+    })
+    .await
+}
+
+/// Makes a response for each event. `last` is the cursor of the previous response.
+fn one_by_one(
+    last: &mut Bytes,
+    mut response: v1::WatchKeyspaceResponse,
+) -> impl Iterator<Item = v1::WatchKeyspaceResponse> + use<> {
+    let mut cursor = Cursor::read(&std::mem::replace(last, response.cursor.clone())).unwrap_or_default();
+    let (shard, earlier) =
+        (response.shard, Vec::from_iter(response.events.drain(..response.events.len().saturating_sub(1))));
+    let alone = move |event: v1::WatchedEvent| {
+        cursor.pass(shard, event.index);
+        v1::WatchKeyspaceResponse { events: vec![event], cursor: cursor.to_bytes(), ..Default::default() }
+    };
+    earlier.into_iter().map(alone).chain([response])
 }
 
 /// A problem in the first response becomes the HTTP status; a later problem becomes the last event.
@@ -116,25 +189,10 @@ fn changes(cursor: &mut WatchCursor, response: v1::WatchEventsResponse) -> Resul
     for change in &response.events {
         let skip = if change.index == cursor.index { cursor.skip.saturating_add(1) } else { 1 };
         *cursor = WatchCursor { index: change.index, skip, ..next };
-        let event = Event {
-            event: match change.kind() {
-                EventKind::EventMkdir => "mkdir",
-                EventKind::EventRemove => "remove",
-                EventKind::EventExpire => "expire",
-                EventKind::EventPut | EventKind::EventUnspecified => "put",
-            },
-            content: Content::new(&change.key, if change.lock { &[] } else { &change.value }),
-            place: Place::of(change.lock, &change.value),
-            kind: Some(tree_node::kind(change.lock, change.dir)),
-            index: change.index,
-            exists: None,
-            prev_index: Some(change.prev_index),
-            time_ms: Some(change.time_ms),
-        };
-        text += &block(*cursor, Some(&event));
+        text += &block(&write_id(*cursor), Some(&change.into()));
     }
     // The id of a quiet watch must keep up with the history.
-    Ok(if text.is_empty() { block(next, None) } else { text })
+    Ok(if text.is_empty() { block(&write_id(next), None) } else { text })
 }
 
 fn states(response: v1::WatchStateResponse) -> Result<String, ProblemDetails> {
@@ -150,7 +208,10 @@ fn states(response: v1::WatchStateResponse) -> Result<String, ProblemDetails> {
         prev_index: None,
         time_ms: None,
     };
-    Ok(block(WatchCursor { index: state.index, skip: 0, generation: response.generation }, Some(&event)))
+    Ok(block(
+        &write_id(WatchCursor { index: state.index, skip: 0, generation: response.generation }),
+        Some(&event),
+    ))
 }
 
 fn check_end(end: Option<v1::WatchEnd>) -> Result<(), ProblemDetails> {
@@ -161,9 +222,27 @@ fn check_end(end: Option<v1::WatchEnd>) -> Result<(), ProblemDetails> {
     }))
 }
 
-fn block(WatchCursor { index, skip, generation }: WatchCursor, event: Option<&Event>) -> String {
+fn block(id: &str, event: Option<&Event>) -> String {
     let data = event.map_or_else(String::new, |event| format!("data: {}", reply::line(event)));
-    format!("id: {index}-{skip}-{generation:x}\n{data}\n")
+    format!("id: {id}\n{data}\n")
+}
+
+fn write_id(WatchCursor { index, skip, generation }: WatchCursor) -> String {
+    format!("{index}-{skip}-{generation:x}")
+}
+
+/// The cursor of a watch across shards, as an id or a parameter.
+pub fn write_cursor(cursor: &[u8]) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(cursor)
+}
+
+fn read_cursor(text: &[u8]) -> Result<Bytes, ProblemDetails> {
+    let cursor = BASE64_URL_SAFE_NO_PAD.decode(text).ok().filter(|bytes| Cursor::read(bytes).is_some());
+    cursor.map(Bytes::from).ok_or_else(|| {
+        ProblemDetails::invalid(
+            "the cursor must be that of a listing of this directory, or the id of an event",
+        )
+    })
 }
 
 fn read_id(id: &str) -> Result<WatchCursor, ProblemDetails> {

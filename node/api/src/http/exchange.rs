@@ -3,15 +3,17 @@
 pub mod tokens;
 
 use super::body::Incoming;
-use super::parameters::{FORMAT, IF_MATCH, IF_NONE_MATCH, OWNER, Parameter, TIMEOUT};
+use super::parameters::{
+    FOR_KEYSPACES, FORMAT, IF_MATCH, IF_NONE_MATCH, OWNER, PARTITION, Parameter, TIMEOUT,
+};
 use super::problem::ProblemDetails;
 use super::query::{self, Query};
-use super::routes::Route;
+use super::routes::{Named, Route};
 use crate::access::{Need, Pass};
 use crate::admission::Hold;
 use crate::caller::Caller;
-use crate::calls::Call;
 use crate::errors;
+use crate::keyspace::{Address, Routed};
 use crate::service::Service;
 use crate::watch::plain::{Plain, Responses};
 use axum::http::StatusCode;
@@ -19,6 +21,8 @@ use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use dtkv_contract::cluster_id;
+use dtkv_contract::limits::check_key_or_root;
+use dtkv_contract::v1;
 use dtkv_credentials::access_file::ANYONE;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::accept::Origin;
@@ -29,7 +33,9 @@ pub struct Exchange {
     pub service: Service,
     pub pass: Pass,
     pub head: Parts,
+    /// 0 in a keyspace.
     pub group_id: u32,
+    pub keyspace: Option<Address>,
     /// The end of the path: a key or an owner.
     pub key: Bytes,
     pub query: Query,
@@ -46,11 +52,17 @@ impl Exchange {
         body: &mut Incoming,
     ) -> Result<Exchange, ProblemDetails> {
         let pass = let_in(&service, route, &mut head)?;
-        let (group, key) = route.matches(head.uri.path()).unwrap_or_default();
+        let Named { group, keyspace, key } = route.matches(head.uri.path()).unwrap_or_default();
+        let group = group.unwrap_or("0");
         let group_id =
             group.parse().map_err(|_| ProblemDetails::invalid("a group is a number, like 1").at(group))?;
         let (key, query) =
             (query::decode(key), Query::parse(head.uri.query().unwrap_or_default(), route.parameters())?);
+        let keyspace =
+            keyspace.map(|name| Address::new(&query::decode(name), query.text(PARTITION))).transpose()?;
+        if keyspace.is_none() {
+            query.refuse(&FOR_KEYSPACES, "in a group")?;
+        }
         for Parameter { name, .. } in [IF_MATCH, IF_NONE_MATCH] {
             if head.headers.contains_key(name)
                 && !head.method.is_safe()
@@ -69,7 +81,7 @@ impl Exchange {
             None => pass.introduced(&head.headers),
         };
         let (body, _holds) = body.read(&service, route.takes, &head.headers).await?;
-        Ok(Exchange { service, pass, head, group_id, key, query, body, _holds })
+        Ok(Exchange { service, pass, head, group_id, keyspace, key, query, body, _holds })
     }
 
     /// All lines of a header, as one list.
@@ -101,11 +113,24 @@ impl Exchange {
         Caller { deadline: Some(self.service.deadline(timeout)), ..Caller::default() }
     }
 
-    pub async fn call<C: Call>(&self, request: &C::Request) -> Result<C::Response, Failure> {
+    /// None for a group.
+    pub async fn find_keyspace(&self) -> Result<Option<Arc<v1::Keyspace>>, Failure> {
+        let Some(address) = &self.keyspace else { return Ok(None) };
+        self.service.show_keyspace(self.caller(), &self.pass, &address.name, false).await.map(Some)
+    }
+
+    /// The keyspace, if the key is above its partitions.
+    pub async fn above_partitions(&self) -> Result<Option<&Address>, Failure> {
+        let is_above =
+            self.find_keyspace().await?.is_some_and(|keyspace| keyspace.shard_of(&self.key).is_none());
+        Ok(self.keyspace.as_ref().filter(|_| is_above && check_key_or_root(&self.key).is_ok()))
+    }
+
+    pub async fn call<C: Routed>(&self, request: &C::Request) -> Result<C::Response, Failure> {
         self.call_as::<C>(self.caller(), request).await
     }
 
-    pub async fn call_as<C: Call>(
+    pub async fn call_as<C: Routed>(
         &self,
         caller: Caller,
         request: &C::Request,
@@ -113,11 +138,13 @@ impl Exchange {
         let mut pass = self.pass.for_call(C::METHOD);
         // The rules may have changed while the request waited for a lock or for its body.
         pass.renew()?;
-        self.service.answer_measured::<C>(caller, &pass, request).await
+        self.service.answer_at::<C>(self.keyspace.as_ref(), caller, &pass, request).await
     }
 
     pub async fn watch<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
-        self.service.plain_watch(self.caller(), self.pass.for_call(W::METHOD), request).await
+        self.service
+            .watch_at(self.keyspace.as_ref(), self.caller(), self.pass.for_call(W::METHOD), request)
+            .await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::events::Event;
 use super::health;
-use super::parameters::{FORMAT, Kind, Parameter, WATCH};
+use super::parameters::{FOR_KEYSPACES, FORMAT, Kind, Parameter, WATCH};
 use super::problem::ProblemDetails;
 use super::reply::{BYTES, EVENTS, JSON, PROBLEM, TEXT};
 use super::routes::{ROUTES, Route, Takes};
@@ -14,7 +14,11 @@ use std::sync::LazyLock;
 pub static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
 
 /// The calls on a group return those that apply.
-const HEADERS: [(&str, &str); 8] = [
+const HEADERS: [(&str, &str); 9] = [
+    (
+        "Dtkv-Cursor",
+        "Of a directory above the partitions of a keyspace: where a watch continues after its first page.",
+    ),
     ("ETag", "The update index of the node that was read, in quotes."),
     ("Link", "The next page, with `rel=\"next\"`."),
     ("Dtkv-Index", "The index that a read saw, or at which a write was applied."),
@@ -30,7 +34,10 @@ fn document() -> Value {
         .with(|settings| settings.definitions_path = "/components/schemas".into());
     let (mut schemas, mut paths) = (settings.into_generator(), json!({}));
     for route in ROUTES {
-        paths[route.path][route.method.to_lowercase()] = operation(route, &mut schemas);
+        paths[route.path][route.method.to_lowercase()] = operation(route, route.path, &mut schemas);
+        if let Some(path) = route.path_in_keyspace() {
+            paths[&path][route.method.to_lowercase()] = operation(route, &path, &mut schemas);
+        }
     }
     paths[health::PATH]["get"] = json!({
         "operationId": "Health",
@@ -54,16 +61,19 @@ fn document() -> Value {
     })
 }
 
-fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
-    let in_path =
-        route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).map(|name| {
-            let kind = if name == "group" { Kind::Number(1, u32::MAX.into()) } else { Kind::Text };
-            json!({"name": name, "in": "path", "required": true, "schema": schema(kind)})
-        });
+fn operation(route: &Route, path: &str, schemas: &mut SchemaGenerator) -> Value {
+    let is_in_keyspace = path != route.path;
+    let id = if is_in_keyspace { format!("Keyspace{}", route.name) } else { route.name.to_owned() };
+    let applies =
+        |one: &Parameter| is_in_keyspace || FOR_KEYSPACES.iter().all(|other| other.name != one.name);
+    let in_path = path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).map(|name| {
+        let kind = if name == "group" { Kind::Number(1, u32::MAX.into()) } else { Kind::Text };
+        json!({"name": name, "in": "path", "required": true, "schema": schema(kind)})
+    });
     let mut operation = json!({
-        "operationId": route.name,
+        "operationId": id,
         "summary": route.about,
-        "parameters": Vec::from_iter(in_path.chain(route.parameters().map(parameter))),
+        "parameters": Vec::from_iter(in_path.chain(route.parameters().filter(applies).map(parameter))),
         "responses": responses(route, schemas),
     });
     operation["requestBody"] = match route.takes {

@@ -29,6 +29,9 @@ impl Parameter {
     }
 }
 
+/// Calls for a group do not take these.
+pub const FOR_KEYSPACES: [Parameter; 2] = [CURSOR, PARTITION];
+
 macro_rules! parameters {
     ($(#[doc = $about:literal] $constant:ident = $name:literal, $kind:expr;)*) => {$(
         pub const $constant: Parameter =
@@ -63,6 +66,10 @@ parameters! {
     WATCH = "watch", Kind::Choice(&["", "events", "state"]);
     /// First index whose events a watch sends. Default: only new ones.
     FROM = "from", Kind::Number(0, u64::MAX);
+    /// Instead of `from`, for a directory above the partitions: `cursor` of its listing, or the id of an event.
+    CURSOR = "cursor", Kind::Text;
+    /// Only the shard that has this key, instead of all shards.
+    PARTITION = "partition", Kind::Text;
     /// Creates missing parent directories.
     PARENTS = "parents", Kind::Flag;
     /// Creates a directory. The body must be empty.

@@ -116,6 +116,8 @@ impl From<Code> for ProblemDetails {
             | Code::InvalidValue
             | Code::InvalidTtl
             | Code::ClientReqError
+            | Code::CrossPartition
+            | Code::AbovePartition
             | Code::IndexAhead => StatusCode::BAD_REQUEST,
             Code::ValueTooLong => StatusCode::PAYLOAD_TOO_LARGE,
             Code::CasMismatch => StatusCode::PRECONDITION_FAILED,
@@ -142,11 +144,16 @@ impl From<Code> for ProblemDetails {
 impl From<Failure> for ProblemDetails {
     fn from(failure: Failure) -> ProblemDetails {
         let status = match failure.reason {
-            Reason::InvalidArgument => StatusCode::BAD_REQUEST,
+            Reason::InvalidArgument | Reason::CrossPartition | Reason::AbovePartition => {
+                StatusCode::BAD_REQUEST
+            }
             Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
             Reason::Forbidden => StatusCode::FORBIDDEN,
-            Reason::GroupNotFound | Reason::GroupDestroyed => StatusCode::NOT_FOUND,
-            Reason::ClusterMismatch => StatusCode::MISDIRECTED_REQUEST,
+            Reason::GroupNotFound | Reason::GroupDestroyed | Reason::KeyspaceNotFound => {
+                StatusCode::NOT_FOUND
+            }
+            Reason::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
+            Reason::ClusterMismatch | Reason::WrongShard => StatusCode::MISDIRECTED_REQUEST,
             Reason::Overloaded => StatusCode::TOO_MANY_REQUESTS,
             Reason::Internal | Reason::Unspecified => StatusCode::INTERNAL_SERVER_ERROR,
             // For calls on keys, the only precondition is that the leader's release knows them.

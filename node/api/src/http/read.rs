@@ -3,7 +3,9 @@
 use super::conditions::Conditions;
 use super::events;
 use super::exchange::Exchange;
-use super::parameters::{COUNT, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH};
+use super::parameters::{
+    AFTER, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
+};
 use super::problem::{ProblemDetails, accepted};
 use super::reply::{self, Headers, HttpResult};
 use super::tree_node::{self, Node};
@@ -47,6 +49,9 @@ struct Page {
     discovered: u64,
     /// Number of those that passed the filters.
     matched: u32,
+    /// First page of a directory above the partitions of a keyspace: for the parameter of this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
 }
 
 pub async fn get(exchange: Exchange) -> HttpResult {
@@ -54,7 +59,10 @@ pub async fn get(exchange: Exchange) -> HttpResult {
     if query.text(WATCH).is_some() {
         return events::watch(&exchange).await;
     }
-    query.refuse(&[FROM], "without watch")?;
+    query.refuse(&[FROM, CURSOR], "without watch")?;
+    if exchange.above_partitions().await?.is_some() {
+        return list(&exchange).await;
+    }
     let request = v1::GetRequest { group_id, key: key.clone(), consistency: query.consistency() };
     let found = exchange.call::<calls::Get>(&request).await?;
     let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
@@ -103,12 +111,17 @@ fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64
 }
 
 async fn list(exchange: &Exchange) -> HttpResult {
-    let ScanResponse { directory, index, lag_ms, nodes, next, scanned, discovered, matched, .. } =
+    let ScanResponse { directory, index, lag_ms, nodes, next, scanned, discovered, matched, cursor, .. } =
         scan(exchange).await?;
     let mut directory = directory.ok_or(Code::NotFound)?;
     let next = exchange.next_token(&next);
+    let is_merged = !cursor.is_empty();
+    let cursor = (is_merged && exchange.query.text(AFTER).is_none_or(|after| after.is_empty()))
+        .then(|| events::write_cursor(&cursor));
     // The directory may have changed since the get.
-    let response = if Conditions::of(exchange).is_unchanged(&directory)? {
+    let is_unchanged =
+        if is_merged { Conditions::is_unchanged_without_tag } else { Conditions::is_unchanged };
+    let response = if is_unchanged(&Conditions::of(exchange), &directory)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else if !directory.dir {
         value(exchange, &mut directory, index, lag_ms)?
@@ -119,8 +132,11 @@ async fn list(exchange: &Exchange) -> HttpResult {
             scanned,
             discovered,
             matched,
+            cursor: cursor.clone(),
         };
-        reply::json(&Found { node: Node::from(&directory), index, lag_ms, page: Some(page) })
+        let mut node = Node::from(&directory);
+        node.child_count.take_if(|_| is_merged);
+        reply::json(&Found { node, index, lag_ms, page: Some(page) })
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
     } else {
@@ -128,7 +144,11 @@ async fn list(exchange: &Exchange) -> HttpResult {
         let last_line = unlinked.map_or_else(String::new, |next| format!(".next\t{next}\n"));
         reply::typed(reply::TEXT, tree_node::lines(&nodes) + &last_line)
     };
-    Ok(exchange.point_to(next.as_deref(), described(response, &directory, index, lag_ms)))
+    let mut response = described(response, &directory, index, lag_ms).with_any("dtkv-cursor", cursor);
+    if is_merged {
+        response.headers_mut().remove("etag");
+    }
+    Ok(exchange.point_to(next.as_deref(), response))
 }
 
 pub fn limit(exchange: &Exchange) -> u32 {
@@ -175,7 +195,12 @@ async fn steps(
 ) -> Result<ScanResponse, ProblemDetails> {
     let (began, limit) = (clock::now(), request.limit);
     let mut page = exchange.call::<calls::Scan>(&request).await?;
-    accepted(page.code(), &request.key)?;
+    accepted(page.code(), &request.key).map_err(|problem| match &page.cursor[..] {
+        [] => problem,
+        cursor => problem
+            .with_hint(slash_hint(&request.key))
+            .with_header("dtkv-cursor", events::write_cursor(cursor)),
+    })?;
     while !page.next.is_empty() && !page.is_full && time_max.is_none_or(|time| began.elapsed() < time) {
         // A stale read never waits.
         tokio::task::yield_now().await;

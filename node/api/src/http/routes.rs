@@ -1,10 +1,11 @@
 //! Every call of the HTTP API. A request can use only what its row lists, and the OpenAPI document is made of the same rows.
+//! Each row for a group is also one for a keyspace.
 
 use super::exchange::Exchange;
 use super::parameters::*;
 use super::problem::ProblemDetails;
 use super::reply::HttpResult;
-use super::{batch, cluster, locks, owners, read, txn, write_key};
+use super::{batch, cluster, keyspaces, locks, owners, read, txn, write_key};
 use crate::monitoring::load;
 use crate::monitoring::overview;
 use axum::http::{Method, StatusCode};
@@ -59,7 +60,7 @@ routes! {
     /// Reads a value or a page of a directory, or watches either. The empty key is the root.
     Get: GET "/v1/groups/{group}/keys/{key}"
         [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT, WATCH, FROM, IF_MATCH,
-         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT]
+         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR]
         read::get, Takes::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
@@ -102,15 +103,19 @@ routes! {
         locks::release, Takes::Nothing => write_key::Written;
 
     /// Lists an owner's temporary nodes and lock entries.
-    ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]
+    ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER, PARTITION]
         owners::list, Takes::Nothing => owners::Owned;
     /// Renews all temporary nodes and locks of an owner. Returns 404 if it has none left.
-    KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY]
+    KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, PARTITION]
         owners::renew, Takes::Nothing => owners::Counted;
     /// Removes all temporary nodes of an owner, and releases its locks.
-    DropOwner: DELETE "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY]
+    DropOwner: DELETE "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, PARTITION]
         owners::remove, Takes::Nothing => owners::Counted;
 
+    /// Lists the keyspaces in which the caller has any right.
+    ListKeyspaces: GET "/v1/keyspaces" [] keyspaces::list, Takes::Nothing => keyspaces::Keyspaces;
+    /// Shows a keyspace that is ready.
+    GetKeyspace: GET "/v1/keyspaces/{keyspace}" [] keyspaces::show, Takes::Nothing => keyspaces::Keyspace;
     /// Shows the problems, nodes and groups of the cluster.
     Status: GET "/v1/status" [] cluster::status, Takes::Nothing => overview::Status;
     /// Shows the load of the last 15 minutes.
@@ -126,19 +131,38 @@ impl Route {
         self.own_parameters.iter().copied().chain([TIMEOUT])
     }
 
-    /// The group and the key in a path of this route. A key is all the rest, which may be empty or contain slashes.
-    pub fn matches<'p>(&self, path: &'p str) -> Option<(&'p str, &'p str)> {
-        let (mut parts, mut group, mut key) = (path.splitn(self.path.split('/').count(), '/'), "0", "");
+    /// The path of the same call in a keyspace, if this one is for a group.
+    pub fn path_in_keyspace(&self) -> Option<String> {
+        Some(format!("/v1/keyspaces/{{keyspace}}{}", self.path.strip_prefix("/v1/groups/{group}")?))
+    }
+
+    /// Reads a path of this route.
+    pub fn matches<'p>(&self, path: &'p str) -> Option<Named<'p>> {
+        let mut parts = path.splitn(self.path.split('/').count(), '/');
+        let (mut named, mut is_keyspace) = (Named::default(), false);
         for expected in self.path.split('/') {
-            match expected {
-                "{group}" => group = parts.next()?,
-                "{key}" | "{owner}" => key = parts.next().unwrap_or_default(),
-                _ if parts.next() == Some(expected) => {}
+            match (expected, parts.next()) {
+                ("groups", Some("keyspaces")) => is_keyspace = true,
+                ("{group}", group) if !is_keyspace => named.group = Some(group?),
+                ("{group}" | "{keyspace}", name) => {
+                    named.keyspace = Some(name.filter(|name| !name.contains('/'))?)
+                }
+                ("{key}" | "{owner}", key) => named.key = key.unwrap_or_default(),
+                (_, part) if part == Some(expected) => {}
                 _ => return None,
             }
         }
-        Some((group, key))
+        Some(named)
     }
+}
+
+/// What a path names.
+#[derive(Default)]
+pub struct Named<'p> {
+    pub group: Option<&'p str>,
+    pub keyspace: Option<&'p str>,
+    /// All the rest, which may be empty or contain slashes.
+    pub key: &'p str,
 }
 
 pub fn find(method: &Method, path: &str) -> Result<&'static Route, ProblemDetails> {
@@ -149,7 +173,8 @@ pub fn find(method: &Method, path: &str) -> Result<&'static Route, ProblemDetail
     }
     let allowed = here.map(|route| route.method).collect::<Vec<_>>().join(", ").replace("GET", "GET, HEAD");
     if allowed.is_empty() {
-        let detail = "there is no such path; keys are at /v1/groups/GROUP/keys/KEY, and /v1/openapi.json lists all calls";
+        let detail = "there is no such path; keys are at /v1/keyspaces/NAME/keys/KEY or /v1/groups/GROUP/keys/KEY, \
+                      and /v1/openapi.json lists all calls";
         return Err(ProblemDetails::new(StatusCode::NOT_FOUND, "NO_SUCH_CALL", detail));
     }
     let detail = format!("this path takes {allowed}, not {method:.20}");

@@ -19,8 +19,9 @@ pub struct Node {
     /// Index of the last change; for a directory, of anything below it.
     update_index: u64,
     update_time_ms: u64,
+    /// Absent for a directory above the partitions of a keyspace, whose indexes and times are 0.
     #[serde(skip_serializing_if = "Option::is_none")]
-    child_count: Option<u32>,
+    pub child_count: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,7 +119,8 @@ impl From<&v1::Node> for Node {
             create_time_ms: node.create_time_ms,
             update_index: node.update_index,
             update_time_ms: node.update_time_ms,
-            child_count: node.dir.then_some(node.child_count),
+            child_count: (node.dir && (node.create_index > 0 || node.key.is_empty()))
+                .then_some(node.child_count),
             owner: node.owner.as_deref().map(hex),
             ttl_remaining_ms: node.ttl_remaining_ms,
             owner_label: node.owner_label.as_ref().map(OwnerLabel::from),

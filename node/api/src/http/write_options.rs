@@ -4,7 +4,7 @@ use super::exchange::Exchange;
 use super::parameters::{AS_OWNER, IDEMPOTENCY_KEY, OWNER};
 use super::problem::ProblemDetails;
 use crate::caller::Caller;
-use crate::calls::Call;
+use crate::keyspace::Routed;
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -82,12 +82,12 @@ impl Exchange {
 
     /// Makes a call that an idempotency key applies to. The request is part of the id that the group remembers, so a key
     /// that is used again for something else never returns the wrong answer.
-    pub async fn write<C: Call>(&self, request: &C::Request) -> Result<C::Response, ProblemDetails> {
+    pub async fn write<C: Routed>(&self, request: &C::Request) -> Result<C::Response, ProblemDetails> {
         Ok(self.write_or_fail::<C>(request).await?)
     }
 
     /// The same, for a handler that examines the failure.
-    pub async fn write_or_fail<C: Call>(&self, request: &C::Request) -> Result<C::Response, Failure> {
+    pub async fn write_or_fail<C: Routed>(&self, request: &C::Request) -> Result<C::Response, Failure> {
         let id = |key: String| self.id_of(&[key.as_bytes(), C::METHOD.as_bytes(), &request.encode_to_vec()]);
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.

@@ -4,6 +4,7 @@
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, Role};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::telemetry::register;
+use dtkv_node_raft::store::catalog::Catalog;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
@@ -48,6 +49,8 @@ pub struct GroupGauges {
     disputed: IntGauge,
     set_aside: IntGauge,
     info: IntGaugeVec,
+    shard_bytes: IntGaugeVec,
+    quota_bytes: IntGaugeVec,
     columns: Vec<IntGaugeVec>,
     /// Two concurrent scrapes would see each other's half-filled columns.
     scraping: Mutex<()>,
@@ -86,6 +89,16 @@ impl GroupGauges {
                 "States of replicas that this node has replaced, and keeps until a person removes them.",
             ),
             info: vector("dtkv_node_info", "Always 1.", &["node", "cluster", "version", "durability"]),
+            shard_bytes: vector(
+                "dtkv_keyspace_shard_bytes",
+                "On the leader of a shard: its bytes that count against the quota.",
+                &["keyspace", "shard"],
+            ),
+            quota_bytes: vector(
+                "dtkv_keyspace_quota_bytes",
+                "On the leaders of its shards: the quota of a keyspace, if it has one.",
+                &["keyspace"],
+            ),
             columns: columns.iter().map(|(name, help, _)| vector(name, help, &["group"])).collect(),
             scraping: Mutex::new(()),
         }
@@ -96,6 +109,7 @@ impl GroupGauges {
         &self,
         identity: &IdentityResponse,
         groups: &[GroupStatus],
+        catalog: &Catalog,
         render: impl FnOnce() -> T,
     ) -> T {
         let _scraping = self.scraping.lock();
@@ -118,7 +132,26 @@ impl GroupGauges {
                 vector.with_label_values(&[&label]).set(value(status) as i64);
             }
         }
+        self.set_keyspaces(groups, catalog);
         render()
+    }
+
+    fn set_keyspaces(&self, groups: &[GroupStatus], catalog: &Catalog) {
+        self.shard_bytes.reset();
+        self.quota_bytes.reset();
+        for status in groups.iter().filter(|status| status.role() == Role::Leader) {
+            let Some(shard) = &status.shard else { continue };
+            self.shard_bytes
+                .with_label_values(&[&shard.keyspace, &shard.number.to_string()])
+                .set(status.used_bytes as i64);
+            if let Some(keyspace) =
+                catalog.of_group(status.group_id).filter(|keyspace| keyspace.quota_bytes > 0)
+            {
+                self.quota_bytes
+                    .with_label_values(&[&keyspace.name])
+                    .set(keyspace.quota_bytes.try_into().unwrap_or(i64::MAX));
+            }
+        }
     }
 }
 
@@ -132,7 +165,9 @@ mod tests {
         let registry = Registry::new();
         let metrics = GroupGauges::register(&registry, per_group);
         let identity = IdentityResponse { node_id: 3, durability: "fsync".to_owned(), ..Default::default() };
-        let texts = looks.iter().map(|groups| metrics.scrape(&identity, groups, || render(&registry)));
+        let texts = looks
+            .iter()
+            .map(|groups| metrics.scrape(&identity, groups, &Catalog::default(), || render(&registry)));
         String::from_utf8(texts.last().expect("a look")).expect("text")
     }
 

@@ -88,7 +88,9 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     let service = &port.service.0;
     service.metrics.inflight_bytes.set(service.budget.used() as i64);
     let (identity, groups) = (service.store.identity(), statuses(&service.store));
-    let text = port.groups.scrape(&identity, &groups, || telemetry::render(&port.registry));
+    let text = port
+        .groups
+        .scrape(&identity, &groups, &service.store.catalog(), || telemetry::render(&port.registry));
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
 }
 

@@ -4,6 +4,7 @@ use crate::caller::audience::Audience;
 use crate::calls::forward::relay::LOCATE;
 use crate::calls::{self, frame};
 use crate::errors;
+use crate::keyspace::{catalog, quota};
 use crate::monitoring::load;
 use crate::monitoring::overview;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
@@ -52,18 +53,32 @@ impl Service {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
         let pass = || self.0.access.vouched("", &call.identity).labelled(&call.owner_label);
         let response = match call.method.as_str() {
-            StateWatch::METHOD => self.watch_once::<StateWatch>(&call.identity, request, timeout).await,
+            StateWatch::METHOD => {
+                self.watch_once::<StateWatch>(&call.identity, call.shard_stamp, request, timeout).await
+            }
             WatchEventsRequest::METHOD => {
-                self.watch_once::<WatchEventsRequest>(&call.identity, request, timeout).await
+                self.watch_once::<WatchEventsRequest>(&call.identity, call.shard_stamp, request, timeout)
+                    .await
             }
             frame::METHOD => self.answer_peers_frame(pass(), request, timeout).await,
             LOCATE => self.offer_way(group, request).await,
+            catalog::READ => self.answer_catalog(request, self.deadline(Some(timeout))).await,
+            catalog::FOLLOW => Ok(self.note_catalog()),
+            quota::METHOD => self.answer_usage(request),
             PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),
             method => {
                 let once = call.once[..].try_into().ok();
-                calls::answer_encoded(self, method, pass(), request, self.deadline(Some(timeout)), once).await
+                calls::answer_encoded(
+                    self,
+                    method,
+                    pass(),
+                    request,
+                    self.deadline(Some(timeout)),
+                    (once, call.shard_stamp),
+                )
+                .await
             }
         };
         Ok(Body::ForwardedResponse(response?.into()))

@@ -6,6 +6,7 @@ use crate::admission;
 use crate::caller::Caller;
 use crate::errors;
 use crate::service::Service;
+use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -204,6 +205,7 @@ impl Service {
     ) -> Result<(), Failure> {
         let request = checked(create)?;
         check_ready(group)?;
+        check_shard(group, create)?;
         let (open, limit) = (self.0.options.watch_metrics.watches.get(), self.0.options.watch.watches_max);
         if usize::try_from(open).is_ok_and(|open| open >= limit) {
             let message = format!("this node has {open} watches, the limit is {limit}");
@@ -224,6 +226,20 @@ pub(crate) fn check_ready(group: &Group) -> Result<(), Failure> {
     }
     let message = format!("the replica of {} on this node has no leader or is catching up", group.id());
     Err(Failure::new(Reason::GroupNotReady, message))
+}
+
+fn check_shard(group: &Group, create: &v1::WatchCreate) -> Result<(), Failure> {
+    group.check_stamp(create.shard_stamp, false)?;
+    let Some(shard) = group.shard().map(|defined| &defined.shard) else { return Ok(()) };
+    match partition::of(&create.key, shard.partition_depth) {
+        Some(partition) if !shard.has(partition) => {
+            Err(group.wrong_shard("does not have the key of the watch"))
+        }
+        None if create.mode() == v1::WatchMode::WatchState => {
+            Err(Failure::new(Reason::AbovePartition, dtkv_client::explain(v1::Code::AbovePartition)))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn checked(create: &v1::WatchCreate) -> Result<WatchRequest, Failure> {

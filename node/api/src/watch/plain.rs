@@ -33,12 +33,14 @@ use std::time::{Duration, Instant};
 pub(crate) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
 
 /// The request of a plain watch.
-pub(crate) trait Plain: Message + Default + 'static {
+pub(crate) trait Plain: Message + Clone + Default + 'static {
     /// The name of its call in the contract.
     const METHOD: &str;
     type Response: Message + Default;
 
     fn group(&self) -> GroupId;
+    fn set_group(&mut self, id: u32);
+
     fn keys(&self) -> Vec<Bytes>;
     /// Checks the keys, and arranges them as the other methods expect.
     fn prepare(&mut self) -> Result<(), Failure>;
@@ -94,6 +96,7 @@ impl Service {
     pub(crate) async fn watch_once<W: Plain>(
         &self,
         identity: &str,
+        stamp: u64,
         request: Bytes,
         wait: Duration,
     ) -> Result<Vec<u8>, Failure> {
@@ -101,7 +104,7 @@ impl Service {
         let mut request: W = calls::decode(request)?;
         request.prepare()?;
         let mut permit = Permit::new(self.0.access.vouched(W::METHOD, identity), &request)?;
-        let mut feed = Feed::open(self, &mut request)?;
+        let mut feed = Feed::open(self, &mut request, stamp)?;
         let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
         if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
             response =
@@ -179,7 +182,7 @@ impl<W: Plain> Watcher<W> {
 
     async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
         let source = match target {
-            Target::Here => Supplier::Here(Feed::open(&self.service, &mut self.request)?),
+            Target::Here => Supplier::Here(Feed::open(&self.service, &mut self.request, self.caller.stamp)?),
             Target::Peer(peer) => Supplier::Peer(peer),
         };
         self.read(source, Duration::ZERO, deadline).await
@@ -202,6 +205,7 @@ impl<W: Plain> Watcher<W> {
                     label: Bytes::new(),
                     group: self.request.group(),
                     once: None,
+                    stamp: self.caller.stamp,
                     is_write: false,
                     timeout: wait,
                     deadline,

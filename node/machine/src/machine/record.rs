@@ -1,9 +1,11 @@
 //! The machine's own record: what belongs to no tree node and no session. All integers are little endian:
 //! version (1), the group clock, the last fencing token and the last ticket of a lock queue (3 x 8), and
-//! until when unknown clients are suspect (8).
+//! until when unknown clients are suspect (8). A shard adds its definition, as an encoded `dtkv.v1.Shard`.
 
 use crate::session::BadSession;
 use crate::tree::{BadRecord, Counters};
+use dtkv_contract::v1::Shard;
+use prost::Message;
 
 const VERSION: u8 = 1;
 
@@ -24,10 +26,11 @@ pub enum BadState {
     Key(Box<[u8]>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MachineRecord {
     pub(super) counters: Counters,
     pub(super) suspect_until_ms: u64,
+    pub(super) shard: Option<Shard>,
 }
 
 impl MachineRecord {
@@ -37,6 +40,7 @@ impl MachineRecord {
         for number in [clock_ms, last_token, last_ticket, self.suspect_until_ms] {
             out.extend_from_slice(&number.to_le_bytes());
         }
+        out.extend(self.shard.iter().flat_map(Shard::encode_to_vec));
         out
     }
 
@@ -48,9 +52,15 @@ impl MachineRecord {
             Some(u64::from_le_bytes(*number))
         };
         let counters = Counters { clock_ms: number()?, last_token: number()?, last_ticket: number()? };
-        let record = MachineRecord { counters, suspect_until_ms: number()? };
-        rest.is_empty().then_some(record)
+        let suspect_until_ms = number()?;
+        let shard = if rest.is_empty() { None } else { Some(read_shard(rest)?) };
+        Some(MachineRecord { counters, suspect_until_ms, shard })
     }
+}
+
+/// Refuses fields of later releases, which the next checkpoint would lose.
+pub(super) fn read_shard(bytes: &[u8]) -> Option<Shard> {
+    Shard::decode(bytes).ok().filter(|shard| shard.is_valid() && shard.encoded_len() == bytes.len())
 }
 
 #[cfg(test)]
@@ -60,7 +70,7 @@ mod tests {
     #[test]
     fn the_layout_of_version_1_stays_as_it_is() {
         let counters = Counters { clock_ms: 2, last_token: 3, last_ticket: 4 };
-        let record = MachineRecord { counters, suspect_until_ms: 0x0105 };
+        let record = MachineRecord { counters, suspect_until_ms: 0x0105, shard: None };
         let mut golden = vec![1];
         [[2, 0], [3, 0], [4, 0], [5, 1]].iter().for_each(|low| golden.extend([&low[..], &[0; 6]].concat()));
         assert_eq!(record.encode(), golden);

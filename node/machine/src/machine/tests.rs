@@ -1,4 +1,5 @@
 mod cost;
+mod shards;
 mod together;
 
 use super::*;

@@ -89,7 +89,7 @@ impl Tree {
     #[inline]
     pub fn apply_op(&mut self, at: ApplyContext, op: &Op<'_>, results: &mut Vec<u8>) {
         let caller = op.session.map(|(client, _)| client);
-        if let Err(refused) = self.check_options(op) {
+        if let Err(refused) = self.check_partition(op).and_then(|()| self.check_options(op)) {
             return pack_refusal(op.kind, refused, results);
         }
         match op.kind {
@@ -124,6 +124,9 @@ impl Tree {
     /// Applies an operation whose result is only a code.
     #[inline]
     pub(super) fn apply_one(&mut self, at: ApplyContext, op: &Op<'_>, caller: Option<ClientId>) -> Code {
+        if let Err(code) = self.check_own_key(op) {
+            return code;
+        }
         code(match (op.kind, op.ttl_ms) {
             (Kind::Put, None) => self.put(at, op),
             (Kind::Put, Some(ttl_ms)) => self.put_temp(at, op, ttl_ms, caller),
@@ -203,8 +206,8 @@ impl Tree {
             check_value(op.value)?;
         }
         match (self.write_target(op.key, false)?, &expect) {
-            (WriteTarget::Free(parent), Expect::Absent) => {
-                self.insert(at, parent, op.key, NewNode::permanent(Some(op.value)));
+            (WriteTarget::Free(above), Expect::Absent) => {
+                self.create(at, above, op, NewNode::permanent(Some(op.value)));
             }
             (WriteTarget::Taken(slot), _) if expect.matches(&self.slab[slot]) && op.has_new_value => {
                 self.overwrite(at, slot, op.value);

@@ -37,6 +37,7 @@ impl Tree {
         let parent = self.disown(dir);
         self.free(dir);
         self.touch(at, parent);
+        self.prune(at, parent);
     }
 
     #[cold]

@@ -9,6 +9,7 @@
 use super::Tree;
 use super::node::Node;
 use bytes::Bytes;
+use dtkv_contract::keyspace::partition;
 use std::sync::Arc;
 
 /// Memory of an event besides its key and value.
@@ -72,6 +73,8 @@ pub(super) struct Events {
     pub(super) has_gap: bool,
     /// Events of the current entry for the contents of removed directories.
     pub(super) removed_below: usize,
+    /// Directories with fewer segments are implicit.
+    pub(super) partition_depth: u32,
 }
 
 impl Events {
@@ -120,6 +123,9 @@ impl Events {
 
     #[inline]
     fn push(&mut self, event: Event) {
+        if event.dir && partition::of(&event.key, self.partition_depth).is_none() {
+            return;
+        }
         if self.pending.capacity() == 0 {
             // Consecutive entries usually cause similar numbers of events.
             self.pending.reserve(self.taken_before.max(1));

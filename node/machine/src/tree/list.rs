@@ -27,7 +27,7 @@ const TOKEN_HEADER_BYTES: usize = 6;
 const MODE_OWNED: u8 = 2;
 
 /// Size that a listed node adds to a page besides its key and value.
-const NODE_OVERHEAD_BYTES: usize = 64;
+pub const NODE_OVERHEAD_BYTES: usize = 64;
 
 /// Selects a directory and one page of its nodes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -62,10 +62,14 @@ impl Tree {
     /// `PARENT_NOT_DIR` when the key names a value.
     pub fn list(&self, query: &ListQuery<'_>) -> Result<ListPage, Code> {
         check_key_or_root(query.key)?;
-        let token = PageToken::of(query);
+        let token = PageToken::of(query.key, query.recursive);
         let after = token.read(query.continuation)?;
         after.map_or(Ok(()), |path| check_path(path, query.recursive))?;
-        let dir = if query.key.is_empty() { ROOT } else { self.find(query.key).ok_or(Code::NotFound)? };
+        let dir = if query.key.is_empty() {
+            ROOT
+        } else {
+            self.find(query.key).ok_or_else(|| self.absence(query.key))?
+        };
         if !self.slab[dir].is_dir() {
             return Err(Code::ParentNotDir);
         }
@@ -117,7 +121,7 @@ fn check_path(path: &[u8], recursive: bool) -> Result<(), Code> {
 }
 
 /// The common prefix of all continuations of one listing.
-pub(super) struct PageToken {
+pub struct PageToken {
     header: [u8; TOKEN_HEADER_BYTES],
 }
 
@@ -127,21 +131,26 @@ impl PageToken {
         PageToken { header: [TOKEN_VERSION, mode, a, b, c, d] }
     }
 
-    fn of(query: &ListQuery<'_>) -> PageToken {
-        PageToken::new(u8::from(query.recursive), query.key)
+    /// For a listing of this directory.
+    pub fn of(dir: &[u8], recursive: bool) -> PageToken {
+        PageToken::new(u8::from(recursive), dir)
     }
 
     /// For a listing of the nodes that a client owns.
-    pub(super) fn owned(owner: &ClientId) -> PageToken {
+    pub fn owned(owner: &ClientId) -> PageToken {
         PageToken::new(MODE_OWNED, owner)
     }
 
-    pub(super) fn write(&self, last: &[u8]) -> Vec<u8> {
+    /// The continuation after this path or key.
+    pub fn write(&self, last: &[u8]) -> Vec<u8> {
         [&self.header, last].concat()
     }
 
     /// Returns the path or key after which the page begins; none for the first page.
-    pub(super) fn read<'a>(&self, continuation: &'a [u8]) -> Result<Option<&'a [u8]>, Code> {
+    ///
+    /// # Errors
+    /// `INVALID_KEY` for the continuation of another listing.
+    pub fn read<'a>(&self, continuation: &'a [u8]) -> Result<Option<&'a [u8]>, Code> {
         match continuation {
             [] => Ok(None),
             _ => continuation.strip_prefix(&self.header).map(Some).ok_or(Code::InvalidKey),

@@ -47,7 +47,7 @@ impl Tree {
         let name = entry_key(op.key, &held.owner);
         let lock = match self.lock_place(op.key)? {
             Ok(lock) => lock,
-            Err(parent) => self.insert(at, parent, op.key, NewNode::lock(None, None)),
+            Err(above) => self.create(at, above, op, NewNode::lock(None, None)),
         };
         let own = self.find(&name).and_then(|slot| Some((slot, self.slab[slot].lock_entry()?)));
         let holder = self.holder(lock).filter(|_| own.is_some() || !planted::has(Mistake::LockGrantedTwice));

@@ -105,7 +105,11 @@ impl Tree {
             key if query.recursive => Some(query.path(key).ok_or(Code::InvalidKey)?),
             key => segments(query.path(key).ok_or(Code::InvalidKey)?).next(),
         };
-        let dir = if query.key.is_empty() { ROOT } else { self.find(query.key).ok_or(Code::NotFound)? };
+        let dir = if query.key.is_empty() {
+            ROOT
+        } else {
+            self.find(query.key).ok_or_else(|| self.absence(query.key))?
+        };
         Ok(match self.few_temporary(query) {
             Some(nodes) => query.step(nodes.into_iter()),
             None => query.step(self.walk_from(dir, after, query.recursive)),

@@ -78,18 +78,23 @@ impl Tree {
 
     /// Creates a node at a free key, after its missing parents.
     #[inline]
-    pub(super) fn create(&mut self, at: ApplyContext, above: Slot, op: &Op<'_>, new: NewNode<'_>) {
-        let parent = if op.create_parents { self.make_parents(at, above, op.key) } else { above };
-        self.insert(at, parent, op.key, new);
+    pub(super) fn create(&mut self, at: ApplyContext, above: Slot, op: &Op<'_>, new: NewNode<'_>) -> Slot {
+        let may_lack_parents = op.create_parents || self.shard.is_some();
+        let parent = if may_lack_parents { self.make_parents(at, above, op.key) } else { above };
+        self.insert(at, parent, op.key, new)
     }
 
     fn find_above(&self, key: &[u8], create_parents: bool) -> Result<Slot, Code> {
         if create_parents { self.find_deepest(key) } else { self.find_parent(key) }
     }
 
+    /// Finds the parent directory or, if that is implicit and missing, the deepest one above it.
     pub(super) fn find_parent(&self, key: &[u8]) -> Result<Slot, Code> {
         let parent = match parent_key(key) {
-            Some(parent) => self.find(parent).ok_or(Code::ParentDirNotExists)?,
+            Some(parent) => self
+                .find(parent)
+                .or_else(|| self.is_above_partitions(parent).then(|| self.find_nearest(parent)))
+                .ok_or(Code::ParentDirNotExists)?,
             None => ROOT,
         };
         self.check_parent(parent)
@@ -125,7 +130,7 @@ impl Tree {
     /// Creates the missing directories between `above` and the key, and returns the deepest one.
     fn make_parents(&mut self, at: ApplyContext, above: Slot, key: &[u8]) -> Slot {
         let known = self.slab[above].key.len();
-        let dots = key.iter().enumerate().filter(|(dot, byte)| **byte == b'.' && *dot > known);
+        let dots = key.iter().enumerate().skip(known + 1).filter(|(_, byte)| **byte == b'.');
         dots.fold(above, |dir, (dot, _)| self.insert(at, dir, &key[..dot], NewNode::permanent(None)))
     }
 }

@@ -63,6 +63,8 @@ pub struct GroupParts {
     pub generation: u64,
     /// None if the group began empty.
     pub origin: Option<dtkv_contract::v1::GroupOrigin>,
+    /// Whether it is a shard or the catalog.
+    pub is_of_keyspaces: bool,
     /// Earlier epochs belong to earlier replicas of this group on this node.
     pub first_epoch: u64,
     /// The same for every replica of a node.
@@ -165,6 +167,8 @@ impl Group {
             node_id: parts.node_id,
             generation: parts.generation,
             origin: parts.origin.map(Box::new),
+            is_of_keyspaces: parts.is_of_keyspaces,
+            shard: OnceLock::new(),
             is_reviving: false.into(),
             proposals: Arc::new(Proposals::new(id, raft.clone(), replica.clone(), parts.metrics.clone())),
             reads: Arc::new(reads),

@@ -88,6 +88,9 @@ impl Group {
             log_bytes: self.0.log.log_bytes(),
             tree_bytes,
             tree_nodes,
+            of_keyspaces: self.is_of_keyspaces(),
+            shard: self.shard().map(|defined| defined.shard.clone()),
+            used_bytes: self.used_bytes(),
             // A replica that has restarted without a quorum has not applied its log.
             changed_at_ms: changed_at_ms.max(self.0.log.written_at_ms()),
             generation: self.generation(),

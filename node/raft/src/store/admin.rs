@@ -6,6 +6,7 @@ use crate::group::lifecycle;
 use crate::store::{Store, identity, records};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::disk_format::FORMAT_KEYSPACES;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as peer;
@@ -184,6 +185,10 @@ impl Store {
             return Err(Failure::invalid("group ids start at 1"));
         }
         self.check_known(&members)?;
+        let is_of_keyspaces = super::shards::is_of_keyspaces(request.group_id, &request.layout_hash);
+        if is_of_keyspaces {
+            self.reach_format_with_all(FORMAT_KEYSPACES).await?;
+        }
         let _changing = self.0.changing.lock().await;
         let id = GroupId(request.group_id);
         let wanted = descriptor_of(&request, &members);
@@ -197,6 +202,7 @@ impl Store {
             }
             Some(_) => false,
             None => {
+                self.check_kind(id, is_of_keyspaces)?;
                 self.create(&wanted, 0, None, self.may_have_lost(&wanted).await?).await?;
                 true
             }
@@ -253,6 +259,9 @@ impl Store {
     ) -> Result<Group, Failure> {
         let id = GroupId(descriptor.group_id);
         self.check_new_replica(id)?;
+        if super::shards::is_of_keyspaces(id.0, &descriptor.layout_hash) {
+            self.reach_format(FORMAT_KEYSPACES)?;
+        }
         let mut descriptor = descriptor.clone();
         if let Some(tombstone) = records::replica_tombstone(&self.0.engine, id).map_err(io_failure)? {
             check_tombstone(&tombstone, &descriptor, config_index)?;

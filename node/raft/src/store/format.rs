@@ -5,6 +5,7 @@
 //! otherwise an earlier release could open its directory, or get such entries from it, and apply them by its own rules.
 
 use crate::store::{Inner, Store};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1 as pb;
@@ -56,7 +57,17 @@ impl Store {
         upgraded.map_err(|error| Failure::internal(format!("cannot change to data format {format}: {error}")))
     }
 
-    pub(super) async fn format_known_to_all(&self) -> u32 {
+    /// The same, but only if all nodes know that format.
+    pub(super) async fn reach_format_with_all(&self, needed: u32) -> Result<(), Failure> {
+        if needed > self.0.engine.format() && needed > self.format_known_to_all().await {
+            let message =
+                format!("not every node has confirmed data format {needed}; start and upgrade all nodes");
+            return Err(Failure::new(Reason::GroupNotReady, message));
+        }
+        self.reach_format(needed)
+    }
+
+    async fn format_known_to_all(&self) -> u32 {
         // A node that is joining has its cluster id before it knows the other nodes.
         let _changing = self.0.changing.lock().await;
         let others = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);

@@ -119,3 +119,11 @@ pub(super) fn peer_disks(engine: &Engine) -> io::Result<pb::PeerDisks> {
 pub(super) fn peer_disks_op(record: &pb::PeerDisks) -> WriteOp {
     put(MetaKey::PeerDisks, record)
 }
+
+pub(super) fn catalog(engine: &Engine) -> io::Result<pb::CatalogCopy> {
+    get(engine, MetaKey::Catalog).map(Option::unwrap_or_default)
+}
+
+pub(super) fn catalog_op(record: &pb::CatalogCopy) -> WriteOp {
+    put(MetaKey::Catalog, record)
+}

@@ -134,6 +134,7 @@ mod tests {
 
     fn call(onward: &[u64]) -> pb::ForwardedCall {
         pb::ForwardedCall {
+            shard_stamp: 5,
             method: "Put".into(),
             request: "request".into(),
             timeout_us: 7,

@@ -16,6 +16,10 @@ impl Plain for WatchEventsRequest {
         GroupId(self.group_id)
     }
 
+    fn set_group(&mut self, id: u32) {
+        self.group_id = id;
+    }
+
     fn keys(&self) -> Vec<Bytes> {
         self.keys.clone()
     }

@@ -35,7 +35,7 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    pub fn open(service: &Service, request: &mut impl Plain) -> Result<Feed, Failure> {
+    pub fn open(service: &Service, request: &mut impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
         let group = service.0.store.group(request.group())?;
         // Check readiness before the request takes its position from this replica.
         check_ready(&group)?;
@@ -45,7 +45,11 @@ impl Feed {
         feed.outbox.keep_order();
         feed.outbox.skip(known);
         for (watch_id, create) in (0..).zip(creates) {
-            service.create_watch(&feed.group, &v1::WatchCreate { watch_id, ..create }, &feed.outbox)?;
+            service.create_watch(
+                &feed.group,
+                &v1::WatchCreate { watch_id, shard_stamp, ..create },
+                &feed.outbox,
+            )?;
         }
         Ok(feed)
     }

@@ -1,7 +1,7 @@
 //! The right of a plain watch to its keys, for as long as it runs.
 
 use super::Plain;
-use crate::access::{Need, Pass};
+use crate::access::{Need, Pass, Realm};
 use bytes::Bytes;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -10,12 +10,18 @@ use dtkv_node_base::planted::{self, Mistake};
 pub(super) struct Permit {
     pass: Pass,
     group: GroupId,
+    realm: Realm,
     keys: Vec<Bytes>,
 }
 
 impl Permit {
     pub fn new(pass: Pass, request: &impl Plain) -> Result<Permit, Failure> {
-        let permit = Permit { pass, group: request.group(), keys: request.keys() };
+        let permit = Permit {
+            realm: pass.realm(request.group().0),
+            pass,
+            group: request.group(),
+            keys: request.keys(),
+        };
         permit.check().map(|()| permit)
     }
 
@@ -28,7 +34,12 @@ impl Permit {
     }
 
     fn renew(&mut self) -> Result<(), Failure> {
-        if self.pass.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) { self.check() } else { Ok(()) }
+        let realm = std::mem::replace(&mut self.realm, self.pass.realm(self.group.0));
+        if (self.pass.renew()? || realm != self.realm) && !planted::has(Mistake::WatchNotJudgedAgain) {
+            self.check()
+        } else {
+            Ok(())
+        }
     }
 
     /// Waits for a response, and fails if the caller loses its right first.

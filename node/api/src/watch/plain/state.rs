@@ -8,7 +8,7 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::Group;
 
 /// A request, with what the stream has sent so far. Nodes forward it in this form.
-#[derive(prost::Message)]
+#[derive(Clone, prost::Message)]
 pub struct StateWatch {
     #[prost(message, required, tag = "1")]
     request: WatchStateRequest,
@@ -33,6 +33,10 @@ impl Plain for StateWatch {
 
     fn group(&self) -> GroupId {
         GroupId(self.request.group_id)
+    }
+
+    fn set_group(&mut self, id: u32) {
+        self.request.group_id = id;
     }
 
     fn keys(&self) -> Vec<bytes::Bytes> {

@@ -44,6 +44,8 @@ pub struct Commands {
     pub compares: bool,
     /// By how much the leader delayed expiries; see `ttl::outage`.
     pub expiry_delays: Vec<pb::ExpiryDelay>,
+    /// Only for the writes of clients to a shard.
+    pub shard: Option<pb::ShardNote>,
 }
 
 impl fmt::Debug for Commands {
@@ -198,6 +200,7 @@ pub fn entry_to_pb(entry: &Entry) -> pb::Entry {
             format: commands.format,
             compares: commands.compares,
             expiry_delays: commands.expiry_delays.clone(),
+            shard: commands.shard.clone(),
         }),
         EntryPayload::Membership(membership) => pb::entry::Payload::Membership(membership_to_pb(membership)),
     };
@@ -237,6 +240,7 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, std::io::Error> {
             format: c.format,
             compares: c.compares,
             expiry_delays: c.expiry_delays,
+            shard: c.shard,
         }),
         pb::entry::Payload::Membership(m) => EntryPayload::Membership(membership_from_pb(&m)?),
     };

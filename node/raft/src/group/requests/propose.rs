@@ -22,6 +22,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::machine::EntryResult;
 use futures::FutureExt;
@@ -65,6 +66,7 @@ struct Waiting {
     count: u32,
     deadline: Instant,
     reply: ReplySlot,
+    shard: Option<ShardNote>,
 }
 
 impl Waiting {
@@ -144,10 +146,10 @@ impl Proposals {
     }
 
     /// Takes a frame without blocking. The reply is called exactly once, also for failures.
-    pub fn propose(self: &Arc<Self>, frame: WriteFrame) {
+    pub fn propose(self: &Arc<Self>, frame: WriteFrame, shard: Option<ShardNote>) {
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
-        let waiting = Waiting { ops: frame.ops, count: frame.count, deadline: frame.deadline, reply };
+        let waiting = Waiting { ops: frame.ops, count: frame.count, deadline: frame.deadline, reply, shard };
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
@@ -258,7 +260,9 @@ impl Proposals {
         };
         let (time_ms, clock_ms) = (clock::wall_ms(), self.replica.clock_for_entry(term.term, leads));
         let (format, expiry_delays) = (self.replica.entry_format(), self.replica.expiry_delays());
-        let commands = Commands { time_ms, clock_ms, count, ops, format, compares: false, expiry_delays };
+        let shard = frames.first_mut().and_then(|frame| frame.shard.take());
+        let commands =
+            Commands { time_ms, clock_ms, count, ops, format, compares: false, expiry_delays, shard };
         self.metrics.proposals.inc();
         self.metrics.commands.inc_by(u64::from(count));
         let completion = Completion { flight, frames, proposed_at: clock::now() };
@@ -325,7 +329,9 @@ fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
         }
         let joins = !frame.is_large() && company.join(|| packed::ops(&frame.ops).flatten());
         match entries.last_mut() {
-            Some(entry) if joins && !entry[0].is_large() => entry.push(frame),
+            Some(entry) if joins && !entry[0].is_large() && entry[0].shard == frame.shard => {
+                entry.push(frame)
+            }
             _ => entries.push(vec![frame]),
         }
     }
@@ -469,7 +475,7 @@ mod tests {
 
     fn waiting(count: u32, bytes: usize) -> Waiting {
         let reply = ReplySlot::new(Box::new(|_| {}));
-        Waiting { ops: Bytes::from(vec![0; bytes]), count, deadline: clock::now(), reply }
+        Waiting { ops: Bytes::from(vec![0; bytes]), count, deadline: clock::now(), reply, shard: None }
     }
 
     #[test]

@@ -127,6 +127,8 @@ pub struct Replica {
     unloaded_bytes: AtomicU64,
     /// The memory that the machine takes.
     account: Arc<DataAccount>,
+    /// The size of the tree when it was last seen.
+    used_bytes: AtomicU64,
     /// The epoch whose state is disputed; 0 if none is.
     disputed_epoch: AtomicU64,
     is_closed: AtomicBool,
@@ -226,6 +228,7 @@ impl Replica {
             is_damaged: AtomicBool::new(false),
             unloaded_bytes: AtomicU64::new(0),
             account,
+            used_bytes: AtomicU64::new(0),
             disputed_epoch: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
@@ -332,6 +335,14 @@ impl Replica {
         let is_writing = self.state.read().frozen.is_some() || self.disk.try_lock().is_err();
         self.settled_index();
         self.settling.lock().waiting.is_empty() && (!is_writing || planted::has(Mistake::ParkedInCheckpoint))
+    }
+
+    /// The size of the tree, without waiting for an entry that is being applied.
+    pub fn used_bytes(&self) -> u64 {
+        if let Some(state) = self.state.try_read().filter(|state| !state.is_dropped) {
+            self.used_bytes.store(state.machine.tree.bytes(), Ordering::Relaxed);
+        }
+        self.used_bytes.load(Ordering::Relaxed)
     }
 
     /// Bytes of commands applied since the last checkpoint began.
@@ -476,6 +487,7 @@ impl Replica {
         }
         let bytes = state.machine.bytes();
         let tree = &mut state.machine.tree;
+        self.used_bytes.store(tree.bytes(), Ordering::Relaxed);
         let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
         if tree.has_detached() && !had_detached {
             tokio::spawn(free_detached(Arc::downgrade(self)));
@@ -577,6 +589,7 @@ fn apply_commands(
     outcome: &mut EntryResult,
 ) {
     let Commands { time_ms, clock_ms, format, compares, .. } = *commands;
+    machine.note_shard(commands.shard.as_ref());
     // Admission rejects malformed operations. If the log contains some all the same, every replica stops at the same
     // operation, so the replicas stay equal.
     if !compares

@@ -31,6 +31,11 @@ impl Store {
             let message = format!("{} has another generation of {}", self.node_id(), group.id());
             return Err(Failure::new(Reason::GroupNotReady, message));
         }
+        // Known before the checkpoint, so that the records have it too.
+        group
+            .check_stamp(0, false)
+            .map_err(|failure| Failure { reason: Reason::GroupNotReady, ..failure })?;
+        let shard = group.shard().map(|defined| defined.shard.clone());
         let (last, records) = group.records_from(request.min_index).await?;
         tracing::info!(group = %group.id(), index = last.index, "streaming a backup");
         let header = v1::BackupHeader {
@@ -41,6 +46,7 @@ impl Store {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             data_format: self.0.engine.format(),
             memory_bytes: group.status_now().tree_bytes,
+            shard,
         };
         Ok((header, self.0.transport.chunks(records)))
     }

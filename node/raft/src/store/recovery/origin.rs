@@ -1,6 +1,7 @@
 //! Where a restored or revived group came from. It is kept as the group's layout hash, which leaders of every release pass
 //! on to new replicas.
 
+use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1::GroupOrigin;
 
 pub(super) fn layout_hash(origin: &GroupOrigin) -> String {
@@ -9,6 +10,7 @@ pub(super) fn layout_hash(origin: &GroupOrigin) -> String {
 
 /// None for a group that began empty.
 pub(in crate::store) fn of(layout_hash: &str) -> Option<GroupOrigin> {
+    let layout_hash = layout_hash.strip_prefix(LAYOUT_PREFIX).unwrap_or(layout_hash);
     let mut parts = layout_hash.strip_prefix("origin/")?.splitn(4, '/');
     Some(GroupOrigin {
         voters: parts.next()?.parse().ok()?,

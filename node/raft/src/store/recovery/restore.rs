@@ -2,11 +2,11 @@
 
 use crate::group::storage::stored_state::Database;
 use crate::store::admin::io_failure;
+use crate::store::shards;
 use crate::store::{Store, records};
 use bytes::Bytes;
 use dtkv_contract::records::{Hasher, unpack};
 use dtkv_contract::v1;
-use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, FORMAT_VERSION, Family};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -61,12 +61,20 @@ impl Store {
         let id = GroupId(id);
         self.reach_format_of(&state).await?;
         let changing = self.0.changing.lock().await;
+        state.shard.iter().try_for_each(|shard| shards::check_id(id, shard))?;
+        self.check_kind(id, state.shard.is_some())?;
         let _reserved = self.reserve(id, state.memory_bytes, sum.bytes)?;
         let epoch = self.begin_seed(id).await?;
         drop(changing);
         let seed = async {
             let tally = self.receive_records((id, epoch), chunks, &sum).await?;
-            self.check_seed((id, epoch), tally, state.index).await
+            let (seed, shard) = self.check_seed((id, epoch), tally, state.index).await?;
+            if shard != state.shard {
+                return Err(Failure::invalid(format!(
+                    "the records and their header disagree about the shard; {id} was not restored"
+                )));
+            }
+            Ok(seed)
         };
         let seed = seed.await;
         if seed.is_err() {
@@ -75,7 +83,7 @@ impl Store {
         let seed = seed?;
         let _changing = self.0.changing.lock().await;
         let origin = v1::GroupOrigin { backup: origin.backup, voters: origin.voters, ..Default::default() };
-        self.commit_seed(seed, &origin).await?;
+        self.commit_seed(seed, &origin, state.shard.is_some()).await?;
         tracing::info!(group = %id, backup = origin.backup, index = seed.index, "restored the group");
         Ok(v1::RestoreGroupResponse { index: seed.index })
     }
@@ -89,12 +97,7 @@ impl Store {
                 self.node_id()
             )));
         }
-        if needed > self.0.engine.format() && needed > self.format_known_to_all().await {
-            let message =
-                format!("not every node has confirmed data format {needed}; start and upgrade all nodes");
-            return Err(Failure::new(Reason::GroupNotReady, message));
-        }
-        self.reach_format(needed)
+        self.reach_format_with_all(needed).await
     }
 
     fn reserve(&self, id: GroupId, memory_bytes: u64, disk_bytes: u64) -> Result<Reserved<'_>, Failure> {

@@ -57,7 +57,7 @@ impl Store {
             proposal: request.proposal,
             voters: status.voters.len() as u32,
         };
-        self.commit_seed(seed?, &origin).await?;
+        self.commit_seed(seed?.0, &origin, group.is_of_keyspaces()).await?;
         tracing::warn!(group = %id, last_index = end.index, "revived the group; any writes after that index are lost");
         Ok(v1::ReviveGroupResponse { revived: true })
     }
@@ -109,6 +109,7 @@ impl Store {
         let found = records::descriptor(&self.0.engine, id).ok().flatten().unwrap_or_default();
         v1::GroupStatus {
             generation: found.generation,
+            of_keyspaces: crate::store::shards::is_of_keyspaces(id.0, &found.layout_hash),
             origin: super::origin::of(&found.layout_hash),
             ..Default::default()
         }

@@ -10,7 +10,8 @@ use crate::group::storage::replica::read_back;
 use crate::group::storage::stored_state::{Database, Loaded, StoredState};
 use crate::store::admin::{EPOCH_BITS, io_failure};
 use crate::store::{SPACE_RETRY_AFTER_MS, Store, records};
-use dtkv_contract::v1::GroupOrigin;
+use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
+use dtkv_contract::v1::{GroupOrigin, Shard};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::memory::DataAccount;
@@ -42,12 +43,13 @@ impl Store {
     }
 
     /// Makes the records of an epoch durable, and checks that they can be loaded. They are the state at `last_index`.
+    /// Also returns which shard they are.
     pub(super) async fn check_seed(
         &self,
         (group, epoch): (GroupId, u64),
         tally: Tally,
         last_index: u64,
-    ) -> Result<Seed, Failure> {
+    ) -> Result<(Seed, Option<Shard>), Failure> {
         let (engine, account) = (self.0.engine.clone(), DataAccount::new(self.memory().clone()));
         if !planted::has(Mistake::SeedNotSettled) {
             let mark = engine.write_state(Vec::new()).await.map_err(io_failure)?;
@@ -63,15 +65,16 @@ impl Store {
                 Loaded::Machine(machine) => {
                     read_back::check(&store.0.metrics, machine.tally(), tally)
                         .map_err(|error| wrong(error.into()))?;
-                    Ok(machine.tree.counters().last_token)
+                    Ok((machine.tree.counters().last_token, machine.tree.shard().cloned()))
                 }
             }
         });
-        let last_token = load.await.map_err(|_| Failure::stopping(group))??;
+        let (last_token, shard) = load.await.map_err(|_| Failure::stopping(group))??;
         // No group commits an entry in every µs. So this is above all indexes and fencing tokens that were given out after
         // this state, also by an earlier restore of it.
         let now_us = if planted::has(Mistake::IndexesUsedAgain) { 0 } else { clock::wall_ms() * 1_000 };
-        Ok(Seed { group, epoch, tally, index: now_us.max(last_index.max(last_token).saturating_add(1)) })
+        let index = now_us.max(last_index.max(last_token).saturating_add(1));
+        Ok((Seed { group, epoch, tally, index }, shard))
     }
 
     pub(super) fn check_disk_for(&self, id: GroupId, bytes: u64) -> Result<(), Failure> {
@@ -103,7 +106,12 @@ impl Store {
     }
 
     /// Starts the new generation, in place of a replica that has stopped if there is one. The caller holds `changing`.
-    pub(super) async fn commit_seed(&self, seed: Seed, origin: &GroupOrigin) -> Result<(), Failure> {
+    pub(super) async fn commit_seed(
+        &self,
+        seed: Seed,
+        origin: &GroupOrigin,
+        is_of_keyspaces: bool,
+    ) -> Result<(), Failure> {
         let (id, replaced) = (seed.group, Some(origin.replaced_generation).filter(|old| *old != 0));
         tracing::info!(group = %id, index = seed.index, "switching to a new generation");
         let kept = replaced.filter(|_| planted::has(Mistake::GenerationKept));
@@ -114,7 +122,8 @@ impl Store {
         let descriptor = pb::Descriptor {
             group_id: id.0,
             members,
-            layout_hash: origin::layout_hash(origin),
+            layout_hash: [if is_of_keyspaces { LAYOUT_PREFIX } else { "" }, &origin::layout_hash(origin)]
+                .concat(),
             generation: kept.unwrap_or_else(|| rand::random_range(1..=u64::MAX)),
             first_epoch: seed.epoch,
             seed: Some(pb::Applied { epoch: seed.epoch, log_id, membership, tally: Some(seed.tally.into()) }),

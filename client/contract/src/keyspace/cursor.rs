@@ -1,0 +1,71 @@
+//! What is in the cursor of `WatchKeyspace`.
+
+use super::SHARDS_MAX;
+use crate::v1::WatchCursor;
+use bytes::Bytes;
+use prost::Message;
+
+/// Longest encoded cursor.
+pub const BYTES_MAX: usize = 48 * SHARDS_MAX as usize;
+
+/// A position among the events of some shards.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Cursor {
+    /// Sorted by shard.
+    #[prost(message, repeated, tag = "1")]
+    pub positions: Vec<Position>,
+}
+
+/// A `WatchCursor` with its shard.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[allow(missing_docs)]
+pub struct Position {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
+    #[prost(fixed64, tag = "3")]
+    pub generation: u64,
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+    #[prost(uint32, tag = "5")]
+    pub skip: u32,
+}
+
+impl Cursor {
+    /// None if the bytes are not a cursor.
+    pub fn read(bytes: &[u8]) -> Option<Cursor> {
+        let cursor = (bytes.len() <= BYTES_MAX).then(|| Cursor::decode(bytes))?.ok()?;
+        let is_whole = |at: &Position| at.generation != 0 && at.index != 0;
+        (!cursor.positions.is_empty() && cursor.positions.iter().all(is_whole)).then_some(cursor)
+    }
+
+    /// As clients get it.
+    pub fn to_bytes(&self) -> Bytes {
+        self.encode_to_vec().into()
+    }
+
+    /// The position in one shard.
+    pub fn position(&mut self, shard: u32) -> Option<&mut Position> {
+        self.positions.iter_mut().find(|at| at.shard == shard)
+    }
+
+    /// Moves past one event, for callers that resume in the middle of a response.
+    pub fn pass(&mut self, shard: u32, index: u64) {
+        if let Some(at) = self.position(shard) {
+            (at.skip, at.index) = (if at.index == index { at.skip.saturating_add(1) } else { 1 }, index);
+        }
+    }
+}
+
+impl Position {
+    /// A position in this shard at this level.
+    pub fn new(shard: u32, level: u32, WatchCursor { index, skip, generation }: WatchCursor) -> Position {
+        Position { shard, level, generation, index, skip }
+    }
+
+    /// For a watch on the shard alone.
+    pub fn in_shard(&self) -> WatchCursor {
+        WatchCursor { index: self.index, skip: self.skip, generation: self.generation }
+    }
+}

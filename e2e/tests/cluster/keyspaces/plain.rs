@@ -1,0 +1,142 @@
+//! Keyspaces for callers that leave the routing to the nodes.
+
+use crate::cluster::http::curl::{Curl, JSON};
+use crate::cluster::plain_client::{self, failure, with};
+use anyhow::{Context, Result, ensure};
+use dtkv_client::admin::NewKeyspace;
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{GetRequest, WatchEventsRequest};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use serde_json::json;
+
+fn carts(path: &str) -> String {
+    format!("/v1/keyspaces/carts/{path}")
+}
+
+fn items(keys: &[String]) -> String {
+    format!(
+        "-d '{}'",
+        json!({"items": Vec::from_iter(keys.iter().map(|key| json!({"key": key, "value": "v"})))})
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
+    let cluster =
+        Cluster::start("routes", "it needs nodes without a replica", plain_client::options()).await?;
+    let (admin, new) = (cluster.client().admin(), NewKeyspace::new("carts").partition_depth(2).shards(8));
+    admin.keyspace_create(&new).await?;
+    let curl = Curl::new(&cluster, 4).await?;
+    let cursor = curl.expect("", &carts("keys/cart"), 404).await?.header("dtkv-cursor").to_owned();
+    let keys = Vec::from_iter((10..30).map(|number| format!("cart.{number}")));
+    let txn = json!({"then": [{"op": "remove", "key": "cart.10"}, {"op": "remove", "key": "cart.11"}]});
+    let (once, rule) = ("-H 'Idempotency-Key: k'", "first 2 segments of a key are its partition");
+    curl.steps(&[
+        (&format!("{once} {}", items(&keys)), &carts("batch/put"), 400, rule),
+        (&items(&keys), &carts("batch/put"), 200, ""),
+        (&format!("-d '{txn}'"), &carts("txn"), 400, "CROSS_PARTITION"),
+        ("-d v", &carts("keys/cart.10?guard=lock.a:1"), 400, "CROSS_PARTITION"),
+        ("-d v", &carts("keys/cart"), 400, rule),
+        ("-X DELETE", &carts("keys/cart?recursive"), 400, "ABOVE_PARTITION"),
+        ("", &carts("keys/cart?watch=state"), 400, "ABOVE_PARTITION"),
+        ("", &carts("keys/cart?watch&from=1"), 400, "no common index"),
+        ("", &carts("keys/cart?watch&cursor=x"), 400, "cursor"),
+        ("", &carts("keys/cart?skip=3&limit=2&keys_only"), 200, "cart.13\ncart.14\n"),
+        ("", &carts("keys/?recursive&count"), 200, "21"),
+        ("", &carts("keys/cart?search=9&keys_only"), 200, "cart.19\ncart.29\n"),
+        (&format!("{once} -d v"), &carts("keys/once.a"), 201, ""),
+        (&format!("{once} -d v"), &carts("keys/once.a"), 201, ""),
+        ("-X POST", &carts("locks/lock.a?hold=300ms"), 200, ""),
+        ("-X POST", &carts("locks/lock.a?wait=1m&hold=1h&owner=me"), 200, ""),
+        ("-X PATCH", &carts("owners/me?partition=lock.a"), 200, r#""count":1"#),
+        ("", "/v1/keyspaces/Carts/keys/a", 400, "lower-case"),
+        ("", "/v1/keyspaces/cars/keys/a", 404, "KEYSPACE_NOT_FOUND"),
+        ("", "/v1/keyspaces/carts", 200, r#""shards":8"#),
+    ])
+    .await?;
+    let listed = curl.expect(JSON, &carts("keys/"), 200).await?;
+    ensure!(listed.header("etag").is_empty() && !listed.text().contains("child_count"), "{}", listed.text());
+
+    // Each event comes from another node, also within one log entry.
+    let (watch, mut resumed, mut seen) =
+        (carts(&format!("keys/cart?watch&cursor={cursor}")), String::new(), Vec::new());
+    for node in cluster.node_ids().into_iter().cycle().take(keys.len()) {
+        let mut events = Curl::new(&cluster, node).await?.start(&resumed, &watch)?;
+        seen.push(events.event().await?["key"].as_str().context("a key")?.to_owned());
+        resumed = events.resumed();
+    }
+    seen.sort();
+    promise!(seen == keys, "{seen:?}");
+
+    let mut kv = plain_client::kv(&cluster, 2);
+    let get = |group_id| {
+        with("dtkv-keyspace", "carts", GetRequest { group_id, key: "cart.10".into(), consistency: 0 })
+    };
+    ensure!(
+        kv.get(get(0)).await?.get_ref().node.is_some() && failure(kv.get(get(1)).await)?.field == "group_id"
+    );
+    let wide = with(
+        "dtkv-keyspace",
+        "carts",
+        WatchEventsRequest { keys: vec!["cart".into()], ..Default::default() },
+    );
+    let refusal = failure(kv.watch_events(wide).await)?;
+    ensure!(refusal.reason() == Reason::AbovePartition && refusal.message.contains("WatchKeyspace"));
+
+    admin.keyspace_destroy("carts").await?;
+    admin.keyspace_create(&new).await?;
+    curl.steps(&[("", &carts("keys/cart.10"), 404, ""), ("", &watch, 410, "COMPACTED")]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_the_catalog() -> Result<()> {
+    let mut cluster = Cluster::start("quota", "it stops nodes", ClusterOptions::new(3, 1)).await?;
+    let (admin, new) =
+        (cluster.client().admin(), NewKeyspace::new("carts").partition_depth(2).shards(2).replicas(1));
+    admin.keyspace_create(&NewKeyspace::new("neighbour")).await?;
+    let (map, _) = admin.keyspace_create(&new.quota_bytes(10_000)).await?;
+    let of_bob = cluster.leader(map.group_id(0)).await?;
+    ensure!(of_bob != cluster.leader(map.group_id(1)).await?);
+    let (curl, alice, bob) =
+        (Curl::new(&cluster, of_bob).await?, carts("keys/cart.alice"), carts("keys/cart.bob"));
+    let large = format!("-d {}", "x".repeat(10_000));
+    let bob_gets = async |status| {
+        wait_until("the quota", PATIENCE, async || curl.expect("-d v", &bob, status).await.map(drop)).await
+    };
+    curl.steps(&[
+        ("-d v", &bob, 201, ""),
+        ("-d v", &carts("keys/a.b?ttl=1h"), 201, ""),
+        (&large, &alice, 201, ""),
+    ])
+    .await?;
+    bob_gets(507).await?;
+    ensure!(cluster.metric(of_bob, "dtkv_keyspace_quota_bytes{keyspace=\"carts\"}").await? == 10_000.0);
+    ensure!(cluster.metric(of_bob, "dtkv_keyspace_quota_refusals_total").await? >= 1.0);
+    curl.steps(&[
+        ("-d v", &alice, 507, "bytes, and its quota is 10000"),
+        (&large, "/v1/keyspaces/neighbour/keys/a", 201, ""),
+        ("", &bob, 200, "v"),
+        ("-X PATCH", &carts("owners/default"), 200, ""),
+        ("-X DELETE", &alice, 200, ""),
+    ])
+    .await?;
+    bob_gets(200).await?;
+
+    // A node that starts alone has only its copy on disk.
+    ensure!(cluster.status(of_bob, CATALOG_GROUP).await?.voters.len() == 3);
+    cluster.kill_all()?;
+    cluster.restart(of_bob).await?;
+    bob_gets(200).await?;
+    let both = items(&["cart.alice".to_owned(), "cart.bob".to_owned()]);
+    curl.steps(&[
+        ("", "/v1/keyspaces/unknown/keys/a?timeout=300ms", 503, "catalog"),
+        ("", &carts("keys/cart?timeout=1s"), 503, ""),
+        (&both, &carts("batch/put?timeout=2s"), 503, r#""outcome":"unknown""#),
+    ])
+    .await?;
+    cluster.finish()
+}

@@ -1,0 +1,88 @@
+//! Calls that name a keyspace. They become calls for its shards, which take the same way as those for any group.
+//!
+//! The name is looked up in this node's copy of the `catalog`. Then `routes` says for each call where it goes: to the
+//! shard of its partition, or to many shards, whose answers `batch`, `list` and `watch` merge. The leaders of the shards
+//! enforce the `quota`.
+
+mod batch;
+pub(crate) mod catalog;
+mod list;
+mod merge;
+pub(crate) mod quota;
+mod router;
+mod routes;
+mod watch;
+
+pub(crate) use routes::Routed;
+pub(crate) use watch::METHOD as WATCH_METHOD;
+
+use crate::access::Pass;
+use crate::admission::Access;
+use crate::caller::Caller;
+use crate::calls::Needs;
+use crate::calls::rights::Guarded;
+use crate::service::Service;
+use bytes::Bytes;
+use dtkv_contract::keyspace::check_name;
+use dtkv_contract::metadata::{KEYSPACE, PARTITION};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use percent_encoding::percent_decode;
+use std::convert::Infallible;
+use tonic::metadata::MetadataMap;
+
+/// The keyspace that a call names.
+#[derive(Clone)]
+pub(crate) struct Address {
+    pub name: String,
+    /// Calls for an owner go only to the shard of this key.
+    pub partition: Option<Bytes>,
+}
+
+impl Address {
+    pub fn new(name: &[u8], partition: Option<Bytes>) -> Result<Address, Failure> {
+        let name = String::from_utf8_lossy(name).into_owned();
+        check_name(&name).map_err(Failure::invalid)?;
+        Ok(Address { name, partition })
+    }
+
+    /// None if the call is for a group.
+    pub fn of(metadata: &MetadataMap, group: GroupId) -> Result<Option<Address>, Failure> {
+        let Some(name) = metadata.get(KEYSPACE) else { return Ok(None) };
+        if group.0 != 0 {
+            let message =
+                format!("the call names both a keyspace ({KEYSPACE}) and {group}; leave out one of them");
+            return Err(Failure::invalid(message).in_field("group_id"));
+        }
+        let partition = metadata.get(PARTITION).map(|key| percent_decode(key.as_bytes()).collect());
+        Address::new(name.as_bytes(), partition).map(Some).map_err(|failure| failure.in_field(KEYSPACE))
+    }
+}
+
+impl Service {
+    /// Keeps the copy of the catalog and the usage of keyspaces up to date.
+    pub async fn follow_keyspaces(&self) -> Infallible {
+        futures::future::join3(self.follow_catalog(), self.announce_catalog(), self.follow_usage()).await.0
+    }
+
+    /// Answers a client's call for a keyspace or, without one, for the group in its request.
+    pub(crate) async fn answer_at<C: Routed>(
+        &self,
+        address: Option<&Address>,
+        caller: Caller,
+        pass: &Pass,
+        request: &C::Request,
+    ) -> Result<C::Response, Failure> {
+        let Some(address) = address else { return self.answer_measured::<C>(caller, pass, request).await };
+        let mut call = self.0.metrics.call(C::METHOD);
+        // Boxed, so that calls for groups do not carry its state.
+        let result = Box::pin(async {
+            pass.check_keyspace(&address.name, |need| request.needs(need))?;
+            self.route(address, caller, pass, |router| C::route(router, request)).await
+        })
+        .await;
+        call.ended(&result);
+        call.access = result.is_ok().then(|| Access::of(C::destination(request).1 != Needs::Write));
+        result
+    }
+}

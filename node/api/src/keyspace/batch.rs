@@ -1,0 +1,175 @@
+//! Splits batches by shard, and puts the results back into the order of the request.
+
+use super::Routed;
+use super::list::{implicit, worst_lag};
+use super::router::Router;
+use super::routes::lock_of;
+use crate::calls;
+use crate::calls::unary::{check_keys, not_a_result};
+use bytes::Bytes;
+use dtkv_contract::check::check_batch_size;
+use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
+use dtkv_contract::v1::{self, BatchGetItem, BatchGetRequest, BatchGetResponse, BatchWriteResponse, Code};
+use dtkv_node_base::failure::Failure;
+use futures::{StreamExt, stream};
+use prost::Message;
+
+/// Each shard may return as much as the whole answer may have.
+const READS_AT_ONCE: usize = 4;
+
+/// What an item adds to a response besides itself.
+const ITEM_OVERHEAD_BYTES: usize = 8;
+
+/// The positions of the items of a batch.
+#[derive(Default)]
+struct Parts {
+    /// For each shard, in the order of their first items.
+    of_shards: Vec<(u32, Vec<usize>)>,
+    above: Vec<usize>,
+}
+
+fn pick<T: Clone>(items: &[T], positions: &[usize]) -> Vec<T> {
+    positions.iter().map(|at| items[*at].clone()).collect()
+}
+
+impl Router<'_> {
+    fn split(&self, keys: &[Bytes]) -> Parts {
+        let mut parts = Parts::default();
+        for (at, key) in keys.iter().enumerate() {
+            let shard = self.shard_of(key);
+            match (shard, parts.of_shards.iter_mut().find(|part| Some(part.0) == shard)) {
+                (_, Some((_, positions))) => positions.push(at),
+                (Some(shard), None) => parts.of_shards.push((shard, vec![at])),
+                (None, _) => parts.above.push(at),
+            }
+        }
+        parts
+    }
+
+    pub async fn batch_put(&self, request: &v1::BatchPutRequest) -> Result<BatchWriteResponse, Failure> {
+        let bytes = request.items.iter().map(|item| item.key.len() + item.value.len()).sum();
+        check_batch_size(request.items.len(), bytes).map_err(Failure::invalid)?;
+        let keys: Vec<Bytes> = request.items.iter().map(|item| item.key.clone()).collect();
+        let empty = v1::BatchPutRequest { items: Vec::new(), ..request.clone() };
+        let part = |at: &[usize]| v1::BatchPutRequest { items: pick(&request.items, at), ..empty.clone() };
+        self.write_batch::<calls::BatchPut>(&keys, &request.session, &request.guard, part).await
+    }
+
+    pub async fn batch_remove(
+        &self,
+        request: &v1::BatchRemoveRequest,
+    ) -> Result<BatchWriteResponse, Failure> {
+        check_keys(&request.keys)?;
+        let empty = v1::BatchRemoveRequest { keys: Vec::new(), ..request.clone() };
+        let part = |at: &[usize]| v1::BatchRemoveRequest { keys: pick(&request.keys, at), ..empty.clone() };
+        self.write_batch::<calls::BatchRemove>(&request.keys, &request.session, &request.guard, part).await
+    }
+
+    async fn write_batch<C: Routed<Response = BatchWriteResponse>>(
+        &self,
+        keys: &[Bytes],
+        session: &Option<v1::Session>,
+        guard: &Option<v1::Guard>,
+        part: impl Fn(&[usize]) -> C::Request,
+    ) -> Result<BatchWriteResponse, Failure> {
+        // After a split, a retry would have other parts than those whose answers the shards remember.
+        let is_numbered =
+            self.caller.once.is_some() || session.as_ref().is_some_and(|session| session.sequence > 0);
+        let what = if guard.is_some() {
+            "a batch with its guard"
+        } else {
+            "a batch with a sequence or idempotency key"
+        };
+        let only = self.only_shard(what, keys.iter().map(|key| &key[..]).chain(lock_of(guard)));
+        if only.is_ok() || is_numbered || guard.is_some() {
+            return self.ask::<C>(only?, part(&Vec::from_iter(0..keys.len()))).await;
+        }
+        let parts = self.split(keys).of_shards;
+        let requests = parts.iter().map(|(shard, positions)| (*shard, part(positions))).collect();
+        let mut codes = vec![Code::AbovePartition.into(); keys.len()];
+        for (done, (_, positions)) in self.write_each::<C>(requests).await?.into_iter().zip(parts) {
+            // A part that was refused as a whole has no codes of its own.
+            let results = done.codes.into_iter().chain(std::iter::repeat(done.code));
+            positions.into_iter().zip(results).for_each(|(at, code)| codes[at] = code);
+        }
+        Ok(BatchWriteResponse { codes, ..Default::default() })
+    }
+
+    pub async fn get(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, Failure> {
+        if let Some(shard) = self.shard_of(&request.key) {
+            return self.ask::<calls::Get>(shard, request.clone()).await;
+        }
+        let copies = self.read_all::<calls::Get>(request).await?;
+        let BatchGetItem { code, node } =
+            directory(&request.key, copies.iter().any(|copy| copy.node.is_some()));
+        Ok(v1::GetResponse { code, index: 0, node, lag_ms: worst_lag(copies.iter().map(|copy| copy.lag_ms)) })
+    }
+
+    pub async fn batch_get<C: Routed<Request = BatchGetRequest, Response = BatchGetResponse>>(
+        &self,
+        request: &BatchGetRequest,
+        is_page: bool,
+    ) -> Result<BatchGetResponse, Failure> {
+        let (keys, key_bytes) = (&request.keys, check_keys(&request.keys)?);
+        let only = self.only_shard("", keys.iter().map(|key| &key[..]));
+        if let Ok(shard) = only {
+            return self.ask::<C>(shard, request.clone()).await;
+        }
+        let part = |at: &[usize]| BatchGetRequest { keys: pick(keys, at), ..*request };
+        let (Parts { of_shards, above }, mut items, mut lags) =
+            (self.split(keys), vec![None; keys.len()], Vec::new());
+        let mut hold = self.service.0.budget.take(key_bytes)?;
+        if !above.is_empty() {
+            let asked =
+                (0..self.keyspace.shards).map(|shard| self.ask::<calls::BatchGet>(shard, part(&above)));
+            let mut copies = stream::iter(Vec::from_iter(asked)).buffered(READS_AT_ONCE);
+            above.iter().for_each(|at| items[*at] = Some(directory(&keys[*at], false)));
+            while let Some(copy) = copies.next().await.transpose()? {
+                lags.push(copy.lag_ms);
+                let found = above.iter().zip(copy.items).filter(|(_, item)| item.node.is_some());
+                found.for_each(|(at, _)| items[*at] = Some(directory(&keys[*at], true)));
+            }
+        }
+        let asked: Vec<_> = of_shards.iter().map(|(shard, at)| self.ask::<C>(*shard, part(at))).collect();
+        let (mut answers, mut bytes) = (stream::iter(asked).buffered(READS_AT_ONCE), 0);
+        for (_, positions) in &of_shards {
+            let answer = answers.next().await.ok_or_else(not_a_result)??;
+            hold.grow(answer.encoded_len());
+            bytes += answer.encoded_len();
+            lags.push(answer.lag_ms);
+            positions.iter().zip(answer.items).for_each(|(at, item)| items[*at] = Some(item));
+            match bytes > ANSWER_BYTES_MAX + key_bytes {
+                true if is_page => break,
+                true => return Err(too_large()),
+                false => {}
+            }
+        }
+        let items = first_items(items, if is_page { GET_PAGE_BYTES_MAX } else { usize::MAX });
+        Ok(BatchGetResponse {
+            index: 0,
+            remaining: (keys.len() - items.len()) as u32,
+            items,
+            lag_ms: worst_lag(lags),
+        })
+    }
+}
+
+/// The items up to the first one that is missing or does not fit. A page has room for the largest item.
+fn first_items(items: Vec<Option<BatchGetItem>>, mut room: usize) -> Vec<BatchGetItem> {
+    let take = |item: Option<BatchGetItem>| {
+        room = room.checked_sub(item.as_ref()?.encoded_len() + ITEM_OVERHEAD_BYTES)?;
+        item
+    };
+    items.into_iter().map_while(take).collect()
+}
+
+fn directory(key: &Bytes, exists: bool) -> BatchGetItem {
+    let code = if exists { Code::Success } else { Code::NotFound };
+    BatchGetItem { code: code.into(), node: exists.then(|| implicit(key)) }
+}
+
+fn too_large() -> Failure {
+    Failure::invalid(format!(
+        "the response is larger than the limit of {ANSWER_BYTES_MAX} bytes; request fewer keys at a time"
+    ))
+}

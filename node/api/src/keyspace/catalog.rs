@@ -1,0 +1,264 @@
+//! Follows the catalog, and looks up names in this node's copy of it.
+//!
+//! A cluster without keyspaces sends no message for this: nodes follow the catalog only once they have heard of it.
+
+use crate::access::{Need, Pass};
+use crate::caller::{Caller, margin};
+use crate::calls::forward::{Hop, Route, Target};
+use crate::calls::{Needs, decode};
+use crate::service::Service;
+use bytes::Bytes;
+use dtkv_contract::keyspace::catalog::{ENTRIES, LAST_NUMBER};
+use dtkv_contract::keyspace::{CATALOG_GROUP, check_name};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::keyspace::{Kind, State};
+use dtkv_contract::v1::{self, Consistency, Keyspace};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::storage_v1::CatalogCopy;
+use dtkv_node_machine::tree::{ListQuery, Tree};
+use prost::Message;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout_at};
+
+/// The methods with which a node reads the catalog from another one, and learns that there is one.
+pub(crate) const READ: &str = "Catalog";
+pub(crate) const FOLLOW: &str = "FollowCatalog";
+
+const CATALOG: GroupId = GroupId(CATALOG_GROUP);
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(4);
+/// Enough for an election.
+const READ_TIME_MAX: Duration = Duration::from_secs(4);
+
+#[derive(Default)]
+pub(crate) struct Follower {
+    is_announced: AtomicBool,
+    /// When the last fresh read began, and its result. Locked while the copy changes, so that it never goes back.
+    last_read: Mutex<Option<(Instant, Result<(), Failure>)>>,
+}
+
+/// Names the copy that the node has. If that is current, the answer has no entries.
+#[derive(Message)]
+struct Question {
+    #[prost(uint64, tag = "1")]
+    generation: u64,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    #[prost(bool, tag = "3")]
+    is_fresh: bool,
+}
+
+impl Service {
+    /// The keyspace of this name, if it is ready.
+    pub(crate) async fn resolve(
+        &self,
+        name: &str,
+        is_fresh: bool,
+        deadline: Instant,
+    ) -> Result<Arc<Keyspace>, Failure> {
+        let look = || usable(name, self.0.store.catalog().named(name));
+        if !is_fresh && let Ok(keyspace) = look() {
+            return Ok(keyspace);
+        }
+        Box::pin(self.refresh_catalog(deadline)).await.and_then(|()| look())
+    }
+
+    /// The same for a caller.
+    pub(crate) async fn show_keyspace(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        name: &str,
+        is_fresh: bool,
+    ) -> Result<Arc<Keyspace>, Failure> {
+        check_name(name).map_err(|rule| Failure::invalid(rule).in_field("name"))?;
+        if !pass.may_see(name) {
+            pass.check_keyspace(name, |need| need(Need::Group))?;
+        }
+        self.resolve(name, is_fresh, self.deadline_of(caller)).await
+    }
+
+    /// What a caller may see of the copy.
+    pub(crate) fn visible_keyspaces(&self, pass: &Pass) -> v1::ListKeyspacesResponse {
+        let catalog = self.0.store.catalog();
+        let (seen, hidden): (Vec<_>, Vec<_>) =
+            catalog.all().partition(|keyspace| pass.may_see(&keyspace.name));
+        let keyspaces = seen.into_iter().map(|keyspace| Keyspace::clone(keyspace)).collect();
+        v1::ListKeyspacesResponse { keyspaces, hidden: hidden.len() as u32, last_number: catalog.last_number }
+    }
+
+    /// Makes the copy as new as the catalog is now. Callers that wait share one read.
+    pub(crate) async fn refresh_catalog(&self, deadline: Instant) -> Result<(), Failure> {
+        let asked = clock::now();
+        let refresh = async {
+            let mut last = self.0.catalog.last_read.lock().await;
+            if let Some((_, result)) = last.as_ref().filter(|(began, _)| *began > asked) {
+                return result.clone();
+            }
+            last.insert((clock::now(), self.update_copy().await)).1.clone()
+        };
+        let why = match timeout_at(deadline.into(), refresh).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(failure)) => failure.message,
+            Err(_) => "it did not answer before the deadline".to_owned(),
+        };
+        let message =
+            format!("the catalog of keyspaces cannot be read; try again, and see dtkv status: {why}");
+        Err(Failure::new(Reason::GroupNotReady, message))
+    }
+
+    async fn update_copy(&self) -> Result<(), Failure> {
+        match self.read_catalog(true).await {
+            // The copies may be all that is left to rebuild it from.
+            Ok(Some(copy)) if copy.last_number == 0 && self.0.store.catalog().last_number > 0 => {
+                Err(Failure::precondition("it was replaced by an empty one"))
+            }
+            Ok(Some(copy)) => self.0.store.save_catalog(copy).await,
+            Err(failure) if failure.reason != Reason::GroupNotFound || self.has_heard_of_catalog() => {
+                Err(failure)
+            }
+            Ok(None) | Err(_) => Ok(()),
+        }
+    }
+
+    fn has_heard_of_catalog(&self) -> bool {
+        self.0.catalog.is_announced.load(Relaxed) || self.0.store.knows_catalog()
+    }
+
+    /// Any replica will do, so a node can get its first copy while the catalog has no quorum.
+    pub(super) async fn follow_catalog(&self) -> Infallible {
+        loop {
+            sleep(FOLLOW_INTERVAL).await;
+            if self.has_heard_of_catalog()
+                && let Ok(Some(copy)) = self.read_catalog(false).await
+            {
+                let _turn = self.0.catalog.last_read.lock().await;
+                let known = self.0.store.catalog();
+                // After a failure, the next round tries again.
+                let _ = match known.exists() {
+                    true if known.generation != copy.generation => self.update_copy().await,
+                    true if known.index >= copy.index => Ok(()),
+                    _ => self.0.store.save_catalog(copy).await,
+                };
+            }
+        }
+    }
+
+    /// For the nodes that have no shard.
+    pub(super) async fn announce_catalog(&self) -> Infallible {
+        loop {
+            sleep(ANNOUNCE_INTERVAL).await;
+            if self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces() && group.is_leader()) {
+                futures::future::join_all(self.peers().map(|peer| self.ask_node::<()>(peer, FOLLOW))).await;
+            }
+        }
+    }
+
+    /// Answers [`FOLLOW`].
+    pub(crate) fn note_catalog(&self) -> Vec<u8> {
+        self.0.catalog.is_announced.store(true, Relaxed);
+        Vec::new()
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let me = self.0.store.node_id();
+        self.nodes().into_iter().map(|node| NodeId(node.node_id)).filter(move |node| *node != me)
+    }
+
+    /// None if it equals the copy.
+    async fn read_catalog(&self, is_fresh: bool) -> Result<Option<CatalogCopy>, Failure> {
+        let (known, deadline) = (self.0.store.catalog(), clock::now() + READ_TIME_MAX);
+        let question = Question { generation: known.generation, index: known.index, is_fresh };
+        let needs = if is_fresh { Needs::FreshRead } else { Needs::AnyReplica };
+        let mut route = Route::new(self, Caller::default(), CATALOG, needs, deadline, 0);
+        let mut target = route.first().await?;
+        loop {
+            let left = deadline.saturating_duration_since(clock::now());
+            let answer = match target {
+                Target::Here => self.read_catalog_here(&question, deadline).await,
+                Target::Peer(to) => {
+                    self.forward(
+                        Hop { deadline, ..Hop::own(to, READ, CATALOG, left - margin(left)) },
+                        &question,
+                    )
+                    .await
+                }
+            };
+            match answer {
+                Ok(copy) => {
+                    return Ok(
+                        ((copy.generation, copy.index) != (known.generation, known.index)).then_some(copy)
+                    );
+                }
+                Err(failure) => target = route.after(target, failure).await?,
+            }
+        }
+    }
+
+    /// Answers [`READ`].
+    pub(crate) async fn answer_catalog(
+        &self,
+        question: Bytes,
+        deadline: Instant,
+    ) -> Result<Vec<u8>, Failure> {
+        Ok(self.read_catalog_here(&decode(question)?, deadline).await?.encode_to_vec())
+    }
+
+    async fn read_catalog_here(
+        &self,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<CatalogCopy, Failure> {
+        let group = self.0.store.group(CATALOG)?;
+        if !group.is_of_keyspaces() {
+            // A numbered group has the id, so there is no catalog.
+            return Ok(CatalogCopy::default());
+        }
+        let read = |tree: &Tree, _| {
+            let (generation, index) = (group.generation(), tree.nearest(b"").meta().update_index);
+            let is_known = (generation, index) == (question.generation, question.index);
+            CatalogCopy {
+                generation,
+                index,
+                ..if is_known { CatalogCopy::default() } else { contents(tree) }
+            }
+        };
+        let consistency = if question.is_fresh { Consistency::Linearizable } else { Consistency::Stale };
+        Ok(group.read_tree(consistency, deadline, read).await?.0)
+    }
+}
+
+fn contents(tree: &Tree) -> CatalogCopy {
+    let last_number = || str::from_utf8(tree.get(LAST_NUMBER.as_bytes()).ok()?.value()?).ok()?.parse().ok();
+    let (mut entries, mut after) = (Vec::new(), Some(Vec::new()));
+    while let Some(continuation) = &after {
+        let page = tree
+            .list(&ListQuery { key: ENTRIES.as_bytes(), continuation, ..ListQuery::default() })
+            .unwrap_or_default();
+        entries.extend(page.nodes.into_iter().map(|node| node.into_message(0).value().to_vec()));
+        after = Some(page.continuation).filter(|next| !next.is_empty());
+    }
+    CatalogCopy { last_number: last_number().unwrap_or(0), entries, ..CatalogCopy::default() }
+}
+
+fn usable(name: &str, entry: Option<&Arc<Keyspace>>) -> Result<Arc<Keyspace>, Failure> {
+    let (reason, why) = match entry.map(|keyspace| (keyspace, keyspace.state())) {
+        None => (Reason::KeyspaceNotFound, "does not exist; dtkv keyspace ls lists those that do"),
+        Some((_, State::Destroying)) => (Reason::KeyspaceNotFound, "is being destroyed"),
+        Some((keyspace, _)) if Kind::try_from(keyspace.kind).is_err() => {
+            (Reason::Precondition, "is of a kind that this node does not know; upgrade the node")
+        }
+        Some((_, State::Creating)) => (
+            Reason::GroupNotReady,
+            "is still being created or restored; if that was interrupted, run it again",
+        ),
+        Some((keyspace, State::Ready)) => return Ok(keyspace.clone()),
+    };
+    Err(Failure::new(reason, format!("keyspace {name} {why}")))
+}

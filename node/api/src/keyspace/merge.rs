@@ -1,0 +1,223 @@
+//! Merges the pages of shards into one page. It does no I/O.
+//!
+//! A node is certain of its place once every shard has been read up to its key. Each shard is first asked for little
+//! more than its share of the page, and again only if it has ended too early.
+
+use bytes::Bytes;
+use dtkv_contract::limits::LIST_BYTES_MAX;
+use dtkv_contract::v1::Node;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_machine::tree::NODE_OVERHEAD_BYTES;
+use prost::Message;
+use std::cmp::Ordering;
+
+/// The order of a listing.
+pub(super) type Order = fn(&[u8], &[u8]) -> Ordering;
+
+/// The order of a tree: by segment, so `a.b` comes before `a-b`.
+pub(super) fn by_segment(a: &[u8], b: &[u8]) -> Ordering {
+    let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
+    let rank = |key: &[u8]| key.get(same).map(|byte| if *byte == b'.' { 0 } else { *byte });
+    rank(a).cmp(&rank(b))
+}
+
+/// How much a page may hold.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    pub nodes: u32,
+    pub bytes: usize,
+}
+
+/// Sorted nodes of one shard, or of all.
+#[derive(Default)]
+pub(super) struct Page {
+    pub nodes: Vec<Node>,
+    /// The last key that was examined; empty if there are no more.
+    pub next: Bytes,
+    /// If there are more: it has ended for lack of room, and not because a search has done enough work.
+    pub is_full: bool,
+}
+
+/// A shard that has more.
+struct Rest {
+    shard: u32,
+    after: Bytes,
+    may_continue: bool,
+}
+
+pub(super) struct Merge {
+    order: Order,
+    room: Room,
+    nodes: Vec<Node>,
+    /// Of the nodes that were added since they were last sorted.
+    unsorted_bytes: usize,
+    rests: Vec<Rest>,
+}
+
+pub(super) fn bytes_of(node: &Node) -> usize {
+    let label = node.owner_label.as_ref().map_or(0, Message::encoded_len);
+    NODE_OVERHEAD_BYTES + label + node.key.len() + node.value().len()
+}
+
+impl Merge {
+    /// For the page after this key, which is empty at the start.
+    pub fn new(order: Order, room: Room, shards: u32, after: &Bytes) -> Merge {
+        let rests =
+            (0..shards).map(|shard| Rest { shard, after: after.clone(), may_continue: true }).collect();
+        Merge { order, room, nodes: Vec::new(), unsorted_bytes: 0, rests }
+    }
+
+    /// The shards to ask next, after which keys, and for how much. Empty once the page is complete.
+    pub fn questions(&mut self) -> Vec<(u32, Bytes, Room)> {
+        let (fitting, order) = (self.sort(), self.order);
+        let last = self.is_full(fitting).then(|| &self.nodes[fitting - 1].key);
+        let stops = self.rests.iter().filter(|rest| !rest.may_continue).map(|rest| &rest.after);
+        let end = stops.chain(last).min_by(|a, b| order(a, b)).cloned();
+        if end.is_some() && planted::has(Mistake::PageCutTooLate) {
+            return Vec::new();
+        }
+        let is_short = |rest: &mut Rest| end.as_ref().is_none_or(|end| order(&rest.after, end).is_lt());
+        let short: Vec<Rest> = self.rests.extract_if(.., is_short).collect();
+        let room = self.share(short.len());
+        short.into_iter().map(|rest| (rest.shard, rest.after, room)).collect()
+    }
+
+    /// Hashing gives a shard about its share of the partitions, give or take the root of that.
+    fn share(&self, shards: usize) -> Room {
+        let (nodes, bytes) =
+            (self.room.nodes.div_ceil(shards.max(1) as u32), self.room.bytes / shards.max(1));
+        Room {
+            nodes: nodes.saturating_add(3 * nodes.isqrt()).min(self.room.nodes),
+            bytes: (bytes + bytes / 5).min(self.room.bytes),
+        }
+    }
+
+    /// Takes the answer to a question.
+    pub fn add(&mut self, shard: u32, page: Page) {
+        self.unsorted_bytes += page.nodes.iter().map(bytes_of).sum::<usize>();
+        self.nodes.extend(page.nodes);
+        if !page.next.is_empty() {
+            self.rests.push(Rest { shard, after: page.next, may_continue: page.is_full });
+        }
+        if self.unsorted_bytes > 2 * LIST_BYTES_MAX {
+            self.sort();
+        }
+    }
+
+    /// Returns how many nodes fit. One more is kept, to show that the page is not the last.
+    fn sort(&mut self) -> usize {
+        let order = self.order;
+        if std::mem::take(&mut self.unsorted_bytes) > 0 {
+            self.nodes.sort_by(|a, b| order(&a.key, &b.key));
+            // Several shards have the directories above the partitions.
+            self.nodes.dedup_by(|a, b| a.key == b.key);
+        }
+        let mut bytes = 0;
+        let fits = |(at, node): &(u32, &Node)| {
+            bytes += bytes_of(node);
+            *at == 0 || *at < self.room.nodes && bytes <= self.room.bytes
+        };
+        let fitting = (0..).zip(&self.nodes).take_while(fits).count();
+        self.nodes.truncate(fitting + 1);
+        fitting
+    }
+
+    fn is_full(&self, fitting: usize) -> bool {
+        fitting < self.nodes.len() || fitting >= self.room.nodes.max(1) as usize
+    }
+
+    /// The page, once there are no more questions.
+    pub fn finish(mut self) -> Page {
+        let (fitting, order) = (self.sort(), self.order);
+        let (is_full, has_more) =
+            (self.is_full(fitting), fitting < self.nodes.len() || !self.rests.is_empty());
+        let mut nodes = self.nodes;
+        nodes.truncate(fitting);
+        let last = nodes.last().filter(|_| is_full && has_more).map(|node| node.key.clone());
+        let stops = self.rests.into_iter().filter(|rest| !rest.may_continue).map(|rest| rest.after);
+        let next = stops.chain(last.clone()).min_by(|a, b| order(a, b));
+        nodes.truncate(
+            nodes.partition_point(|node| next.as_ref().is_none_or(|next| order(&node.key, next).is_le())),
+        );
+        Page { nodes, is_full: last.is_some() && next == last, next: next.unwrap_or_default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_checker::planted::assert_found;
+    use proptest::collection::btree_map;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    /// For each key: its shards as bits, and the size of its value if it matches the search. Then the nodes and bytes
+    /// of a page, and the keys that a shard examines in one step.
+    type Case = (BTreeMap<String, (u8, Option<usize>)>, u32, usize, usize);
+
+    fn cases() -> impl Strategy<Value = Case> {
+        let shards = prop_oneof![3 => Just(1), 3 => (0..8).prop_map(|shard| 1_u8 << shard), 1 => 1_u8..];
+        let keys = btree_map("[a-][ab-]?(\\.[ab]){0,2}", (shards, proptest::option::of(0..300_usize)), 0..50);
+        (keys, 1..30_u32, 0..4_000_usize, 1..30_usize)
+    }
+
+    fn pages_have_every_match_once((keys, nodes, bytes, work): Case) -> Result<(), TestCaseError> {
+        let mut keys = Vec::from_iter(keys);
+        keys.sort_by(|a, b| a.0.split('.').cmp(b.0.split('.')));
+        let node = |key: &str, size| Node {
+            key: key.to_owned().into(),
+            value: Some(vec![0; size].into()),
+            ..Node::default()
+        };
+        let step = |shard: u32, after: Bytes, room: Room| {
+            let (mut page, mut used) = (Page::default(), 0);
+            let own = keys.iter().filter(|(key, (shards, _))| {
+                shards >> shard & 1 == 1 && by_segment(key.as_bytes(), &after).is_gt()
+            });
+            for (examined, (key, (_, size))) in own.enumerate() {
+                let found = size.map(|size| node(key, size));
+                used += found.as_ref().map_or(0, bytes_of);
+                page.is_full = page.nodes.len() >= room.nodes as usize || used > room.bytes;
+                if examined > 0 && (page.is_full || examined == work) {
+                    return page;
+                }
+                page.nodes.extend(found);
+                page.next = key.clone().into();
+            }
+            Page { nodes: page.nodes, ..Page::default() }
+        };
+        let (mut listed, mut after) = (Vec::new(), Some(Bytes::new()));
+        while let Some(key) = after {
+            let mut merge = Merge::new(by_segment, Room { nodes, bytes }, 8, &key);
+            while let questions = merge.questions()
+                && !questions.is_empty()
+            {
+                questions
+                    .into_iter()
+                    .for_each(|(shard, after, room)| merge.add(shard, step(shard, after, room)));
+            }
+            let page = merge.finish();
+            prop_assert!(page.nodes.len() <= nodes as usize);
+            prop_assert!(page.nodes.len() == 1 || page.nodes.iter().map(bytes_of).sum::<usize>() <= bytes);
+            listed.extend(page.nodes);
+            after = Some(page.next).filter(|next| !next.is_empty());
+        }
+        prop_assert_eq!(
+            listed,
+            Vec::from_iter(keys.iter().filter_map(|(key, (_, size))| Some(node(key, (*size)?))))
+        );
+        Ok(())
+    }
+
+    proptest! {
+        #[test]
+        fn merged_pages_list_what_one_tree_would(case in cases()) {
+            pages_have_every_match_once(case)?;
+        }
+    }
+
+    #[test]
+    fn a_page_that_is_cut_too_late_is_found() {
+        assert_found(|| Mistake::PageCutTooLate.plant(), &cases(), pages_have_every_match_once);
+    }
+}

@@ -1,0 +1,107 @@
+//! Where each unary call goes in a keyspace. No such call compiles without a row here.
+
+use super::router::Router;
+use crate::calls::txn::read_op;
+use crate::calls::{self, Call};
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::planted::{self, Mistake};
+use futures::future::BoxFuture;
+
+/// A unary call that can name a keyspace.
+pub(crate) trait Routed: Call<Request: Clone> + 'static {
+    fn set_group(request: &mut Self::Request, id: u32);
+
+    fn route<'a>(
+        router: Router<'a>,
+        request: &'a Self::Request,
+    ) -> BoxFuture<'a, Result<Self::Response, Failure>>;
+}
+
+macro_rules! routes {
+    (|$router:ident, $request:ident| $($($call:ident)|+ => $route:expr;)*) => {$($(
+        impl Routed for calls::$call {
+            fn set_group(request: &mut Self::Request, id: u32) {
+                request.group_id = id;
+            }
+
+            fn route<'a>(
+                $router: Router<'a>,
+                $request: &'a Self::Request,
+            ) -> BoxFuture<'a, Result<Self::Response, Failure>> {
+                Box::pin(async move { $route.await })
+            }
+        }
+    )+)*};
+}
+
+routes! {
+    |router, request|
+    Put | Remove | CompareAndSet | UpdateTtl | Unlock | UpdateLease | RenewLock =>
+        router.ask::<Self>(router.shard_of_write(Some(&request.key), &request.guard)?, request.clone());
+    TryLock => router.ask::<Self>(router.shard_of_write(Some(&request.key), &None)?, request.clone());
+    Mkdir => router.mkdir(request);
+    Txn => router.ask::<Self>(router.shard_of_txn(request)?, request.clone());
+    KeepAlive | DropOwner => router.write_owned::<Self>(request);
+    BatchPut => router.batch_put(request);
+    BatchRemove => router.batch_remove(request);
+    BatchGet => router.batch_get::<Self>(request, false);
+    BatchGetPage => router.batch_get::<Self>(request, true);
+    Get => router.get(request);
+    List => router.list(request);
+    Scan => router.scan(request);
+    ListOwned => router.list_owned(request);
+}
+
+pub(super) fn lock_of(guard: &Option<v1::Guard>) -> Option<&[u8]> {
+    guard.as_ref().map(|guard| &guard.lock[..]).filter(|_| !planted::has(Mistake::GuardAcrossPartitions))
+}
+
+impl Router<'_> {
+    fn shard_of_write(&self, key: Option<&[u8]>, guard: &Option<v1::Guard>) -> Result<u32, Failure> {
+        self.only_shard("a write with its guard", key.into_iter().chain(lock_of(guard)))
+    }
+
+    fn does_nothing(&self, op: &Op<'_>) -> bool {
+        op.kind == Kind::Mkdir && op.ttl_ms.is_none() && !op.key.is_empty() && self.shard_of(op.key).is_none()
+    }
+
+    fn shard_of_txn(&self, request: &v1::TxnRequest) -> Result<u32, Failure> {
+        let ops =
+            request.then_ops.iter().chain(&request.else_ops).flat_map(|op| &op.op).map(|op| read_op(op).0);
+        let keys = request.compares.iter().map(|compare| &compare.key[..]);
+        let keys = keys.chain(ops.filter(|op| !self.does_nothing(op)).map(|op| op.key));
+        self.only_shard("a transaction", keys.chain(lock_of(&request.guard)))
+    }
+
+    async fn mkdir(&self, request: &v1::MkdirRequest) -> Result<v1::WriteResponse, Failure> {
+        let does_nothing =
+            self.does_nothing(&Op { ttl_ms: request.ttl_ms, ..Op::new(Kind::Mkdir, &request.key, b"") });
+        if does_nothing && request.guard.is_none() {
+            return Ok(v1::WriteResponse { code: Code::DirExists.into(), ..Default::default() });
+        }
+        let shard = self.shard_of_write((!does_nothing).then_some(&request.key), &request.guard)?;
+        self.ask::<calls::Mkdir>(shard, request.clone()).await
+    }
+
+    async fn write_owned<C: Routed<Response = v1::OwnedResponse>>(
+        &self,
+        request: &C::Request,
+    ) -> Result<v1::OwnedResponse, Failure> {
+        if let Some(shard) = self.shard_of_owner()? {
+            return self.ask::<C>(shard, request.clone()).await;
+        }
+        let parts = (0..self.keyspace.shards).map(|shard| (shard, request.clone())).collect();
+        let done = self.write_each::<C>(parts).await?;
+        // A shard whose outcome is unknown must not hide behind another one.
+        let codes = done.iter().map(v1::OwnedResponse::code);
+        let code = codes.max_by_key(|code| (*code == Code::SessionExpired, *code != Code::Success));
+        Ok(v1::OwnedResponse {
+            code: code.unwrap_or_default().into(),
+            index: 0,
+            count: done.iter().map(|part| part.count).fold(0, u32::saturating_add),
+            lowest_sequence: done.iter().filter_map(|part| part.lowest_sequence).max(),
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! This node's copy of the catalog. It is on disk, so that keyspaces are served while the catalog has no quorum.
+
+use super::admin::io_failure;
+use super::{Store, records};
+use dtkv_contract::keyspace::numbers_of;
+use dtkv_contract::v1::Keyspace;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::storage_v1::CatalogCopy;
+use prost::Message;
+use rustc_hash::FxHashMap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The catalog at one index.
+#[derive(Default)]
+pub struct Catalog {
+    /// Of its group; 0 if this node has no copy.
+    pub generation: u64,
+    /// Index of its last change.
+    pub index: u64,
+    /// The highest number that a keyspace has had.
+    pub last_number: u32,
+    by_name: BTreeMap<String, Arc<Keyspace>>,
+    by_number: FxHashMap<u32, Arc<Keyspace>>,
+}
+
+impl Catalog {
+    pub(super) fn read(CatalogCopy { generation, index, last_number, entries }: CatalogCopy) -> Catalog {
+        let mut catalog = Catalog { generation, index, last_number, ..Catalog::default() };
+        for entry in entries {
+            let Some(keyspace) = Keyspace::decode(&entry[..]).ok().filter(Keyspace::is_valid).map(Arc::new)
+            else {
+                tracing::error!(index, "ignoring an entry of the catalog that is not a valid keyspace");
+                continue;
+            };
+            catalog.by_number.insert(keyspace.number, keyspace.clone());
+            catalog.by_name.insert(keyspace.name.clone(), keyspace);
+        }
+        catalog
+    }
+
+    /// Whether this node has ever read the catalog.
+    pub fn exists(&self) -> bool {
+        self.generation != 0
+    }
+
+    /// Every keyspace, sorted by name.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Keyspace>> {
+        self.by_name.values()
+    }
+
+    /// The keyspace with this name, in any state.
+    pub fn named(&self, name: &str) -> Option<&Arc<Keyspace>> {
+        self.by_name.get(name)
+    }
+
+    /// The keyspace of which this group is a shard.
+    pub fn of_group(&self, id: u32) -> Option<&Arc<Keyspace>> {
+        let (number, shard) = numbers_of(id)?;
+        self.by_number.get(&number).filter(|keyspace| shard < keyspace.shards)
+    }
+}
+
+impl Store {
+    /// This node's copy of the catalog.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.0.catalog.read().clone()
+    }
+
+    /// Replaces the copy. Callers take turns. The new one is used at once, so that a slow disk delays no quota.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn save_catalog(&self, copy: CatalogCopy) -> Result<(), Failure> {
+        let (op, catalog) = (records::catalog_op(&copy), Arc::new(Catalog::read(copy)));
+        *self.0.catalog.write() = catalog;
+        self.0.engine.write(vec![op]).await.map_err(io_failure)
+    }
+}

@@ -1,0 +1,71 @@
+//! Creates shards, and keeps them apart from numbered groups. Those may have any id until the cluster has a catalog.
+
+use super::Store;
+use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
+use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_contract::v1;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use std::time::Duration;
+
+const DEFINE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether a group is a shard or the catalog.
+pub(super) fn is_of_keyspaces(group_id: u32, layout_hash: &str) -> bool {
+    group_id >= CATALOG_GROUP && layout_hash.starts_with(LAYOUT_PREFIX)
+}
+
+/// Checks that a group with this id can be this shard.
+pub(super) fn check_id(id: GroupId, shard: &v1::Shard) -> Result<(), Failure> {
+    if shard.is_valid() && numbers_of(id.0).is_some_and(|(_, number)| number == shard.number) {
+        return Ok(());
+    }
+    let v1::Shard { keyspace, number, .. } = shard;
+    Err(Failure::invalid(format!(
+        "{id} cannot be shard {number} of {keyspace:.128}; create or restore the keyspace as a whole"
+    )))
+}
+
+impl Store {
+    /// Makes a new group a shard.
+    ///
+    /// # Errors
+    /// NOT_LEADER, INVALID_ARGUMENT, PRECONDITION, or a timeout with an unknown outcome.
+    pub async fn define_shard(
+        &self,
+        request: v1::DefineShardRequest,
+    ) -> Result<v1::DefineShardResponse, Failure> {
+        self.check_epoch(request.epoch).await?;
+        let (id, shard) = (GroupId(request.group_id), request.shard.unwrap_or_default());
+        check_id(id, &shard)?;
+        self.group(id)?.define_shard(&shard, clock::now() + DEFINE_TIMEOUT).await?;
+        Ok(v1::DefineShardResponse {})
+    }
+
+    /// Whether this node has a copy of the catalog, a replica of it, or a shard.
+    pub fn knows_catalog(&self) -> bool {
+        self.catalog().exists() || self.0.groups.read().values().any(|group| group.is_of_keyspaces())
+    }
+
+    /// Checks that a new group does not mix shards and numbered groups in the high ids.
+    pub(super) fn check_kind(&self, id: GroupId, is_of_keyspaces: bool) -> Result<(), Failure> {
+        if !is_of_keyspaces {
+            return match id.0 >= CATALOG_GROUP && self.knows_catalog() {
+                true => Err(Failure::invalid(format!(
+                    "this cluster has keyspaces, which use the group ids from {CATALOG_GROUP}; choose a lower id"
+                ))),
+                false => Ok(()),
+            };
+        }
+        let groups = self.0.groups.read();
+        match groups.values().find(|group| group.id().0 >= CATALOG_GROUP && !group.is_of_keyspaces()) {
+            Some(numbered) => Err(Failure::precondition(format!(
+                "keyspaces need the group ids from {CATALOG_GROUP}, but {} exists; copy its keys to a group with a lower \
+                 id, and destroy it",
+                numbered.id()
+            ))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Calls that name a keyspace, against the same calls for a group.
+
+use crate::harness::{GROUP, Running, failure, frame, put};
+use bytes::Bytes;
+use dtkv_client::admin::NewKeyspace;
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::kv_client::KvClient;
+use dtkv_client::v1::*;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use tonic::Request;
+use tonic::transport::Channel;
+
+const TOPS: [&str; 3] = ["a", "a-", "b"];
+
+/// A keyspace, or the group.
+struct Place {
+    kv: KvClient<Channel>,
+    keyspace: Option<Keyspace>,
+}
+
+macro_rules! call {
+    ($place:expr, $method:ident, $message:ident { $($fields:tt)* }) => {{
+        #[allow(clippy::needless_update)]
+        let message = $message { group_id: if $place.keyspace.is_some() { 0 } else { GROUP }, $($fields)*, ..Default::default() };
+        $place.kv.clone().$method($place.request(message)).await.map(tonic::Response::into_inner)
+    }};
+}
+
+/// What does not depend on the shard.
+fn shown(node: &Node) -> String {
+    format!("{:?}", (&node.key, node.value.as_ref().filter(|_| !node.lock), node.dir, node.temp, node.lock))
+}
+
+impl Place {
+    async fn new(node: &Running, shards: u32) -> Place {
+        let new = NewKeyspace::new(format!("of-{shards}")).partition_depth(2).shards(shards).replicas(1);
+        let (keyspace, _) = node.client().await.admin().keyspace_create(&new).await.expect("a keyspace");
+        Place { kv: node.kv().await, keyspace: Some(keyspace) }
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(keyspace) = &self.keyspace {
+            request.metadata_mut().insert("dtkv-keyspace", keyspace.name.parse().expect("a name"));
+        }
+        request
+    }
+
+    /// Makes one random write and some random reads, and describes their results.
+    async fn step(&self, random: &mut StdRng) -> Result<Vec<String>, tonic::Status> {
+        let mut key = || {
+            let (top, below) =
+                (TOPS[random.random_range(0..3)], ["", ".x", ".x.y", "-.x"][random.random_range(0..4)]);
+            Bytes::from(format!("{top}.p{}{below}", random.random_range(0..6)))
+        };
+        let (keys, key) = (Vec::from_iter((0..8).map(|_| key())), key());
+        let (client_id, value) =
+            (Bytes::from(vec![random.random_range(1..3); 16]), Bytes::from(vec![random.random()]));
+        let session = Some(Session { client_id: client_id.clone(), ..Session::default() });
+        let items = keys.iter().map(|key| KeyValue { key: key.clone(), value: value.clone() }).collect();
+        let (flag, hour, limit) = (random.random(), 3_600_000, random.random_range(1..20));
+        // The group imitates the implicit directories.
+        let tops = TOPS.map(Bytes::from).into_iter().filter(|_| self.keyspace.is_none());
+        for key in tops.clone() {
+            call!(self, mkdir, MkdirRequest { key })?;
+        }
+        let codes = match random.random_range(0..11) {
+            0 | 1 => call!(self, batch_put, BatchPutRequest { items, create_parents: flag })?.codes,
+            2 | 3 => call!(self, batch_remove, BatchRemoveRequest { keys: keys.clone(), session })?.codes,
+            4 | 5 => vec![
+                call!(
+                    self,
+                    put,
+                    PutRequest { key, value, session, create_parents: true, ttl_ms: Some(hour) }
+                )?
+                .code,
+            ],
+            6 => vec![call!(self, remove, RemoveRequest { key, session, recursive: true })?.code],
+            7 => vec![call!(self, compare_and_set, CompareAndSetRequest { key, new: Some(value) })?.code],
+            8 | 9 => vec![call!(self, try_lock, TryLockRequest { key, session, hold_ms: hour })?.code],
+            _ if flag => vec![call!(self, keep_alive, KeepAliveRequest { session })?.count.cast_signed()],
+            _ => vec![call!(self, drop_owner, DropOwnerRequest { session })?.count.cast_signed()],
+        };
+        for key in tops {
+            call!(self, remove, RemoveRequest { key })?;
+        }
+        let (mut seen, dir) =
+            (vec![format!("{codes:?}")], Bytes::from(["", "a", "a-", "a.p1"][random.random_range(0..4)]));
+        seen.extend(call!(self, get, GetRequest { key: dir.clone() })?.node.as_ref().map(shown));
+        let found = call!(
+            self,
+            batch_get,
+            BatchGetRequest { keys: [keys, vec![dir.clone(), "a b".into()]].concat() }
+        )?;
+        seen.extend(
+            found.items.iter().map(|item| format!("{} {:?}", item.code, item.node.as_ref().map(shown))),
+        );
+        for is_owned in [false, true] {
+            let mut next = Some(Bytes::new());
+            while let Some(continuation) = next {
+                let page = match is_owned {
+                    true => call!(
+                        self,
+                        list_owned,
+                        ListOwnedRequest { client_id: client_id.clone(), limit: 2, continuation }
+                    )?,
+                    false => call!(
+                        self,
+                        list,
+                        ListRequest { key: dir.clone(), recursive: flag, limit, continuation }
+                    )?,
+                };
+                seen.extend(
+                    page.nodes.iter().map(shown).chain([format!("{} {:?}", page.code, page.continuation)]),
+                );
+                next = Some(page.continuation).filter(|next| !next.is_empty());
+            }
+        }
+        Ok(seen)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_calls_give_the_same_results_on_1_2_and_8_shards_as_in_a_group() {
+    let node = Running::start().await;
+    let group = Place { kv: node.kv().await, keyspace: None };
+    let keyspaces = [Place::new(&node, 1).await, Place::new(&node, 2).await, Place::new(&node, 8).await];
+    for seed in 0..u64::from(dtkv_checker::seeds::at_least(120)) {
+        let expected = group.step(&mut StdRng::seed_from_u64(seed)).await.expect("answers");
+        for place in &keyspaces {
+            let found = place.step(&mut StdRng::seed_from_u64(seed)).await.expect("answers");
+            assert_eq!(found, expected, "step {seed} in {:?}", place.keyspace);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_answers_of_many_shards_stay_within_the_limits() {
+    let node = Running::start().await;
+    let (place, keys) =
+        (Place::new(&node, 8).await, Vec::from_iter((0..20).map(|n| Bytes::from(format!("a.{n}")))));
+    for key in keys.clone() {
+        call!(place, put, PutRequest { key, value: vec![1; 1_000_000].into() }).expect("a put");
+    }
+    let all = call!(place, batch_get, BatchGetRequest { keys: keys.clone() });
+    assert_eq!(failure(&all.expect_err("too much")).reason(), Reason::InvalidArgument);
+    let page = call!(place, batch_get_page, BatchGetRequest { keys }).expect("a page");
+    assert_eq!((page.items.len(), page.remaining), (3, 17));
+    assert_eq!(call!(place, list, ListRequest { key: "a".into() }).expect("a page").nodes.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_refuses_what_an_outdated_map_sends_to_it() {
+    let node = Running::start().await;
+    let map = Place::new(&node, 2).await.keyspace.expect("a keyspace");
+    let send = async |assumed: Keyspace, key: &str| {
+        let frame = Frame {
+            group_id: map.group_id(0),
+            shard_stamp: assumed.stamp(0),
+            ..frame(1, &[put(key.as_bytes(), b"v")])
+        };
+        let mut replies =
+            node.kv().await.pipe(futures::stream::iter([frame])).await.expect("a pipe").into_inner();
+        let reply = replies.message().await.expect("no error").expect("a reply");
+        reply.failure.map_or_else(|| Ok(reply.results[0]), |failure| Err(failure.reason()))
+    };
+    assert_eq!(
+        send(Keyspace { name: "other".to_owned(), ..map.clone() }, "cart.bob").await,
+        Err(Reason::WrongShard)
+    );
+    assert_eq!(send(Keyspace { shards: 4, ..map.clone() }, "cart.bob").await, Err(Reason::GroupNotReady));
+    assert_eq!(send(Keyspace { shards: 1, ..map.clone() }, "cart.bob").await, Ok(Code::WrongShard as u8));
+    assert_eq!(send(map.clone(), "cart.alice").await, Ok(Code::WrongShard as u8));
+    assert_eq!(send(map.clone(), "cart.bob").await, Ok(Code::Success as u8));
+}
