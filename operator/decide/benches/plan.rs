@@ -16,6 +16,22 @@ fn main() {
         }
     }
     leaders(100, 10_000);
+    for (nodes, shards) in [(6, 4), (6, 64), (100, 4), (100, 64)] {
+        keyspaces(nodes, shards);
+    }
+}
+
+/// The most shards that a cluster can have, after it has doubled.
+fn keyspaces(nodes: u64, shards: u32) {
+    let mut picture = picture(nodes / 2, nodes, 4_096, 3);
+    picture.groups.iter_mut().for_each(|(id, group)| group.keyspace = Some((id - 1) / shards));
+    let begin = Instant::now();
+    let moves = plan_replicas(&picture, &Between::default(), usize::MAX).moves.len();
+    std::hint::black_box(plan_leaders(&picture, usize::MAX));
+    let (time, least) = (begin.elapsed(), fewest(&picture));
+    println!(
+        "| {nodes} | 4096 | keyspaces of {shards} shards, with leaders | {time:.1?} | {moves} | {least} |"
+    );
 }
 
 fn scale_out(old: u64, nodes: u64, groups: u32, zones: u64, by_bytes: bool) {
@@ -61,7 +77,10 @@ fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
     let placed = layout.into_iter().map(|group| {
         let bytes = u64::from(group.group_id % 97) << 20;
         let voters = group.members.into_iter().collect();
-        (group.group_id, Placed { voters, leader: Some(group.preferred_leader), bytes, movable: true })
+        (
+            group.group_id,
+            Placed { voters, leader: Some(group.preferred_leader), bytes, movable: true, keyspace: None },
+        )
     });
     let site = |node| Site {
         zone: zone(node).unwrap_or_default(),

@@ -74,6 +74,13 @@ fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts)
             format!("groups {unknown} have no confirmed leader"),
         );
     }
+    if draft.facts.is_catalog_unknown() {
+        return says(
+            Truth::Unknown,
+            "CatalogUnreadable",
+            "the operator cannot read the catalog of keyspaces".into(),
+        );
+    }
     let groups = draft.facts.groups.len();
     let message = format!("groups with a leader: {groups} of {groups}; fully replicated: {}", counts.healthy);
     says(Truth::True, "AllGroupsHaveQuorum", message)

@@ -7,7 +7,9 @@ use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::facts::Facts;
 use crate::observed::Cluster;
-use crate::ops::{OperationState, balance::*, cluster::*, groups::*, nodes::*, scaling::*, zones::*};
+use crate::ops::{
+    OperationState, balance::*, cluster::*, groups::*, keyspaces::*, nodes::*, scaling::*, zones::*,
+};
 use Runs::{Always, AtRest, Beside, First, InTurn};
 use phase::Phase::{self, Bootstrap, Leaderless, Normal, Recovery};
 
@@ -48,6 +50,12 @@ const OPERATIONS: &[Operation] = &[
     (carry_out_rebalances::run,          &[Leaderless, Normal],            Beside),
     (balance_replicas::run,              &[Normal],                        InTurn),
     (balance_leaders::run,               &[Normal],                        AtRest),
+
+    (create_catalog::run,                ALL,                              Always),
+    (destroy_keyspaces::run,             &[Leaderless, Normal],            Always),
+    (set_quotas::run,                    &[Leaderless, Normal],            Always),
+    (add_keyspaces::run,                 &[Leaderless, Normal],            Always),
+    (create_shards::run,                 &[Leaderless, Normal],            Always),
 
     // Last, because a step that the API server refuses must not hold up any other.
     (record_zones::run,                  ALL,                              Always),

@@ -33,6 +33,8 @@ pub struct Decision {
     pub rebalances: BTreeMap<String, RebalanceStatus>,
     /// The new status of the recoveries that have not completed before.
     pub recoveries: BTreeMap<String, RecoveryStatus>,
+    /// Why a keyspace is not yet ready or destroyed, by name.
+    pub keyspaces: BTreeMap<String, String>,
     /// For the next call.
     pub memory: Memory,
 }
@@ -79,6 +81,8 @@ pub enum OperationKind {
     Balance,
     /// Leaderships are handed over for balance.
     Leaders,
+    /// A keyspace is being created or destroyed.
+    Keyspaces,
 }
 
 impl OperationKind {
@@ -98,6 +102,7 @@ impl OperationKind {
             OperationKind::RollOut => "RollingUpdate",
             OperationKind::Balance => "Rebalancing",
             OperationKind::Leaders => "BalancingLeaders",
+            OperationKind::Keyspaces => "ChangingKeyspaces",
         }
     }
 }
@@ -244,7 +249,7 @@ pub enum NodeState {
 /// The health of the groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupCounts {
-    /// All specified groups.
+    /// All specified groups, the catalog and the shards.
     pub total: u32,
     /// With all voters healthy.
     pub healthy: u32,

@@ -32,6 +32,8 @@ pub struct Draft<'a> {
     pub rebalances: BTreeMap<String, RebalanceStatus>,
     /// The new status of the recoveries that have not completed before.
     pub recoveries: BTreeMap<String, RecoveryStatus>,
+    /// Why a keyspace is not yet ready or destroyed, by name.
+    pub keyspaces: BTreeMap<String, String>,
     activity: Option<Activity>,
     is_busy: bool,
 }
@@ -53,6 +55,7 @@ impl<'a> Draft<'a> {
             unbalanced: None,
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
+            keyspaces: BTreeMap::new(),
             activity: None,
             is_busy: false,
         }
@@ -138,6 +141,11 @@ impl<'a> Draft<'a> {
     pub fn raise(&mut self, problem: ProblemKind, text: String) {
         self.warn(problem.reason(), text.clone());
         self.problems.entry(problem).or_insert(text);
+    }
+
+    /// Notes what a keyspace waits for.
+    pub fn keyspace_waits(&mut self, name: &str, what: &str) {
+        self.keyspaces.insert(name.to_owned(), format!("waiting for {what}"));
     }
 
     /// The planner's board, with everything that was decided so far.

@@ -5,10 +5,13 @@ mod group;
 
 pub use group::{GroupFacts, Health, keeps_up, majority};
 
+use crate::keyspace::Catalog;
 use crate::memory::{Memory, MoveNote};
 use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Process};
 use crate::placement::{Board, Picture, Placed, Site};
+use crate::planted::{Mistake, has};
 use crate::policy::RebalanceMode;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An observed cluster and its facts.
@@ -57,7 +60,7 @@ impl<'a> Facts<'a> {
     /// Derives them.
     pub fn of(cluster: &'a Cluster) -> Facts<'a> {
         let groups: BTreeMap<GroupId, GroupFacts<'a>> =
-            (1..=cluster.identity.groups).map(|id| (id, GroupFacts::of(cluster, id))).collect();
+            cluster.maintained().into_iter().map(|id| (id, GroupFacts::of(cluster, id))).collect();
         let mut hosted: BTreeMap<NodeId, BTreeSet<GroupId>> = BTreeMap::new();
         for (&id, group) in &groups {
             for node in group.believed().map(named).unwrap_or_default() {
@@ -84,7 +87,7 @@ impl<'a> Facts<'a> {
             let leader = group.leader.map(|leader| leader.node);
             let bytes = group.leader.map_or(0, |leader| rounded(leader.bytes));
             let movable = group.health == Health::Healthy && group.is_at_rest();
-            (id, Placed { voters, leader, bytes, movable })
+            (id, Placed { voters, leader, bytes, movable, keyspace: self.cluster.keyspace_number(id) })
         };
         Picture {
             sites,
@@ -185,14 +188,21 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// Whether there may be shards that no node reports.
+    pub fn is_catalog_unknown(&self) -> bool {
+        self.cluster.catalog == Catalog::Unreadable && !has(Mistake::UnreadableCatalogIsEmpty)
+    }
+
     /// Whether every group has a confirmed leader, so that its members are known for certain.
     pub fn all_confirmed(&self) -> bool {
-        self.groups.values().all(|group| group.leader.is_some())
+        !self.is_catalog_unknown() && self.groups.values().all(|group| group.leader.is_some())
     }
 
     /// Whether a group has no leader for another reason than memory, so that it may need every node as it is.
     pub fn is_frozen(&self) -> bool {
-        self.without_leader().any(|(id, _)| !self.groups[&id].fits_nowhere())
+        let unread = self.is_catalog_unknown().then_some(CATALOG_GROUP);
+        let mut ids = self.without_leader().map(|(id, _)| id).chain(unread);
+        ids.any(|id| !self.groups.get(&id).is_some_and(GroupFacts::fits_nowhere))
     }
 
     /// Whether a node is a member of any group, as far as is known.

@@ -3,11 +3,12 @@
 
 mod failures;
 mod groups;
+mod keyspaces;
 mod nodes;
 mod once;
 mod origins;
 
-use crate::observed::{Cluster, NodeId};
+use crate::observed::{Cluster, Leader, NodeId};
 use crate::step::Step;
 use std::fmt;
 
@@ -15,7 +16,7 @@ use std::fmt;
 pub type Check = fn(&Cluster, &[Step], &Step) -> Result<(), Violation>;
 
 /// All checks, by number.
-pub const CHECKS: [(Invariant, Check); 18] = [
+pub const CHECKS: [(Invariant, Check); 20] = [
     (Invariant::I1, groups::one_change_at_a_time),
     (Invariant::I2, groups::majority_stays),
     (Invariant::I3, nodes::one_node_down),
@@ -34,6 +35,8 @@ pub const CHECKS: [(Invariant, Check); 18] = [
     (Invariant::I16, failures::failing_nodes_are_limited),
     (Invariant::I17, origins::restored_whole),
     (Invariant::I18, origins::revived_as_approved),
+    (Invariant::I19, keyspaces::destroyed_on_request),
+    (Invariant::I20, keyspaces::created_once),
 ];
 
 /// Runs all checks.
@@ -48,6 +51,14 @@ pub fn check(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Viol
 fn has_tombstone(cluster: &Cluster, node: NodeId) -> bool {
     let mut stores = cluster.nodes.values().filter_map(|other| other.store.answer());
     stores.any(|store| store.tombstones.contains(&node))
+}
+
+/// The confirmed leaders, except those of shards that are being destroyed: their moves never end.
+fn leaders(cluster: &Cluster) -> impl Iterator<Item = &Leader> {
+    let maintained = cluster.maintained();
+    let groups =
+        cluster.groups.iter().filter(move |(id, _)| cluster.is_numbered(**id) || maintained.contains(id));
+    groups.filter_map(|(_, group)| group.leader.as_ref())
 }
 
 fn ensure(holds: bool, invariant: Invariant, why: impl FnOnce() -> String) -> Result<(), Violation> {
@@ -104,6 +115,10 @@ pub enum Invariant {
     I17,
     /// A group is revived only as a user has approved, from its newest replica. The others stay until it serves.
     I18,
+    /// A shard that may have keys is destroyed only as a user has asked, and its name stays until no node has a replica.
+    I19,
+    /// There is one catalog, and no empty catalog or keyspace takes the place of an existing one or of a backup.
+    I20,
 }
 
 impl fmt::Display for Invariant {

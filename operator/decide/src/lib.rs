@@ -12,6 +12,7 @@ pub mod epoch;
 pub mod facts;
 pub mod footprint;
 pub mod invariant;
+pub mod keyspace;
 pub mod memory;
 pub mod observed;
 pub mod ops;

@@ -9,6 +9,7 @@ pub use loaded::{Clients, Loaded};
 pub use origin::{LogEnd, Origin, Restore};
 
 use crate::footprint::Footprint;
+use crate::keyspace::{Catalog, Wanted};
 use crate::memory::Memory;
 use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
@@ -49,6 +50,10 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, Node>,
     /// All groups that are specified, recorded or reported by a replica.
     pub groups: BTreeMap<GroupId, Group>,
+    /// The catalog of keyspaces.
+    pub catalog: Catalog,
+    /// The keyspaces that have an object, by name.
+    pub keyspaces: BTreeMap<String, Wanted>,
     /// Zones in which the cluster may have nodes; empty when machines have no zones.
     pub zones: BTreeSet<String>,
     /// Other facts that decide where new nodes can run.
@@ -297,6 +302,8 @@ pub struct Store {
     pub incarnation: String,
     /// Version of the binary.
     pub version: String,
+    /// The data format that it writes.
+    pub data_format: u32,
     /// The highest operator epoch that it has seen.
     pub epoch: u64,
     /// It takes no new replicas.
@@ -448,26 +455,12 @@ pub struct Replica {
     pub doubt: Option<Doubt>,
     /// The end of its log.
     pub end: LogEnd,
+    /// The keyspace of a shard, once this replica has its definition.
+    pub keyspace: Option<String>,
     /// How its generation began.
     pub origin: Origin,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
-}
-
-impl Replica {
-    /// Whether it is as a restore leaves it: from a backup, and without other members.
-    pub fn is_seed(&self) -> bool {
-        matches!(self.origin, Origin::Backup(_))
-            && self.config.voters.len() <= 1
-            && self.config.learners.is_empty()
-    }
-
-    /// Whether its group could continue from it.
-    pub fn is_usable(&self) -> bool {
-        !self.config.voters.is_empty()
-            && self.failure.is_none()
-            && !matches!(self.doubt, Some(Doubt::Damaged(_)))
-    }
 }
 
 /// The result of a check of a replica's state.

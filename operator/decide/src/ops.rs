@@ -8,6 +8,7 @@ mod state;
 pub(crate) mod balance;
 pub(crate) mod cluster;
 pub(crate) mod groups;
+pub(crate) mod keyspaces;
 pub(crate) mod nodes;
 pub(crate) mod scaling;
 pub(crate) mod zones;

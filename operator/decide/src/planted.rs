@@ -40,6 +40,12 @@ pub enum Mistake {
     ShorterLogTaken,
     /// The old replicas of a revived group stay.
     GenerationKept,
+    /// A catalog that cannot be read counts as one without entries.
+    UnreadableCatalogIsEmpty,
+    /// The name of a keyspace is freed although a silent node may have a replica.
+    NameFreedEarly,
+    /// A keyspace is destroyed when its object is deleted.
+    DestroyedWithItsObject,
 }
 
 pub use plot::has;

@@ -6,6 +6,7 @@ mod evictions;
 mod execute;
 mod faults;
 mod integrity;
+mod keyspaces;
 mod machines;
 mod mistakes;
 mod operator;

@@ -1,8 +1,11 @@
 //! Everything that the operator can do. A step carries its guards, such as the uid of a pod or the index of a
 //! configuration; the executor adds the operator's epoch. Every step may be repeated.
 
+use crate::keyspace::Change;
 use crate::observed::{GroupId, LayoutRecord, NodeId};
 use crate::recovery::Source;
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::Shard;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -251,6 +254,30 @@ pub enum Step {
         /// The removed node.
         dead: NodeId,
     },
+
+    /// Replaces an entry of the catalog. A write of keys carries no epoch, so the old entry is its only guard.
+    ChangeCatalog {
+        /// The leader of the catalog.
+        node: NodeId,
+        /// The old entry and the new one.
+        change: Box<Change>,
+    },
+    /// Makes a new group a shard (`DefineShard`).
+    DefineShard {
+        /// The group.
+        group: GroupId,
+        /// Its leader, which is called.
+        leader: NodeId,
+        /// What it becomes.
+        shard: Shard,
+    },
+    /// Destroys a node's replica of a shard, although it is a member (`DestroyGroup`).
+    DestroyShard {
+        /// The node that is called.
+        node: NodeId,
+        /// The shard. No other one ever has its id.
+        group: GroupId,
+    },
 }
 
 /// Why a pod is deleted.
@@ -308,7 +335,10 @@ impl Step {
             | Step::SetDraining { node, .. }
             | Step::TombstoneLost { node, .. }
             | Step::Tombstone { node, .. } => Subject::Node(*node),
+            Step::ChangeCatalog { .. } => Subject::Group(CATALOG_GROUP),
             Step::Bootstrap { group, .. }
+            | Step::DefineShard { group, .. }
+            | Step::DestroyShard { group, .. }
             | Step::AddLearner { group, .. }
             | Step::ChangeMembership { group, .. }
             | Step::TransferLeader { group, .. }
@@ -355,12 +385,18 @@ impl Step {
             Step::DestroyGeneration { .. } => "DestroyGeneration",
             Step::Tombstone { .. } => "Tombstone",
             Step::TombstoneLost { .. } => "TombstoneLost",
+            Step::ChangeCatalog { change, .. } => change.verb(),
+            Step::DefineShard { .. } => "DefineShard",
+            Step::DestroyShard { .. } => "DestroyShard",
         }
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Step::ChangeCatalog { change, .. } = self {
+            return write!(out, "{} {}", self.name(), change.name());
+        }
         match self.subject() {
             Subject::Cluster => out.write_str(self.name()),
             Subject::Node(node) => write!(out, "{} node {node}", self.name()),

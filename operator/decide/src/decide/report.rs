@@ -28,6 +28,7 @@ pub fn conclude(mut draft: Draft) -> Decision {
         events: draft.events,
         rebalances: draft.rebalances,
         recoveries: draft.recoveries,
+        keyspaces: draft.keyspaces,
         memory: draft.memory,
     }
 }
@@ -64,7 +65,8 @@ fn count_groups(draft: &Draft) -> GroupCounts {
     let count =
         |wanted: fn(Health) -> bool| groups.values().filter(|group| wanted(group.health)).count() as u32;
     GroupCounts {
-        total: draft.cluster().policy.groups.max(draft.cluster().identity.groups),
+        total: groups.len() as u32
+            + draft.cluster().policy.groups.saturating_sub(draft.cluster().identity.groups),
         healthy: count(|health| health == Health::Healthy),
         under_replicated: count(|health| health == Health::Degraded),
         without_quorum: draft

@@ -1,7 +1,7 @@
 //! Checks of steps that change a group.
 
 use super::nodes::may_serve;
-use super::{Invariant, Violation, ensure};
+use super::{Invariant, Violation, ensure, leaders};
 use crate::observed::{CAUGHT_UP_ENTRIES, CONTACT_MS, Cluster, Group, GroupId, Leader, NodeId, Reach};
 use crate::step::{PodDeletion, Step};
 use std::collections::BTreeSet;
@@ -89,11 +89,7 @@ fn within_bounds(cluster: &Cluster, before: &[Step], step: &Step, node: NodeId) 
     let asked = cluster.rebalances.values().filter_map(|rebalance| rebalance.moves).max();
     let most = cluster.policy.rebalance.moves.max(asked.unwrap_or_default()).max(1) as usize;
     let per_node = cluster.policy.rebalance.moves_per_node.max(1) as usize;
-    let learners = cluster
-        .groups
-        .values()
-        .filter_map(|group| group.leader.as_ref())
-        .flat_map(|leader| leader.config.learners.iter().copied());
+    let learners = leaders(cluster).flat_map(|leader| leader.config.learners.iter().copied());
     let begun = before.iter().filter_map(|step| match step {
         Step::AddLearner { node, .. } => Some(*node),
         _ => None,
@@ -135,7 +131,7 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
             says(votes && healthy(cluster, *group, &one).contains(to), format!("node {to} cannot lead"))
         }
         Step::DeletePod { node, why: PodDeletion::Restart, .. } => {
-            (1..=cluster.identity.groups).try_for_each(|group| without(cluster, group, *node, step))
+            cluster.maintained().into_iter().try_for_each(|group| without(cluster, group, *node, step))
         }
         _ => Ok(()),
     }
@@ -172,6 +168,7 @@ pub fn only_by_the_leader(cluster: &Cluster, _: &[Step], step: &Step) -> Result<
     let (group, asked) = match step {
         Step::AddLearner { group, leader, .. }
         | Step::ChangeMembership { group, leader, .. }
+        | Step::DefineShard { group, leader, .. }
         | Step::TransferLeader { group, leader, .. } => (*group, *leader),
         _ => return Ok(()),
     };

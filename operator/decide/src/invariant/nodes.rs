@@ -1,6 +1,7 @@
 //! Checks of steps that stop, remove or relocate a node.
 
-use super::{Invariant, Violation, ensure, has_tombstone};
+use super::{Invariant, Violation, ensure, has_tombstone, leaders};
+use crate::keyspace::Catalog;
 use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Process};
 use crate::step::{PodDeletion, Step};
 
@@ -42,6 +43,12 @@ fn counts(node: &Node) -> bool {
     recorded && !retired && !(object_is_offline(node) && has_lost_its_disk(node))
 }
 
+/// Whether a node that does not answer may come back with replicas.
+pub(super) fn may_hide_replicas(cluster: &Cluster) -> bool {
+    let mut silent = cluster.nodes.iter().filter(|(_, node)| node.store.answer().is_none());
+    silent.any(|(id, node)| counts(node) && !has_lost_its_disk(node) && !has_tombstone(cluster, *id))
+}
+
 /// I3.
 pub fn one_node_down(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     let Step::DeletePod { node, why: PodDeletion::Restart, .. } = step else { return Ok(()) };
@@ -63,7 +70,10 @@ fn named_nowhere(cluster: &Cluster, node: NodeId, step: &Step) -> Result<(), Vio
     let says = |holds, group: GroupId, why: &str| {
         ensure(holds, Invariant::I4, || format!("{step}: group {group} {why}"))
     };
-    for group in 1..=cluster.identity.groups {
+    ensure(cluster.catalog != Catalog::Unreadable, Invariant::I4, || {
+        format!("{step}: the catalog cannot be read")
+    })?;
+    for group in cluster.maintained() {
         let leader = cluster.groups.get(&group).and_then(|group| group.leader.as_ref());
         says(leader.is_some(), group, "has no confirmed leader")?;
         says(!leader.is_some_and(|leader| leader.config.names(node)), group, "names it")?;
@@ -222,8 +232,7 @@ pub fn one_operation_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) 
     };
     let adds = |step: &Step| matches!(step, Step::AddLearner { .. });
     if restarts(step) {
-        let leaders = cluster.groups.values().filter_map(|group| group.leader.as_ref());
-        let mut configs = leaders.map(|leader| &leader.config);
+        let mut configs = leaders(cluster).map(|leader| &leader.config);
         let at_rest = configs
             .all(|config| config.learners.is_empty() && config.outgoing.is_empty() && config.committed);
         says(at_rest, "members of a group are being changed")?;

@@ -3,6 +3,7 @@
 use super::{Invariant, Violation, ensure, has_tombstone};
 use crate::observed::{Cluster, LayoutRecord, Node, NodeId};
 use crate::step::Step;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::BTreeSet;
 
 /// I5.
@@ -121,11 +122,14 @@ pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(
             says(is_first || !(record.first..=record.last).any(reported), "groups were created before")
         }
         Step::RecordGroups { groups } => {
-            says(*groups > identity.groups, "groups would be forgotten")?;
+            says(
+                *groups > identity.groups || *groups == identity.groups && !identity.bootstrapped,
+                "groups would be forgotten",
+            )?;
             let last = identity.layout.as_ref().map(|layout| layout.last);
             says(last.is_none_or(|last| last == *groups), "not what is being created")
         }
-        Step::Bootstrap { node, group, members, preferred_leader, .. } => {
+        Step::Bootstrap { node, group, members, preferred_leader, .. } if *group < CATALOG_GROUP => {
             let Some(layout) = &identity.layout else { return says(false, "no layout was recorded") };
             says(
                 *group > identity.groups && (layout.first..=layout.last).contains(group),
@@ -164,6 +168,9 @@ pub fn spec_is_not_written(_: &Cluster, _: &[Step], step: &Step) -> Result<(), V
         | Step::ForgetFailedNodes
         | Step::StartRestore
         | Step::EndRestore
+        | Step::ChangeCatalog { .. }
+        | Step::DefineShard { .. }
+        | Step::DestroyShard { .. }
         | Step::ReviveGroup { .. }
         | Step::DestroyGeneration { .. }
         | Step::CreateNode { .. }

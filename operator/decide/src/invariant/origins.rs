@@ -4,12 +4,15 @@ use super::{Invariant, Violation, ensure, has_tombstone};
 use crate::observed::{Cluster, NodeId, Origin, Replica};
 use crate::recovery::{Phase, Recovery};
 use crate::step::Step;
+use dtkv_client::keyspace::CATALOG_GROUP;
 
 /// I17.
 pub fn restored_whole(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I17, || format!("{step}: {why}"));
     let is_awaited = || {
-        let mut replicas = cluster.groups.values().flat_map(|group| group.replicas.values());
+        let groups =
+            cluster.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP || cluster.is_numbered(**id));
+        let mut replicas = groups.flat_map(|(_, group)| group.replicas.values());
         cluster.restore.is_some() && !cluster.identity.bootstrapped && replicas.all(Replica::is_seed)
     };
     match step {

@@ -34,6 +34,8 @@ impl Cluster {
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
             restore: None,
+            catalog: Default::default(),
+            keyspaces: BTreeMap::new(),
             memory: crate::memory::Memory::default(),
             now: 1,
         }

@@ -1,6 +1,9 @@
 //! Where the data of groups comes from, if they did not begin empty.
 
-use super::Group;
+use super::{Doubt, Group, Replica};
+
+/// Each election adds an entry to the log of an unused group. A longer log than this may have writes.
+const ELECTIONS_MAX: u64 = 64;
 
 /// The last entry of a replica's log. Only those of the same generation can be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,5 +45,29 @@ impl Group {
         let origins: Vec<Origin> = self.replicas.values().map(|replica| replica.origin.clone()).collect();
         let old = self.replicas.extract_if(.., |_, it| origins.contains(&Origin::Revival(it.end.generation)));
         self.replaced.extend(old.map(|(node, replica)| (node, replica.end.generation)));
+    }
+}
+
+impl Replica {
+    /// Whether it is as a restore leaves it: from a backup, and without other members.
+    pub fn is_seed(&self) -> bool {
+        matches!(self.origin, Origin::Backup(_))
+            && self.config.voters.len() <= 1
+            && self.config.learners.is_empty()
+    }
+
+    /// Whether its group could continue from it.
+    pub fn is_usable(&self) -> bool {
+        !self.config.voters.is_empty()
+            && self.failure.is_none()
+            && !matches!(self.doubt, Some(Doubt::Damaged(_)))
+    }
+
+    /// Whether it shows that its shard never took a key.
+    pub fn is_unused(&self) -> bool {
+        self.keyspace.is_none()
+            && self.failure.is_none()
+            && self.doubt.is_none()
+            && self.end.index <= ELECTIONS_MAX
     }
 }

@@ -1,6 +1,7 @@
 //! Facts and steps that several operations need.
 
 pub mod capacity;
+pub mod catalog;
 pub mod failures;
 pub mod groups;
 pub mod members;

@@ -1,5 +1,6 @@
 //! The planner's working copy of a cluster, with dense indexes and running sums.
 
+use super::shards::Family;
 use crate::observed::{GroupId, NodeId};
 use crate::policy::ZoneRule;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub struct Placed {
     pub leader: Option<NodeId>,
     /// Bytes of a replica.
     pub bytes: u64,
+    /// The number of its keyspace, if it is a shard.
+    pub keyspace: Option<u32>,
     /// Its replicas may move now.
     pub movable: bool,
 }
@@ -79,6 +82,8 @@ pub(super) struct Card {
     /// Indexes of nodes.
     pub voters: Vec<usize>,
     pub leader: Option<usize>,
+    /// Index of its keyspace.
+    pub family: Option<usize>,
     pub bytes: f64,
     pub movable: bool,
 }
@@ -87,6 +92,7 @@ pub(super) struct Card {
 pub struct Board {
     pub(super) slots: Vec<Slot>,
     pub(super) cards: Vec<Card>,
+    pub(super) families: Vec<Family>,
     pub(super) zones: usize,
     /// Maximum number of voters of one group in one zone.
     pub(super) zone_cap: usize,
@@ -105,6 +111,7 @@ impl Board {
         let mut board = Board {
             slots: Vec::new(),
             cards: Vec::with_capacity(picture.groups.len()),
+            families: Vec::new(),
             zones: 0,
             zone_cap: usize::MAX,
             rule: picture.rule,
@@ -117,8 +124,14 @@ impl Board {
         };
         board.add_sites(picture);
         board.zone_cap = board.cap_for(picture.replicas);
+        let mut families: BTreeMap<u32, usize> = BTreeMap::new();
         for (&id, placed) in &picture.groups {
-            board.add_card(id, placed);
+            let new = || {
+                board.families.push(Family { cards: Vec::new(), counts: vec![0; board.slots.len()] });
+                board.families.len() - 1
+            };
+            let family = placed.keyspace.map(|number| *families.entry(number).or_insert_with(new));
+            board.add_card(id, placed, family);
         }
         board.sum_up(picture.by_bytes);
         board
@@ -151,7 +164,7 @@ impl Board {
         }
     }
 
-    fn add_card(&mut self, id: GroupId, placed: &Placed) {
+    fn add_card(&mut self, id: GroupId, placed: &Placed, family: Option<usize>) {
         let at = self.cards.len();
         let voters: Vec<usize> = placed.voters.iter().map(|id| self.positions[id]).collect();
         for &voter in &voters {
@@ -159,10 +172,15 @@ impl Board {
             self.slots[voter].bytes += placed.bytes as f64;
             self.slots[voter].groups.push(at);
         }
+        if let Some(family) = family.map(|family| &mut self.families[family]) {
+            family.cards.push(at);
+            voters.iter().for_each(|voter| family.counts[*voter] += 1);
+        }
         self.cards_by_id.insert(id, at);
         self.cards.push(Card {
             id,
             voters,
+            family,
             leader: placed.leader.and_then(|id| self.positions.get(&id).copied()),
             bytes: placed.bytes as f64,
             movable: placed.movable,
@@ -259,7 +277,7 @@ impl Board {
             self.replicas.saturating_sub(kept)
         };
         let missing: usize = self.cards.iter().map(missing).sum();
-        spread + 100.0 * zones as f64 + 1_000.0 * missing as f64
+        spread + 10.0 * self.crowding() + 100.0 * zones as f64 + 1_000.0 * missing as f64
     }
 
     /// Whether a node has too many replicas or bytes, beyond the tolerance.
@@ -289,6 +307,10 @@ impl Board {
     /// Removes a voter, adds one, or both.
     pub(super) fn shift(&mut self, card: usize, from: Option<usize>, to: Option<usize>) {
         let bytes = self.cards[card].bytes;
+        if let Some(family) = self.cards[card].family.map(|family| &mut self.families[family]) {
+            from.into_iter().for_each(|from| family.counts[from] = family.counts[from].saturating_sub(1));
+            to.into_iter().for_each(|to| family.counts[to] += 1);
+        }
         if let Some(from) = from {
             self.cards[card].voters.retain(|voter| *voter != from);
             let slot = &mut self.slots[from];

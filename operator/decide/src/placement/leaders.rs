@@ -17,19 +17,44 @@ pub struct Transfer {
 }
 
 /// Transfers after which no node is further from the mean than the tolerance (at least one group), as far as the voters
-/// allow. The last chain may exceed `limit`.
+/// allow: first within each keyspace, and then over all groups. The last chain may exceed `limit`.
 pub fn plan_leaders(picture: &Picture, limit: usize) -> Vec<Transfer> {
     let priorities: BTreeSet<u32> = picture.sites.values().map(|site| site.priority).collect();
-    let mut transfers = Vec::new();
+    let all: Vec<GroupId> = picture.groups.keys().copied().collect();
+    let keyspace = |id: &GroupId| picture.groups[id].keyspace;
+    // The shards of a keyspace have consecutive ids.
+    let keyspaces = all
+        .chunk_by(|a, b| keyspace(a).is_some() && keyspace(a) == keyspace(b))
+        .filter(|shards| shards.len() > 1);
+    let mut transfers: Vec<Transfer> = Vec::new();
     for priority in priorities.into_iter().rev() {
-        let mut leads = Leads::new(picture, priority);
+        let mut whole = Leads::new(picture, priority, &all);
+        whole.kin = Some(shards_led(picture));
+        for shards in keyspaces.clone() {
+            let mut leads = Leads::new(picture, priority, shards);
+            while transfers.len() < limit
+                && let Some(chain) = leads.improve()
+            {
+                whole.apply(&chain);
+                transfers.extend(chain);
+            }
+        }
         while transfers.len() < limit
-            && let Some(chain) = leads.improve()
+            && let Some(chain) = whole.improve()
         {
             transfers.extend(chain);
         }
     }
     transfers
+}
+
+/// How many shards of each keyspace a node leads.
+fn shards_led(picture: &Picture) -> BTreeMap<(u32, NodeId), usize> {
+    let mut counts = BTreeMap::new();
+    for key in picture.groups.values().filter_map(|group| group.keyspace.zip(group.leader)) {
+        *counts.entry(key).or_default() += 1;
+    }
+    counts
 }
 
 struct Leads<'a> {
@@ -39,10 +64,12 @@ struct Leads<'a> {
     /// All groups that it leads.
     counts: BTreeMap<NodeId, usize>,
     mean: f64,
+    /// See [`shards_led`]. If given, no transfer makes a keyspace less even.
+    kin: Option<BTreeMap<(u32, NodeId), usize>>,
 }
 
 impl<'a> Leads<'a> {
-    fn new(picture: &'a Picture, priority: u32) -> Leads<'a> {
+    fn new(picture: &'a Picture, priority: u32, groups: &[GroupId]) -> Leads<'a> {
         let can_lead = picture
             .sites
             .iter()
@@ -50,7 +77,8 @@ impl<'a> Leads<'a> {
             .map(|(id, _)| *id);
         let mut counts: BTreeMap<NodeId, usize> = can_lead.map(|id| (id, 0)).collect();
         let mut led: BTreeMap<NodeId, BTreeSet<GroupId>> = BTreeMap::new();
-        for (&id, group) in &picture.groups {
+        for &id in groups {
+            let group = &picture.groups[&id];
             let Some(leader) = group.leader.filter(|leader| counts.contains_key(leader)) else { continue };
             *counts.entry(leader).or_default() += 1;
             if group.movable {
@@ -58,16 +86,20 @@ impl<'a> Leads<'a> {
             }
         }
         let mean = counts.values().sum::<usize>() as f64 / counts.len().max(1) as f64;
-        Leads { picture, led, counts, mean }
+        Leads { picture, led, counts, mean, kin: None }
     }
 
     fn improve(&mut self) -> Option<Vec<Transfer>> {
         let spare = (f64::from(self.picture.tolerance_percent) / 100.0 * self.mean).max(0.999);
         let mut busiest: Vec<(usize, NodeId)> = self.counts.iter().map(|(id, count)| (*count, *id)).collect();
         busiest.sort_by_key(|(count, id)| (std::cmp::Reverse(*count), *id));
+        let least = busiest.last()?.0;
         for (count, from) in busiest {
             let over = count as f64 > self.mean + spare;
             let wanted = |other: usize| other + 2 <= count && (over || (other as f64) < self.mean - spare);
+            if !wanted(least) {
+                break;
+            }
             // First the nodes below the mean: a full node would have to pass the leadership on.
             let missed = |other: usize| wanted(other) && (other as f64) < self.mean.floor();
             if let Some(chain) = self.chain(from, missed).or_else(|| self.chain(from, wanted)) {
@@ -85,7 +117,11 @@ impl<'a> Leads<'a> {
         while let Some(node) = queue.pop_front() {
             for &group in self.led.get(&node).into_iter().flatten() {
                 for &to in &self.picture.groups[&group].voters {
-                    if to == from || came.contains_key(&to) || !self.counts.contains_key(&to) {
+                    if to == from
+                        || came.contains_key(&to)
+                        || !self.counts.contains_key(&to)
+                        || self.crowds(group, node, to)
+                    {
                         continue;
                     }
                     came.insert(to, Transfer { group, from: node, to });
@@ -99,12 +135,23 @@ impl<'a> Leads<'a> {
         None
     }
 
+    fn crowds(&self, group: GroupId, from: NodeId, to: NodeId) -> bool {
+        let (Some(kin), Some(keyspace)) = (&self.kin, self.picture.groups[&group].keyspace) else {
+            return false;
+        };
+        kin.get(&(keyspace, to)) >= kin.get(&(keyspace, from))
+    }
+
     fn apply(&mut self, chain: &[Transfer]) {
         for one in chain {
             // A group is handed over once in a plan.
             self.led.entry(one.from).or_default().remove(&one.group);
             *self.counts.entry(one.from).or_default() -= 1;
             *self.counts.entry(one.to).or_default() += 1;
+            if let (Some(kin), Some(keyspace)) = (&mut self.kin, self.picture.groups[&one.group].keyspace) {
+                *kin.entry((keyspace, one.from)).or_default() -= 1;
+                *kin.entry((keyspace, one.to)).or_default() += 1;
+            }
         }
     }
 }

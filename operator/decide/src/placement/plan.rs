@@ -108,6 +108,8 @@ struct Search {
     takers: Vec<usize>,
     exhausted: Vec<bool>,
     moved: bool,
+    /// The first keyspace that may be uneven.
+    family: usize,
 }
 
 impl Search {
@@ -125,6 +127,7 @@ impl Search {
                 .collect(),
             exhausted: vec![false; board.slots.len()],
             moved: false,
+            family: 0,
         }
     }
 
@@ -135,10 +138,17 @@ impl Search {
     /// Makes all nodes available again. Returns whether anything has moved since the last time.
     fn again(&mut self) -> bool {
         self.exhausted.fill(false);
+        self.family = 0;
         std::mem::take(&mut self.moved)
     }
 
     fn next(&mut self, board: &Board) -> Option<Candidate> {
+        while self.family < board.families.len() {
+            if let Some((card, from, to)) = board.spread(self.family, &self.givers, &self.takers) {
+                return Some(Candidate { card, from, to });
+            }
+            self.family += 1;
+        }
         let by_pressure = |list: &mut Vec<usize>| {
             let mut keyed: Vec<(f64, usize)> = list.iter().map(|at| (board.pressure(*at), *at)).collect();
             keyed.sort_by(|left, right| left.0.total_cmp(&right.0).then(left.1.cmp(&right.1)));
@@ -224,8 +234,10 @@ impl Board {
         self.slots[giver].count - 1.0 >= self.slots[taker].count || has(Mistake::BalancedForEver)
     }
 
-    /// Whether a group may move for balance without worse zones or a full disk.
-    fn may_move(&self, card: usize, from: usize, to: usize) -> bool {
-        (self.cards[card].movable || has(Mistake::BalancedForEver)) && self.is_legal(card, Some(from), to)
+    /// Whether a group may move for balance without worse zones, a less even keyspace or a full disk.
+    pub(super) fn may_move(&self, card: usize, from: usize, to: usize) -> bool {
+        (self.cards[card].movable || has(Mistake::BalancedForEver))
+            && !self.crowds(card, from, to)
+            && self.is_legal(card, Some(from), to)
     }
 }

@@ -26,7 +26,7 @@ impl Board {
 
     /// The best node for another voter of a group, which replaces `from` if that is given: the least loaded one that
     /// the placement rule allows, without those that are `refused`. If the rule is only preferred and allows none, a
-    /// node in the zone with the fewest voters.
+    /// node in the zone with the fewest voters. For a shard, the load from its own keyspace counts first.
     pub fn best_target(
         &self,
         group: GroupId,
@@ -38,7 +38,8 @@ impl Board {
         let possible: Vec<usize> = (0..self.slots.len())
             .filter(|to| self.is_possible(card, *to) && !refused(self.slots[*to].id))
             .collect();
-        let rank = |to: &usize| (self.zone_after(card, from, *to).max(self.zone_cap), *to);
+        let rank =
+            |to: &usize| ((self.zone_after(card, from, *to).max(self.zone_cap), self.kin(card, *to)), *to);
         let best = possible.into_iter().min_by(|left, right| {
             let (left, right) = (rank(left), rank(right));
             let pressure = self.pressure(left.1).total_cmp(&self.pressure(right.1));
@@ -71,6 +72,7 @@ impl Board {
                 rank(*left)
                     .cmp(&rank(*right))
                     .then(follows(*left).cmp(&follows(*right)))
+                    .then(self.kin(card, *left).cmp(&self.kin(card, *right)))
                     .then(pressure)
                     .then(left.cmp(right))
             })

@@ -13,6 +13,7 @@ fn picture(nodes: u64, used: &[NodeId], groups: u32, replicas: u32, zones: u64, 
         voters: group.members.iter().copied().collect(),
         leader: Some(group.preferred_leader),
         bytes: 1 << 20,
+        keyspace: None,
         movable: true,
     };
     let site = |node| Site {
@@ -124,6 +125,7 @@ fn leaders_are_handed_along_a_chain() {
         voters: voters.into(),
         leader: Some(leader),
         bytes: 0,
+        keyspace: None,
         movable: true,
     };
     let groups = [group([1, 2], 1), group([1, 2], 1), group([1, 2], 1), group([2, 3], 2), group([2, 3], 2)];
@@ -144,6 +146,26 @@ fn leaders_are_handed_along_a_chain() {
 }
 
 proptest! {
+    #[test]
+    fn keyspaces_end_evenly_without_undoing_each_other(new in 0u64..6, groups in 1u32..60, shards in 1u32..17) {
+        let mut picture = picture(3 + new, &all(3), groups, 3, 0, ZoneRule::Preferred);
+        picture.groups.iter_mut().skip(3).for_each(|(id, group)| group.keyspace = Some(id / shards));
+        let rests = (0..8 * groups).any(|_| {
+            let moves = plan_replicas(&picture, &Between::default(), 1).moves;
+            apply(&mut picture, &moves);
+            let transfer = plan_leaders(&picture, 1).first().copied().filter(|_| moves.is_empty());
+            transfer.inspect(|one| picture.groups.get_mut(&one.group).unwrap().leader = Some(one.to));
+            moves.is_empty() && transfer.is_none()
+        });
+        prop_assert!(rests);
+        for keyspace in (0..=groups / shards).map(Some).chain([None]) {
+            let mut part = picture.clone();
+            part.groups.retain(|_, group| keyspace.is_none() || group.keyspace == keyspace);
+            let counts = counts(&part);
+            prop_assert!(counts.values().max().unwrap() - counts.values().min().unwrap() <= 1, "{:?}", counts);
+        }
+    }
+
     #[test]
     fn a_plan_ends_evenly_and_is_not_followed_by_another(
         old in 3u64..9, new in 0u64..4, groups in 1u32..60, zones in 0u64..4, required in any::<bool>(),

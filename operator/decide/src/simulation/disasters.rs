@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub struct Backup {
     pub groups: u32,
+    /// Of its keyspace; 0 without one.
+    pub shards: u32,
     /// The restore fails at this group.
     pub damaged: Option<GroupId>,
     pub pod: Restore,
@@ -40,6 +42,8 @@ impl World {
         } else if next <= backup.groups {
             self.seed(next, nodes[next as usize % nodes.len()], 0, Origin::Backup("c/b".into()));
             Restore::Running(None)
+        } else if backup.shards > 0 && self.restore_keyspace(backup.shards, &nodes) {
+            Restore::Running(None)
         } else {
             self.disks.values_mut().for_each(|disk| disk.is_restored = true);
             Restore::Idle
@@ -48,12 +52,13 @@ impl World {
     }
 
     /// Begins a generation with one voter.
-    fn seed(&mut self, group: GroupId, node: NodeId, revivals: u64, origin: Origin) {
+    pub fn seed(&mut self, group: GroupId, node: NodeId, revivals: u64, origin: Origin) {
         let commit = self.groups.get(&group).map_or(0, |truth| truth.commit) + 1_000;
         let config = Config { index: commit, committed: true, voters: [node].into(), ..Config::default() };
         let replica = DiskReplica { config: config.clone(), matched: commit, doubt: None, revivals, origin };
         self.disk_mut(node).unwrap().replicas.insert(group, replica);
-        self.groups.insert(group, Truth { config, commit, revivals, ..Truth::default() });
+        let keyspace = self.groups.remove(&group).and_then(|truth| truth.keyspace);
+        self.groups.insert(group, Truth { config, keyspace, commit, revivals, ..Truth::default() });
     }
 
     pub fn tombstone_lost(&mut self, node: NodeId, dead: NodeId) -> StepResult {
@@ -114,7 +119,7 @@ fn status(node_id: NodeId, (&group_id, replica): (&GroupId, &DiskReplica)) -> Gr
 }
 
 /// Reconciles with faults that pass by themselves, and with operators that die between any two steps.
-fn turmoil(world: &mut World) -> Vec<super::Event> {
+pub fn turmoil(world: &mut World) -> Vec<super::Event> {
     use super::Event::{KillPod, OperatorDies, StaleOperator, Unreachable, Wait};
     let event = |_| match (world.dice(10), world.dice(256) as u8) {
         (0, choice) => KillPod(choice),

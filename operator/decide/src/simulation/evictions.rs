@@ -37,7 +37,7 @@ impl World {
         let first = usize::from(first) % nodes.len().max(1);
         nodes.rotate_left(first);
         let serving: Vec<GroupId> =
-            self.groups.keys().copied().filter(|group| self.has_quorum(*group)).collect();
+            self.in_use().map(|(id, _)| *id).filter(|group| self.has_quorum(*group)).collect();
         let gone: Vec<NodeId> = nodes
             .into_iter()
             .filter(|node| {

@@ -34,10 +34,13 @@ impl World {
             | Step::EvictLeaders { node, .. }
             | Step::SetDraining { node, .. }
             | Step::DestroyReplica { node, .. }
+            | Step::DestroyShard { node, .. }
             | Step::DestroyGeneration { node, .. }
             | Step::TombstoneLost { node, .. }
             | Step::Tombstone { node, .. } => self.call(*node, epoch, step),
+            Step::ChangeCatalog { node, change } => self.change_catalog(*node, change),
             Step::AddLearner { leader, .. }
+            | Step::DefineShard { leader, .. }
             | Step::ChangeMembership { leader, .. }
             | Step::TransferLeader { leader, .. } => self.call(*leader, epoch, step),
             Step::ReviveGroup { source, .. } => self.call(source.node, epoch, step),
@@ -78,7 +81,7 @@ impl World {
             {
                 identity.layout = Some(record.clone());
             }
-            Step::RecordGroups { groups } if *groups > identity.groups => {
+            Step::RecordGroups { groups } if *groups > identity.groups || !identity.bootstrapped => {
                 identity.groups = *groups;
                 identity.layout = None;
                 identity.bootstrapped = true;
@@ -184,7 +187,7 @@ impl World {
 
     /// No group may lose its majority by a restart, unless it has one voter.
     fn judge_restart(&mut self, node: NodeId) {
-        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+        for id in self.in_use().map(|(id, _)| *id).collect::<Vec<_>>() {
             let voters = self.groups[&id].config.voters.clone();
             let live = self.live_voters(id);
             // A deleted pod keeps running only while its machine is out of contact.
@@ -197,7 +200,7 @@ impl World {
     }
 
     fn judge_removal(&mut self, node: NodeId, what: &str) {
-        let named = self.groups.iter().find(|(_, truth)| truth.config.names(node)).map(|(id, _)| *id);
+        let named = self.in_use().find(|(_, truth)| truth.config.names(node)).map(|(id, _)| *id);
         self.history.claim(named.is_none(), || format!("node {node}: {what}, and it is in group {named:?}"));
         self.history.gone(node);
     }

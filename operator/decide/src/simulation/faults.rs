@@ -51,12 +51,23 @@ pub enum Event {
     Drain(u8, bool),
     RemoveFirst(u8),
     Rebalance(u8),
+    /// The object of a keyspace is written, with a size.
+    Keyspace(u8, u8),
+    DestroyKeyspace(u8),
+    /// Only its object is deleted.
+    AbandonKeyspace(u8),
+    CatalogUnreadable(u8),
 }
 
 pub fn event() -> impl Strategy<Value = Event> {
     let byte = any::<u8>;
     prop_oneof![
         12 => (1u8..40).prop_map(Event::Wait),
+        6 => (1u8..4).prop_map(Event::Wait),
+        6 => (byte(), byte()).prop_map(|(name, size)| Event::Keyspace(name, size)),
+        3 => byte().prop_map(Event::DestroyKeyspace),
+        1 => byte().prop_map(Event::AbandonKeyspace),
+        1 => byte().prop_map(Event::CatalogUnreadable),
         2 => byte().prop_map(Event::KillPod),
         2 => byte().prop_map(Event::Evict),
         2 => (byte(), byte()).prop_map(|(node, time)| Event::Sick(node, time)),
@@ -104,6 +115,10 @@ enum Loss {
     Silent,
     /// A user deletes the claim, which remains as long as its pod.
     Claim,
+}
+
+fn keyspace(choice: u8) -> &'static str {
+    ["carts", "orders"][usize::from(choice) % 2]
 }
 
 fn pick<T: Copy>(from: impl Iterator<Item = T>, choice: u8) -> Option<T> {
@@ -166,6 +181,10 @@ impl World {
             Event::Uncordon => self.cordoned.clear(),
             Event::DeleteObject(node) => self.delete_object(node),
             Event::Recreate => self.recreate(),
+            Event::Keyspace(name, size) => self.want(keyspace(name), 1 << (size % 3), size.into()),
+            Event::DestroyKeyspace(name) => self.condemn(keyspace(name)),
+            Event::AbandonKeyspace(name) => drop(self.keyspaces.wanted.remove(keyspace(name))),
+            Event::CatalogUnreadable(time) => self.keyspaces.unreadable = until(time),
             _ => self.edit(event),
         }
     }
@@ -184,7 +203,7 @@ impl World {
             let stays = *voter != node && self.volumes.get(voter).is_some_and(|volume| !volume.terminating);
             stays && replica.is_some_and(|replica| replica.matched >= self.groups[id].commit)
         };
-        self.groups.iter().all(|(id, truth)| {
+        self.groups.iter().filter(|(id, _)| self.is_needed(**id)).all(|(id, truth)| {
             let sets = [&truth.config.voters, &truth.config.outgoing];
             sets.iter().all(|set| {
                 let left = set.iter().filter(|voter| whole(voter, id)).count();
@@ -343,7 +362,7 @@ impl World {
         }
         self.reunite();
         self.cordoned.clear();
-        self.blackout = 0;
+        (self.blackout, self.keyspaces.unreadable) = (0, 0);
         (self.places.full, self.places.unreadable, self.places.vanishing) = (0, 0, 0);
         self.places.closed.clear();
         self.change_specification();

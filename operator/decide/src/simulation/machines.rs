@@ -71,6 +71,9 @@ impl World {
     /// Restores the contact, except with one dead machine that the cluster can replace.
     pub fn reunite(&mut self) {
         let replaces = self.policy.recovery.replace == crate::policy::ReplaceRule::WhenDown;
+        // Without a record, the operator waits for a node that may be the only voter of a group.
+        let replaces = replaces
+            && (self.identity.bootstrapped || self.in_use().all(|(_, truth)| truth.config.voters.len() > 1));
         let spare = self.apart.iter().filter(|(_, machine)| machine.until == Seconds::MAX);
         let spare = spare.map(|(node, _)| *node).find(|node| replaces && self.can_lose(*node));
         self.apart.retain(|node, _| Some(*node) == spare);

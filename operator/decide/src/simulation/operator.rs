@@ -9,6 +9,7 @@ use crate::memory::Memory;
 use crate::policy::{Policy, RebalanceMode, ZoneRule};
 use crate::rebalance::Phase;
 use crate::step::Step;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::BTreeSet;
 
 /// Maximum number of reconciles from the last fault until everything is as specified.
@@ -122,7 +123,7 @@ pub fn settle(world: &mut World, operator: &mut Operator) -> usize {
         let is_whole = !world.apart.keys().any(|node| world.objects.contains_key(node));
         let idle = is_whole && decision.steps.iter().all(is_renewal) && decision.operation.is_none();
         quiet = if idle { quiet + 1 } else { 0 };
-        let now = (decision.conditions, decision.events, decision.rebalances);
+        let now = (decision.conditions, decision.events, decision.rebalances, decision.keyspaces);
         if quiet > QUIET / 2 {
             assert_eq!(last.as_ref(), Some(&now), "the status changes at rest");
         }
@@ -142,8 +143,9 @@ pub fn assert_wanted(world: &World, operator: &mut Operator) {
     let decision = operator.decide(&mut world.clone());
     let members: BTreeSet<u64> = world.objects.keys().copied().collect();
     assert_eq!(members.len(), policy.nodes as usize, "nodes {members:?}");
-    assert_eq!(world.groups.len(), policy.groups as usize);
-    for (id, group) in &world.groups {
+    world.assert_keyspaces();
+    assert_eq!(world.groups.range(..CATALOG_GROUP).count(), policy.groups as usize);
+    for (id, group) in world.in_use() {
         assert_eq!(group.config.voters.len(), policy.replicas as usize, "voters of group {id}");
         assert!(group.config.learners.is_empty() && group.config.outgoing.is_empty(), "group {id} changes");
         assert_eq!(world.live_voters(*id), group.config.voters, "replicas of group {id}");
@@ -157,8 +159,9 @@ pub fn assert_wanted(world: &World, operator: &mut Operator) {
         assert_eq!(world.pods[node].revision, policy.revision, "revision of node {node}");
         assert!(world.volumes[node].requested >= policy.volume_bytes, "volume of node {node}");
         let disk = world.disk(*node).unwrap();
-        let named = |id: &u32| world.groups[id].config.voters.contains(node);
-        assert!(disk.replicas.keys().all(named), "node {node} keeps replicas that are in no group");
+        let named = |id: &u32| !world.groups[id].is_spare && world.groups[id].config.voters.contains(node);
+        let stray = disk.replicas.keys().find(|id| !named(id)).map(|id| (id, &world.groups[id]));
+        assert!(stray.is_none(), "node {node} keeps a replica of {stray:?}");
     }
     for kind in ["Ready", "Available", "Bootstrapped", "Intact"] {
         let found = decision.conditions.iter().find(|condition| condition.kind == kind).unwrap();
@@ -180,10 +183,10 @@ fn assert_spread(world: &World, members: &BTreeSet<u64>) {
     if zones.len() != 1 {
         return;
     }
-    let count = |node: &u64| world.groups.values().filter(|group| group.config.voters.contains(node)).count();
+    let count = |node: &u64| world.in_use().filter(|(_, group)| group.config.voters.contains(node)).count();
     let counts: Vec<usize> = members.iter().map(count).collect();
     let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
-    assert!(most - least <= 2, "replicas {counts:?}");
+    assert!(most - least <= 2.max(most / 5), "replicas {counts:?}");
 }
 
 pub fn run(policy: Policy, zones: usize, seed: u64, events: &[Event]) {

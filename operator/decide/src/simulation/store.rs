@@ -1,8 +1,9 @@
 //! The store: elections, replication, and administrative calls that it refuses like the real one.
 
-use super::world::{DiskReplica, World};
+use super::world::{DiskReplica, Truth, World};
 use crate::observed::{Config, GroupId, NodeId};
 use crate::step::Step;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::BTreeSet;
 
 /// Entries that a follower receives in one tick.
@@ -96,6 +97,7 @@ impl World {
         }
         let writes = self.dice(30);
         let Some(truth) = self.groups.get_mut(&id) else { return };
+        let writes = if truth.is_spare { 0 } else { writes };
         truth.commit += writes;
         truth.bytes += writes << 10;
         let (commit, config) = (truth.commit, truth.config.clone());
@@ -158,6 +160,8 @@ impl World {
             }
             Step::TombstoneLost { dead, .. } => self.tombstone_lost(node, *dead),
             Step::Tombstone { dead, .. } => self.tombstone(node, *dead),
+            Step::DefineShard { group, shard, .. } => self.define_shard(*group, node, &shard.keyspace),
+            Step::DestroyShard { group, .. } => self.destroy_shard(node, *group),
             _ => refuse("not a call"),
         }
     }
@@ -206,15 +210,20 @@ impl World {
         let is_new = self.backup.as_ref().is_none_or(|backup| group > backup.groups);
         self.history.claim(is_new, || format!("group {group} is empty although the backup has it"));
         let bytes = self.dice(64) << 20;
-        let truth = self.groups.entry(group).or_default();
+        let truth =
+            self.groups.entry(group).or_insert(Truth { is_spare: group > CATALOG_GROUP, ..Truth::default() });
         if truth.config.voters.is_empty() && node == begins {
             truth.config = Config { index: 1, committed: true, voters: members.clone(), ..Config::default() };
             (truth.commit, truth.bytes) = (1, bytes);
+            let config = truth.config.clone();
+            if let Some(disk) = self.disk_mut(node).filter(|_| group >= CATALOG_GROUP) {
+                disk.replicas.entry(group).or_default().config = config;
+            }
         }
         Ok(())
     }
 
-    fn leads(&self, group: GroupId, leader: NodeId) -> StepResult {
+    pub fn leads(&self, group: GroupId, leader: NodeId) -> StepResult {
         let truth = self.groups.get(&group);
         match truth {
             Some(truth) if truth.leader == Some(leader) && self.has_quorum(group) && self.lives(leader) => {
@@ -333,7 +342,7 @@ impl World {
         }
         disk.tombstones.insert(dead);
         disk.knows.remove(&dead);
-        let named = self.groups.iter().find(|(_, truth)| truth.config.names(dead)).map(|(id, _)| *id);
+        let named = self.in_use().find(|(_, truth)| truth.config.names(dead)).map(|(id, _)| *id);
         self.history
             .claim(named.is_none(), || format!("node {dead} has a tombstone and is in group {named:?}"));
         Ok(())

@@ -27,6 +27,7 @@ pub struct Disk {
     pub garbage: u64,
     pub states_set_aside: u32,
     pub is_restored: bool,
+    pub knows_catalog: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -47,6 +48,10 @@ pub struct Truth {
     pub commit: u64,
     pub revivals: u64,
     pub bytes: u64,
+    /// Of a shard that was defined.
+    pub keyspace: Option<String>,
+    /// A shard that has not served yet, or that a user has given up.
+    pub is_spare: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +71,7 @@ pub struct World {
     pub rebalances: BTreeMap<String, Rebalance>,
     pub recoveries: BTreeMap<String, Recovery>,
     pub backup: Option<super::disasters::Backup>,
+    pub keyspaces: super::keyspaces::Keyspaces,
     pub budget: super::evictions::Budget,
     /// Nodes that the operator cannot reach.
     pub unreachable: BTreeMap<NodeId, Seconds>,
@@ -110,6 +116,7 @@ impl World {
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
             backup: None,
+            keyspaces: Default::default(),
             budget: super::evictions::Budget::default(),
             unreachable: BTreeMap::new(),
             cut: BTreeMap::new(),
@@ -205,6 +212,7 @@ impl World {
         }
         self.run_restore();
         self.run_groups();
+        self.follow_catalog();
         self.note_success();
         self.history.pods_came_back(&self.pods);
     }
@@ -250,6 +258,8 @@ impl World {
             epoch,
             nodes: ids.into_iter().map(|id| (id, self.observe_node(id))).collect(),
             groups: groups.into_iter().map(|id| (id, self.observe_group(id))).collect(),
+            catalog: self.observe_catalog(),
+            keyspaces: self.keyspaces.wanted.clone(),
             zones: self.zones.clone(),
             scheduling: self.scheduling(),
             rebalances: self.rebalances.clone(),
@@ -276,6 +286,7 @@ impl World {
                 node_id: id,
                 incarnation: disk.incarnation.clone(),
                 version: "1".into(),
+                data_format: dtkv_client::keyspace::DATA_FORMAT,
                 epoch: disk.epoch,
                 draining: disk.draining,
                 evicting: self.evicting.contains_key(&id),
@@ -321,6 +332,7 @@ impl World {
                     is_unloaded,
                     doubt,
                     bytes: 0,
+                    keyspace: self.groups[&id].keyspace.clone().filter(|_| replica.matched > 0),
                     end,
                     origin,
                 },

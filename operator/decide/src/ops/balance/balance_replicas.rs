@@ -7,6 +7,7 @@ use crate::ops::OperationState;
 use crate::ops::shared::moves::{self, Budget};
 use crate::placement::{Between, Plan, plan_replicas};
 use crate::policy::RebalanceMode;
+use std::collections::BTreeSet;
 
 /// Maximum number of moves that are planned ahead, to report their number.
 const LOOK_AHEAD: usize = 256;
@@ -29,7 +30,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
 pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> OperationState {
     let mut budget = Budget::of(draft, moves);
     let mut possible = false;
-    for one in &plan.moves {
+    // A second move of a group depends on its first.
+    let mut seen = BTreeSet::new();
+    for one in plan.moves.iter().filter(|one| seen.insert(one.group)) {
         if draft.memory.back_off.contains_key(&(one.group, one.to)) {
             continue;
         }

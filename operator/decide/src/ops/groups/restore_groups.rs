@@ -9,6 +9,7 @@ use crate::ops::OperationState;
 use crate::ops::shared::groups::{await_restore, know_each_other, last_reported, silent_nodes};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
+use dtkv_client::v1::Keyspace;
 use std::collections::BTreeSet;
 
 const STEP: &str = "restore the backup";
@@ -56,7 +57,8 @@ fn start(draft: &mut Draft) -> OperationState {
     let serving = draft.facts.nodes.iter().filter(|(_, node)| node.serving && !node.offline);
     let ready: Vec<NodeId> = serving.map(|(id, _)| *id).collect();
     // No node is added once a group exists.
-    let wanted = if last_reported(draft.cluster()) == 0 { draft.cluster().policy.nodes } else { 1 };
+    let is_empty = draft.cluster().groups.values().all(|group| group.replicas.is_empty());
+    let wanted = if is_empty { draft.cluster().policy.nodes } else { 1 };
     if ready.len() < wanted as usize || !know_each_other(draft.cluster(), &ready) {
         let waiting_for = format!("{wanted} nodes that serve and know each other; there are {}", ready.len());
         return OperationState::blocked(Bootstrap, STEP, waiting_for);
@@ -65,16 +67,31 @@ fn start(draft: &mut Draft) -> OperationState {
 }
 
 fn progress(draft: &Draft) -> String {
-    let done = draft.cluster().groups.values().filter(|group| !group.replicas.is_empty()).count();
-    format!("{STEP}: {done} of {} groups", draft.cluster().policy.groups)
+    let cluster = draft.cluster();
+    let done = cluster
+        .groups
+        .iter()
+        .filter(|(id, group)| cluster.is_numbered(**id) && !group.replicas.is_empty())
+        .count();
+    let shards = match cluster.shards().count() {
+        0 => String::new(),
+        shards => format!(", and {shards} shards"),
+    };
+    format!("{STEP}: {done} of {} groups{shards}", cluster.policy.groups)
 }
 
 fn record(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
-    let last = last_reported(cluster).max(1);
+    if draft.facts.is_catalog_unknown() {
+        return OperationState::waiting(Bootstrap, STEP, "the catalog of keyspaces to be readable");
+    }
+    // A backup may have only keyspaces.
+    let keyspaces = cluster.catalog.entries().count();
+    let last = last_reported(cluster).max(u32::from(keyspaces == 0));
+    let ids = (1..=last).chain(cluster.catalog.entries().flat_map(Keyspace::group_ids));
     // Two pods at once could have restored a group on two nodes.
     let is_there = |group: &Group| group.leader.is_some() && group.replicas.len() == 1;
-    let missing = list((1..=last).filter(|id| !cluster.groups.get(id).is_some_and(is_there)));
+    let missing = list(ids.filter(|id| !cluster.groups.get(id).is_some_and(is_there)));
     if !missing.is_empty() {
         return OperationState::waiting(
             Bootstrap,
@@ -82,9 +99,13 @@ fn record(draft: &mut Draft) -> OperationState {
             format!("one replica with a leader of groups {missing}"),
         );
     }
-    if let Some(Origin::Backup(backup)) = cluster.groups[&last].replicas.values().map(|it| &it.origin).next()
-    {
-        draft.announce("Restored", format!("groups 1 to {last} were restored from the backup {backup}"));
+    let replicas = cluster.groups.values().flat_map(|group| group.replicas.values());
+    if let Some(Origin::Backup(backup)) = replicas.map(|it| &it.origin).next_back() {
+        let what = match keyspaces {
+            0 => format!("groups 1 to {last}"),
+            _ => format!("{last} groups and {keyspaces} keyspaces"),
+        };
+        draft.announce("Restored", format!("{what} were restored from the backup {backup}"));
     }
     draft.take(Step::EndRestore);
     draft.begin(Bootstrap, "record the restored groups", Step::RecordGroups { groups: last })

@@ -3,6 +3,7 @@
 use crate::decision::OperationKind;
 use crate::facts::Facts;
 use crate::observed::{Cluster, Group, GroupId, NodeId, Replica, Store};
+use dtkv_client::keyspace::CATALOG_GROUP;
 
 /// The kind of all operations that create groups.
 pub fn kind(cluster: &Cluster) -> OperationKind {
@@ -30,9 +31,10 @@ pub fn silent_nodes(facts: &Facts) -> Vec<NodeId> {
     nodes.filter(is_silent).collect()
 }
 
-/// The highest id of a group that some node has a replica of.
+/// The highest id of a numbered group that some node has a replica of.
 pub fn last_reported(cluster: &Cluster) -> GroupId {
-    let reported = cluster.groups.iter().filter(|(_, group)| !group.replicas.is_empty());
+    let reported =
+        cluster.groups.iter().filter(|(id, group)| cluster.is_numbered(**id) && !group.replicas.is_empty());
     reported.map(|(id, _)| *id).max().unwrap_or_default()
 }
 
@@ -61,9 +63,11 @@ pub fn is_layout_interrupted(facts: &Facts) -> bool {
 
 /// Whether the first groups are to come from a backup, so that none may be created empty or recorded as found.
 pub fn await_restore(cluster: &Cluster) -> bool {
-    let mut replicas = cluster.groups.values().flat_map(|group| group.replicas.values());
+    // A restore builds a new catalog.
+    let groups = cluster.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP || cluster.is_numbered(**id));
+    let mut replicas = groups.flat_map(|(_, group)| group.replicas.values()).peekable();
     !cluster.identity.bootstrapped
-        && (cluster.restore.is_some() || last_reported(cluster) > 0)
+        && (cluster.restore.is_some() || replicas.peek().is_some())
         && replicas.all(Replica::is_seed)
 }
 

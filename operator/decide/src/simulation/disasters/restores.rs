@@ -7,7 +7,7 @@ use crate::simulation::*;
 
 fn restoring(seed: u64, damaged: Option<u32>) -> (World, Operator) {
     let mut world = World::new(policy(3, 7, 3), 0, seed);
-    world.backup = Some(Backup { groups: 5, damaged, pod: Restore::Idle });
+    world.backup = Some(Backup { groups: 5, shards: 0, damaged, pod: Restore::Idle });
     (world, Operator::new())
 }
 

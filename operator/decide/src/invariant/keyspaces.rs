@@ -1,0 +1,92 @@
+//! Checks of steps that create or destroy the catalog and keyspaces.
+
+use super::nodes::may_hide_replicas;
+use super::{Invariant, Violation, ensure};
+use crate::keyspace::Catalog;
+use crate::observed::{Cluster, GroupId, Replica};
+use crate::step::Step;
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::{Keyspace, keyspace::State};
+use std::collections::BTreeSet;
+
+fn entry_of(cluster: &Cluster, group: GroupId) -> Option<&Keyspace> {
+    cluster.catalog.entries().find(|entry| entry.group_ids().contains(&group))
+}
+
+/// I19.
+pub fn destroyed_on_request(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
+    let says = |holds, why: &str| ensure(holds, Invariant::I19, || format!("{step}: {why}"));
+    match step {
+        Step::DestroyShard { group: id, .. } => {
+            let (Some(last), Some(number), Some(group)) =
+                (cluster.catalog.last_number(), cluster.keyspace_number(*id), cluster.groups.get(id))
+            else {
+                return says(false, "it is no shard of a catalog that was read");
+            };
+            let is_allowed = match (entry_of(cluster, *id), group.keyspace()) {
+                (Some(entry), _) => entry.state() == State::Destroying,
+                (None, Some(name)) => cluster.is_condemned(name),
+                (None, None) => number <= last && group.replicas.values().all(Replica::is_unused),
+            };
+            says(is_allowed, "no user has asked for it")
+        }
+        Step::ChangeCatalog { change, .. } => match (&change.before, &change.after) {
+            (Some(before), None) => {
+                says(before.state() == State::Destroying, "no user has asked for it")?;
+                says(
+                    cluster.shards_of(before).next().is_none() && !may_hide_replicas(cluster),
+                    "a node may still have a replica",
+                )
+            }
+            (_, Some(after)) if after.state() == State::Destroying => {
+                says(cluster.is_condemned(&after.name), "no user has asked for it")
+            }
+            _ => Ok(()),
+        },
+        _ => Ok(()),
+    }
+}
+
+/// I20.
+pub fn created_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
+    let says = |holds, why: &str| ensure(holds, Invariant::I20, || format!("{step}: {why}"));
+    let is_new = |entry: &Keyspace| entry.state() == State::Creating && entry.backup.is_empty();
+    match step {
+        Step::Bootstrap { group: CATALOG_GROUP, preferred_leader, .. } => {
+            let is_first = cluster.catalog == Catalog::Absent && !may_hide_replicas(cluster);
+            let continues = cluster
+                .groups
+                .get(&CATALOG_GROUP)
+                .is_some_and(|group| group.replicas.contains_key(preferred_leader));
+            says(is_first || continues, "there may be another catalog")?;
+        }
+        Step::Bootstrap { group, members, .. } if *group > CATALOG_GROUP => {
+            let entry = entry_of(cluster, *group).filter(|entry| is_new(entry));
+            let first = entry.and_then(|entry| entry.first_members.get((group - entry.group_id(0)) as usize));
+            says(
+                first.is_some_and(|first| BTreeSet::from_iter(first.nodes.clone()) == *members),
+                "not as recorded",
+            )?;
+        }
+        Step::DefineShard { group, .. } => {
+            says(entry_of(cluster, *group).is_some_and(is_new), "not as recorded")?
+        }
+        Step::ChangeCatalog { change, .. } => {
+            let Some(last) = cluster.catalog.last_number() else { return says(false, "it was not read") };
+            says(cluster.catalog.entry(change.name()) == change.before.as_ref(), "the entry is another one")?;
+            if let Some(number) = change.new_number() {
+                says(
+                    number > last && change.before.as_ref().is_none_or(is_new),
+                    "number or name are in use",
+                )?;
+                let mut shards =
+                    cluster.shards().map(|(id, group)| (cluster.keyspace_number(id), group.keyspace()));
+                let exists = shards
+                    .any(|(its, name)| its == Some(number) || name.is_some_and(|name| name == change.name()));
+                says(!exists, "it has shards already")?;
+            }
+        }
+        _ => return Ok(()),
+    }
+    says(cluster.identity.bootstrapped, "a backup may bring keyspaces")
+}

@@ -1,0 +1,172 @@
+//! The catalog of keyspaces and the `DtKvKeyspace` objects as plain data, and the groups that follow from them.
+
+use crate::observed::{Cluster, Group, GroupId};
+use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_client::v1::keyspace::State;
+use dtkv_client::v1::{Keyspace, ListKeyspacesResponse};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The catalog, as the operator observes it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Catalog {
+    /// No node that answers knows of one.
+    #[default]
+    Absent,
+    /// There is one, and it may have any entries.
+    Unreadable,
+    /// Its content.
+    Read {
+        /// By name.
+        entries: BTreeMap<String, Keyspace>,
+        /// The highest number that a keyspace has had.
+        last_number: u32,
+    },
+}
+
+impl Catalog {
+    /// `is_known`: a node knows of the catalog, or has a replica of it or of a shard.
+    pub fn new(is_known: bool, read: Option<ListKeyspacesResponse>) -> Catalog {
+        match read {
+            _ if !is_known => Catalog::Absent,
+            Some(list) if list.hidden == 0 && list.keyspaces.iter().all(Keyspace::is_valid) => {
+                Catalog::Read {
+                    entries: list.keyspaces.into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
+                    last_number: list.last_number,
+                }
+            }
+            _ => Catalog::Unreadable,
+        }
+    }
+
+    fn read(&self) -> Option<&BTreeMap<String, Keyspace>> {
+        if let Catalog::Read { entries, .. } = self { Some(entries) } else { None }
+    }
+
+    /// The entry of a name, if it was read.
+    pub fn entry(&self, name: &str) -> Option<&Keyspace> {
+        self.read()?.get(name)
+    }
+
+    /// The entries that were read.
+    pub fn entries(&self) -> impl Iterator<Item = &Keyspace> {
+        self.read().into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Those in one state.
+    pub(crate) fn in_state(&self, state: State) -> impl Iterator<Item = &Keyspace> {
+        self.entries().filter(move |entry| entry.state == i32::from(state))
+    }
+
+    /// The highest number that a keyspace has had, if that was read.
+    pub(crate) fn last_number(&self) -> Option<u32> {
+        if let Catalog::Read { last_number, .. } = self { Some(*last_number) } else { None }
+    }
+}
+
+/// A `DtKvKeyspace` within its allowance.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Wanted {
+    /// Counts only for a new keyspace.
+    pub partition_depth: u32,
+    /// Counts only for a new keyspace.
+    pub shards: u32,
+    /// 0 = no limit.
+    pub quota_bytes: u64,
+    /// `spec.destroy` names it.
+    pub destroy: bool,
+}
+
+/// A compare-and-swap of one entry of the catalog.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Change {
+    /// The entry that it was decided on; `None` for a free name.
+    pub before: Option<Keyspace>,
+    /// `None` frees the name.
+    pub after: Option<Keyspace>,
+}
+
+impl Eq for Change {}
+
+impl Change {
+    /// The name of the keyspace.
+    pub fn name(&self) -> &str {
+        self.after.as_ref().or(self.before.as_ref()).map_or("", |entry| &entry.name)
+    }
+
+    /// The number that it takes. That must be above the last one of the catalog, and replaces it.
+    pub fn new_number(&self) -> Option<u32> {
+        let number = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.number);
+        number(&self.after).filter(|new| Some(*new) != number(&self.before))
+    }
+
+    /// The name of its step.
+    pub(crate) fn verb(&self) -> &'static str {
+        match (self.before.as_ref().map(Keyspace::state), self.after.as_ref().map(Keyspace::state)) {
+            (_, None) => "FreeKeyspace",
+            (_, Some(State::Creating)) => "AddKeyspace",
+            (_, Some(State::Destroying)) => "CloseKeyspace",
+            (Some(State::Ready), Some(State::Ready)) => "SetQuota",
+            (_, Some(State::Ready)) => "OpenKeyspace",
+        }
+    }
+}
+
+impl Group {
+    /// The keyspace of a shard that was defined. Before that, it takes no keys.
+    pub fn keyspace(&self) -> Option<&String> {
+        self.replicas.values().find_map(|replica| replica.keyspace.as_ref())
+    }
+}
+
+impl Cluster {
+    /// Whether a group is neither the catalog nor a shard. Without a catalog, a numbered group may have any id.
+    pub fn is_numbered(&self, id: GroupId) -> bool {
+        id < CATALOG_GROUP || self.catalog == Catalog::Absent
+    }
+
+    /// The number of a shard's keyspace.
+    pub(crate) fn keyspace_number(&self, id: GroupId) -> Option<u32> {
+        numbers_of(id).filter(|_| !self.is_numbered(id)).map(|(keyspace, _)| keyspace)
+    }
+
+    /// Whether `spec.destroy` names a keyspace.
+    pub(crate) fn is_condemned(&self, name: &str) -> bool {
+        self.keyspaces.get(name).is_some_and(|wanted| wanted.destroy)
+    }
+
+    /// The shards that nodes report.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = (GroupId, &Group)> {
+        let high = self.groups.range(CATALOG_GROUP + 1..).map(|(id, group)| (*id, group));
+        high.filter(|(id, _)| !self.is_numbered(*id))
+    }
+
+    /// Those of one entry.
+    pub(crate) fn shards_of(&self, entry: &Keyspace) -> impl Iterator<Item = (GroupId, &Group)> + use<'_> {
+        self.groups.range(entry.group_ids()).map(|(id, group)| (*id, group))
+    }
+
+    /// Those that belong to no entry that was read.
+    pub(crate) fn strays(&self) -> impl Iterator<Item = (GroupId, &Group)> {
+        let numbers: BTreeSet<Option<u32>> = self.catalog.entries().map(|entry| Some(entry.number)).collect();
+        self.shards().filter(move |(id, _)| !numbers.contains(&self.keyspace_number(*id)))
+    }
+
+    /// The groups that the operator maintains: the recorded ones, the catalog, the shards of ready keyspaces, and other
+    /// shards that may have keys. The rest need no leader, so a keyspace that is half created or half destroyed holds
+    /// up nothing else.
+    pub(crate) fn maintained(&self) -> BTreeSet<GroupId> {
+        let mut ids: BTreeSet<GroupId> = (1..=self.identity.groups).collect();
+        if self.catalog == Catalog::Absent || !self.identity.bootstrapped {
+            return ids;
+        }
+        ids.insert(CATALOG_GROUP);
+        ids.extend(self.catalog.in_state(State::Ready).flat_map(Keyspace::group_ids));
+        let others = self.catalog.in_state(State::Creating).flat_map(|entry| self.shards_of(entry));
+        let is_kept = |group: &Group| group.keyspace().is_some_and(|name| !self.is_condemned(name));
+        // The remains of a destroyed keyspace on a node that was away never get a leader again.
+        let strays =
+            self.strays().filter(|(_, group)| group.leader.is_some() || self.catalog == Catalog::Unreadable);
+        ids.extend(others.chain(strays).filter(|(_, group)| is_kept(group)).map(|(id, _)| id));
+        ids
+    }
+}

@@ -1,0 +1,106 @@
+//! Writes the entries of new keyspaces, with the first members of their shards. If one of these nodes leaves before all
+//! shards exist, the entry gets new members and a new number, so no group is ever created with two sets of members.
+
+use crate::decision::OperationKind::Keyspaces;
+use crate::draft::{Draft, nodes};
+use crate::ops::OperationState;
+use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, is_complete, keeps, missing, unheard};
+use crate::placement::{Picture, place_shards};
+use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, NUMBER_MAX, check_name, check_shape};
+use dtkv_client::v1::{Keyspace, keyspace::State};
+
+pub fn run(draft: &mut Draft) -> OperationState {
+    let cluster = draft.cluster();
+    let Some(last) = cluster.catalog.last_number() else { return OperationState::Idle };
+    let again = cluster.catalog.in_state(State::Creating).filter(|entry| is_stranded(draft, entry)).cloned();
+    let new = missing(cluster).map(|(name, wanted)| Keyspace {
+        name: name.clone(),
+        partition_depth: wanted.partition_depth,
+        shards: wanted.shards,
+        quota_bytes: wanted.quota_bytes,
+        ..Keyspace::default()
+    });
+    let entries: Vec<Keyspace> = again.chain(new).collect();
+    if entries.is_empty() {
+        return OperationState::Idle;
+    }
+    // A revived catalog may have forgotten numbers.
+    let last = cluster.shards().filter_map(|(id, _)| cluster.keyspace_number(id)).fold(last, u32::max);
+    let (mut picture, mut added, mut tries) = (picture(draft), Vec::new(), 0);
+    for mut entry in entries {
+        entry.number = last + 1 + added.len() as u32;
+        if let Err(why) = check(draft, &entry, &added) {
+            draft.keyspaces.insert(entry.name, why);
+            continue;
+        }
+        tries += 1;
+        draft.keyspace_waits(&entry.name, "its entry in the catalog");
+        if tries > CHANGES_AT_ONCE {
+            continue;
+        }
+        let Some(first_members) = place_shards(&picture, &entry) else {
+            let nodes = format!(
+                "{} nodes that can take replicas, in the zones that spec.placement demands",
+                picture.replicas
+            );
+            draft.keyspace_waits(&entry.name, &nodes);
+            continue;
+        };
+        entry.first_members = first_members;
+        if change(draft, cluster.catalog.entry(&entry.name), Some(entry.clone())) {
+            picture.expect(&entry);
+            added.push(entry);
+        }
+    }
+    added.first().map_or(OperationState::Idle, |entry| {
+        OperationState::working(Keyspaces, format!("create keyspace {}", entry.name))
+    })
+}
+
+/// Whether a first member has left, a shard is incomplete, and none can have keys.
+fn is_stranded(draft: &Draft, entry: &Keyspace) -> bool {
+    let cluster = draft.cluster();
+    let mut members = entry.first_members.iter().flat_map(|members| &members.nodes);
+    entry.backup.is_empty()
+        && !cluster.is_condemned(&entry.name)
+        && members.any(|node| !keeps(draft.facts, *node))
+        && !entry
+            .group_ids()
+            .zip(&entry.first_members)
+            .all(|(id, first)| is_complete(draft.facts, id, &first.nodes))
+        && cluster.shards_of(entry).all(|(_, group)| group.keyspace().is_none())
+        && !unheard(draft.facts).into_iter().any(|node| keeps(draft.facts, node))
+}
+
+fn picture(draft: &Draft) -> Picture {
+    let mut picture = draft.facts.settled(&draft.memory);
+    picture.sites.iter_mut().for_each(|(id, site)| site.open &= keeps(draft.facts, *id));
+    draft.cluster().catalog.in_state(State::Creating).for_each(|entry| picture.expect(entry));
+    picture
+}
+
+/// Whether an entry may be written beside those that were `added` in this reconcile.
+fn check(draft: &Draft, entry: &Keyspace, added: &[Keyspace]) -> Result<(), String> {
+    let cluster = draft.cluster();
+    check_name(&entry.name)?;
+    check_shape(entry.partition_depth, entry.shards)?;
+    let others = cluster.catalog.entries().chain(added).filter(|other| other.name != entry.name);
+    let (count, shards) =
+        others.fold((1, entry.shards), |(count, shards), other| (count + 1, shards + other.shards));
+    if count > KEYSPACES_MAX || shards > CLUSTER_SHARDS_MAX {
+        return Err(format!(
+            "a cluster has at most {KEYSPACES_MAX} keyspaces with {CLUSTER_SHARDS_MAX} shards together; destroy one, or use another cluster"
+        ));
+    }
+    if entry.number > NUMBER_MAX {
+        return Err(format!(
+            "a cluster can create at most {NUMBER_MAX} keyspaces in its life; use another cluster"
+        ));
+    }
+    let stray = cluster.shards().find(|(_, group)| group.keyspace() == Some(&entry.name));
+    stray.map_or(Ok(()), |(id, group)| Err(format!(
+        "the catalog lacks this keyspace, but group {id} on {} is one of its shards, so no empty one is created; \
+         get it back with dtkv keyspace repair, or set spec.destroy",
+        nodes(group.replicas.keys().copied())
+    )))
+}

@@ -1,0 +1,85 @@
+//! Destroys the keyspaces that `spec.destroy` names: marks the entry, destroys all replicas, and frees the name once no
+//! node can have one. An old replica would otherwise serve old keys under the name of a new keyspace.
+
+use crate::decision::OperationKind::Keyspaces;
+use crate::draft::{Draft, list, nodes};
+use crate::observed::{Group, GroupId, Replica};
+use crate::ops::OperationState;
+use crate::ops::shared::catalog::{STEPS_AT_ONCE, change, keeps, unheard};
+use crate::planted::{Mistake, has};
+use crate::step::Step;
+use dtkv_client::v1::{Keyspace, keyspace::State};
+
+pub fn run(draft: &mut Draft) -> OperationState {
+    let (cluster, most) = (draft.cluster(), draft.steps.len() + STEPS_AT_ONCE);
+    let Some(last_number) = cluster.catalog.last_number() else { return OperationState::Idle };
+    let is_due = |entry: &&Keyspace| {
+        entry.state() == State::Destroying
+            || cluster.is_condemned(&entry.name)
+            || has(Mistake::DestroyedWithItsObject) && !cluster.keyspaces.contains_key(&entry.name)
+    };
+    let mut state = OperationState::Idle;
+    for entry in cluster.catalog.entries().filter(is_due) {
+        let waiting_for = if draft.steps.len() < most {
+            advance(draft, entry)
+        } else {
+            "other keyspaces to be destroyed".to_owned()
+        };
+        draft.keyspace_waits(&entry.name, &waiting_for);
+        state = state.or(OperationState::waiting(
+            Keyspaces,
+            format!("destroy keyspace {}", entry.name),
+            waiting_for,
+        ));
+    }
+    destroy_strays(draft, last_number);
+    state
+}
+
+/// Returns what the keyspace waits for.
+fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
+    let (cluster, silent) = (draft.cluster(), unheard(draft.facts));
+    if entry.state() != State::Destroying {
+        change(draft, Some(entry), Some(Keyspace { state: State::Destroying.into(), ..entry.clone() }));
+    } else if cluster.shards_of(entry).next().is_some() {
+        cluster.shards_of(entry).for_each(|(id, group)| destroy(draft, id, group));
+    } else if !silent.is_empty() && !has(Mistake::NameFreedEarly) {
+        return format!("an answer from {}, which may have replicas of it", nodes(silent));
+    } else if change(draft, Some(entry), None) {
+        draft.announce("KeyspaceDestroyed", format!("keyspace {} was destroyed", entry.name));
+    }
+    "its shards to be destroyed".to_owned()
+}
+
+fn destroy(draft: &mut Draft, id: GroupId, group: &Group) {
+    for &node in group.replicas.keys().chain(group.replaced.keys()) {
+        draft.take(Step::DestroyShard { node, group: id });
+    }
+}
+
+/// A new number or a late call leaves groups without an entry that were never defined. Defined ones may have keys: a
+/// revived catalog can lack its last entries.
+fn destroy_strays(draft: &mut Draft, last_number: u32) {
+    let (facts, cluster) = (draft.facts, draft.cluster());
+    // A node that is starting may not have loaded the definition yet.
+    let all_report = !facts.down().any(|node| keeps(facts, node));
+    let mut kept = Vec::new();
+    for (id, group) in cluster.strays() {
+        let is_old = cluster.keyspace_number(id).is_some_and(|number| number <= last_number);
+        match group.keyspace() {
+            Some(name) if cluster.is_condemned(name) => destroy(draft, id, group),
+            Some(name) => kept.push(format!("{id} of {name}")),
+            None if is_old && all_report && group.replicas.values().all(Replica::is_unused) => {
+                destroy(draft, id, group)
+            }
+            None => {}
+        }
+    }
+    if !kept.is_empty() {
+        let note = format!(
+            "the catalog has no entry for the shards {}, which may have keys; see dtkv keyspace repair --help",
+            list(kept)
+        );
+        draft.warn("ShardsWithoutKeyspace", note);
+    }
+}

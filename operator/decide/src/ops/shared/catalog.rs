@@ -1,0 +1,85 @@
+//! Changes of the catalog, and the first replicas of the catalog and of shards.
+
+use crate::draft::Draft;
+use crate::facts::Facts;
+use crate::keyspace::{Change, Wanted};
+use crate::observed::{Cluster, GroupId, Node, NodeId};
+use crate::step::Step;
+use dtkv_client::keyspace::{CATALOG_GROUP, catalog::LAYOUT_PREFIX};
+use dtkv_client::placement::{GroupPlacement, layout_hash};
+use dtkv_client::v1::Keyspace;
+use std::collections::BTreeSet;
+
+/// An operation turns to no further keyspace once it has added this many steps in one reconcile.
+pub const STEPS_AT_ONCE: usize = 192;
+/// The same for changes of the catalog, which run one after the other.
+pub const CHANGES_AT_ONCE: usize = 16;
+
+/// Wanted keyspaces without an entry.
+pub fn missing(cluster: &Cluster) -> impl Iterator<Item = (&String, &Wanted)> {
+    cluster.keyspaces.iter().filter(|(name, wanted)| !wanted.destroy && cluster.catalog.entry(name).is_none())
+}
+
+/// Nodes that do not answer and may have replicas.
+pub fn unheard(facts: &Facts) -> Vec<NodeId> {
+    let may_have_data = |id: &NodeId, node: &Node| match facts.nodes.get(id) {
+        Some(known) => !known.lost && !known.blank,
+        None => {
+            node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.lost && !volume.terminating)
+        }
+    };
+    let silent = facts.cluster.nodes.iter().filter(|(_, node)| node.store.answer().is_none());
+    silent
+        .filter(|(id, node)| may_have_data(id, node) && !facts.has_tombstone(**id))
+        .map(|(id, _)| *id)
+        .collect()
+}
+
+/// Replaces an entry, if the catalog has a confirmed leader.
+pub fn change(draft: &mut Draft, before: Option<&Keyspace>, after: Option<Keyspace>) -> bool {
+    let leader = draft.cluster().groups.get(&CATALOG_GROUP).and_then(|group| group.leader.as_ref());
+    let change = Box::new(Change { before: before.cloned(), after });
+    leader.is_some_and(|leader| draft.take(Step::ChangeCatalog { node: leader.node, change }))
+}
+
+/// Whether a node is to have replicas.
+pub fn keeps(facts: &Facts, node: NodeId) -> bool {
+    facts.picture.sites.get(&node).is_some_and(|site| site.keeps) && !facts.has_tombstone(node)
+}
+
+/// The first members that still need their replica.
+pub fn lacking(facts: &Facts, id: GroupId, members: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let group = facts.cluster.groups.get(&id);
+    // The first configuration is the first entry of the log.
+    if group.and_then(|group| group.config()).is_some_and(|config| config.index > 1) {
+        return Vec::new();
+    }
+    let lacks = |node: &NodeId| !group.is_some_and(|group| group.replicas.contains_key(node));
+    members.iter().copied().filter(|node| lacks(node) && keeps(facts, *node)).collect()
+}
+
+/// Whether a new shard has a leader, and all replicas that it can get.
+pub fn is_complete(facts: &Facts, id: GroupId, members: &[NodeId]) -> bool {
+    facts.cluster.groups.get(&id).is_some_and(|group| group.leader.is_some())
+        && lacking(facts, id, &members.iter().copied().collect()).is_empty()
+}
+
+/// Creates the replica on a node, if that answers. The call to `first` also begins the log.
+pub fn bootstrap(draft: &mut Draft, node: NodeId, group: GroupId, members: &BTreeSet<NodeId>, first: NodeId) {
+    let Some(cluster_id) = &draft.cluster().identity.cluster_id else { return };
+    if draft.facts.nodes.get(&node).is_some_and(|node| node.joined) {
+        let placement = GroupPlacement {
+            group_id: group,
+            members: members.iter().copied().collect(),
+            preferred_leader: first,
+        };
+        let layout_hash = format!("{LAYOUT_PREFIX}{}", layout_hash(cluster_id, &placement, 0));
+        draft.take(Step::Bootstrap {
+            node,
+            group,
+            members: members.clone(),
+            preferred_leader: first,
+            layout_hash,
+        });
+    }
+}

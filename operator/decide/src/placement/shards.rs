@@ -1,0 +1,125 @@
+//! Spreads the shards of each keyspace, because a keyspace gains nothing from shards that share their nodes.
+
+use super::board::{Board, Picture, Placed};
+use crate::observed::NodeId;
+use dtkv_client::v1::{FirstMembers, Keyspace};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The shards of one keyspace.
+pub(super) struct Family {
+    /// Their indexes.
+    pub cards: Vec<usize>,
+    /// Their voters on each node.
+    pub counts: Vec<u32>,
+}
+
+impl Picture {
+    /// Adds the shards of a new keyspace, on their first members if it has any.
+    pub(crate) fn expect(&mut self, entry: &Keyspace) {
+        for (shard, id) in entry.group_ids().enumerate() {
+            let nodes =
+                entry.first_members.get(shard).into_iter().flat_map(|first| first.nodes.iter().copied());
+            let (leader, keyspace) = (nodes.clone().next(), Some(entry.number));
+            self.groups.entry(id).or_insert(Placed {
+                voters: nodes.collect(),
+                leader,
+                keyspace,
+                ..Placed::default()
+            });
+        }
+    }
+}
+
+/// The first members of a new keyspace; `None` if too few nodes can take replicas.
+pub fn place_shards(picture: &Picture, entry: &Keyspace) -> Option<Vec<FirstMembers>> {
+    let mut picture = picture.clone();
+    picture.expect(&Keyspace { first_members: Vec::new(), ..entry.clone() });
+    let mut board = Board::new(&picture);
+    // Of this keyspace, and of other groups.
+    let mut led: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
+    for leader in picture.groups.values().filter_map(|group| group.leader) {
+        led.entry(leader).or_default().1 += 1;
+    }
+    let place = |id| {
+        let next = |_| board.best_target(id, None, |_| false).inspect(|to| board.apply(id, None, Some(*to)));
+        let mut nodes: Vec<NodeId> = (0..picture.replicas).map(next).collect::<Option<_>>()?;
+        nodes.sort_by_key(|node| {
+            let site = &picture.sites[node];
+            (Reverse((site.leads, site.priority)), led.get(node).copied())
+        });
+        led.entry(*nodes.first()?).or_default().0 += 1;
+        Some(FirstMembers { nodes })
+    };
+    entry.group_ids().map(place).collect()
+}
+
+impl Board {
+    /// The voters that a group's keyspace has on a node.
+    pub(super) fn kin(&self, card: usize, slot: usize) -> u32 {
+        self.cards[card].family.map_or(0, |family| self.families[family].counts[slot])
+    }
+
+    /// Whether a move would make the keyspace of a group less even.
+    pub(super) fn crowds(&self, card: usize, from: usize, to: usize) -> bool {
+        self.cards[card].family.is_some() && self.kin(card, to) >= self.kin(card, from)
+    }
+
+    fn fair_share(&self, family: &Family) -> f64 {
+        f64::from(family.counts.iter().sum::<u32>())
+            / self.slots.iter().filter(|slot| slot.keeps).count().max(1) as f64
+    }
+
+    /// The voters that nodes have above their fair share of each keyspace, or lack below it.
+    pub(super) fn crowding(&self) -> f64 {
+        let distance = |family: &Family| {
+            let share = self.fair_share(family);
+            let counts = family
+                .counts
+                .iter()
+                .zip(&self.slots)
+                .filter(|(_, slot)| slot.keeps)
+                .map(|(count, _)| f64::from(*count));
+            counts.map(|count| (count - count.clamp(share.floor(), share.ceil())).abs()).sum::<f64>()
+        };
+        self.families.iter().map(distance).sum()
+    }
+
+    /// A move that spreads a keyspace which is uneven beyond the tolerance, as (card, from, to).
+    pub(super) fn spread(
+        &self,
+        family: usize,
+        givers: &[usize],
+        takers: &[usize],
+    ) -> Option<(usize, usize, usize)> {
+        let family = &self.families[family];
+        let (share, count) = (self.fair_share(family), |slot: usize| f64::from(family.counts[slot]));
+        let spare = (self.tolerance * share).max(0.999);
+        let helps = |from, to| {
+            count(from) >= count(to) + 2.0 && (count(from) > share + spare || count(to) < share - spare)
+        };
+        let sorted = |slots: &[usize]| {
+            let mut slots = slots.to_vec();
+            slots.sort_by(|a, b| {
+                count(*a).total_cmp(&count(*b)).then_with(|| self.pressure(*a).total_cmp(&self.pressure(*b)))
+            });
+            slots
+        };
+        let emptiest = takers.iter().copied().min_by_key(|to| family.counts[*to])?;
+        givers.iter().find(|from| helps(**from, emptiest))?;
+        let takers = sorted(takers);
+        sorted(givers).into_iter().rev().find_map(|from| {
+            takers.iter().copied().take_while(|to| helps(from, *to)).find_map(|to| {
+                let may_move =
+                    |card: &usize| self.cards[*card].voters.contains(&from) && self.may_move(*card, from, to);
+                let card = family
+                    .cards
+                    .iter()
+                    .copied()
+                    .filter(may_move)
+                    .min_by_key(|card| self.cards[*card].leader == Some(from))?;
+                Some((card, from, to))
+            })
+        })
+    }
+}
