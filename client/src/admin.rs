@@ -1,7 +1,7 @@
-//! Administration of clusters, nodes and groups.
+//! Administration of clusters, nodes, groups and keyspaces.
 //!
 //! [`Admin`] sends requests to the leader of a group, and offers larger steps: initialize a cluster, create or destroy
-//! a group, wait for leaders. They are safe to repeat, and complete what a failed attempt has left. [`NodeAdmin`] sends
+//! a group or keyspace, wait for leaders. They are safe to repeat, and complete what a failed attempt has left. [`NodeAdmin`] sends
 //! requests to one node. [`health`] judges what the nodes report.
 //!
 //! # Errors
@@ -13,6 +13,7 @@ mod backup;
 mod grow;
 pub mod health;
 mod init;
+mod keyspaces;
 mod node;
 pub mod revival;
 mod round;
@@ -21,6 +22,9 @@ mod view;
 
 pub use backup::{BackupStream, BackupsView, backup_history};
 pub use init::{ClusterInit, InitProgress, InitReport};
+#[doc(hidden)]
+pub use keyspaces::Catalog;
+pub use keyspaces::{KeyspaceView, NewKeyspace, ShardView};
 pub use node::{NodeAdmin, Target};
 pub use survey::{GroupInfo, GroupsReport, NodeInfo};
 pub use view::{GroupView, NodeView, ReplicaView};
@@ -29,6 +33,7 @@ use crate::channel::{Address, call_error};
 use crate::connection::Connection;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
+use crate::metadata::{SHARDS, SHARDS_ON};
 use crate::route::Wanted;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
@@ -37,6 +42,7 @@ use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,11 +58,12 @@ pub struct Admin {
     timeout: Duration,
     change_timeout: Duration,
     pin: Option<Duration>,
+    lists_shards: bool,
 }
 
 impl Admin {
     pub(crate) fn new(handle: Arc<Handle>) -> Admin {
-        Admin { handle, epoch: 0, timeout: TIMEOUT, change_timeout: TIMEOUT, pin: None }
+        Admin { handle, epoch: 0, timeout: TIMEOUT, change_timeout: TIMEOUT, pin: None, lists_shards: false }
     }
 
     /// Sends this operator epoch with every change. Nodes refuse epochs below the highest one that they have seen. The
@@ -86,6 +93,13 @@ impl Admin {
     #[must_use]
     pub fn with_pin(mut self, pin: Duration) -> Admin {
         self.pin = Some(pin);
+        self
+    }
+
+    /// Makes lists of groups include the shards of keyspaces and their catalog.
+    #[must_use]
+    pub fn with_shards(mut self) -> Admin {
+        self.lists_shards = true;
         self
     }
 
@@ -204,7 +218,7 @@ impl Admin {
     ) -> Result<(), Error> {
         let deadline = Instant::now() + timeout;
         loop {
-            let report = self.groups().await.unwrap_or_else(|error| GroupsReport {
+            let report = self.clone().with_shards().groups().await.unwrap_or_else(|error| GroupsReport {
                 unreachable: vec![(String::new(), error)],
                 ..GroupsReport::default()
             });
@@ -268,6 +282,9 @@ impl Admin {
         if let Some(pin) = self.pin {
             let ms = u64::try_from(pin.as_millis()).unwrap_or(u64::MAX);
             request.metadata_mut().insert(dtkv_contract::leaders::PIN_METADATA, ms.into());
+        }
+        if self.lists_shards {
+            request.metadata_mut().insert(SHARDS, MetadataValue::from_static(SHARDS_ON));
         }
         match tokio::time::timeout_at(deadline, call(admin, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),

@@ -1,5 +1,6 @@
 //! Plans where to place replicas and leaders. Deterministic: the order of the nodes does not matter.
 
+use crate::keyspace::catalog::LAYOUT_PREFIX;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The nodes of one group.
@@ -89,6 +90,33 @@ pub fn place_groups(
         placed.push(GroupPlacement { group_id, preferred_leader: members[0], members });
     }
     spread_leaders(&loads, &mut placed);
+    Ok(Layout { groups: placed })
+}
+
+/// Places the shards of one keyspace. They are spread evenly whatever else the nodes have, because they are busy at the
+/// same time. What does not divide evenly goes to the least loaded nodes.
+///
+/// # Errors
+/// See [`PlacementError`].
+pub fn place_shards(
+    loads: &BTreeMap<u64, NodeLoad>,
+    groups: &[u32],
+    replicas: usize,
+) -> Result<Layout, PlacementError> {
+    check(loads, groups, replicas)?;
+    let mut nodes: Vec<u64> = loads.keys().copied().collect();
+    nodes.sort_by_key(|node| (loads[node].replicas, loads[node].leaders));
+    let mut leaders: BTreeMap<u64, usize> = nodes.iter().map(|node| (*node, 0)).collect();
+    let (mut in_turn, mut placed) = (nodes.into_iter().cycle(), Vec::new());
+    for &group_id in groups {
+        let mut members: Vec<u64> = in_turn.by_ref().take(replicas).collect();
+        members.sort_by_key(|node| (leaders[node], loads[node].leaders));
+        let preferred_leader = members[0];
+        *leaders.entry(preferred_leader).or_default() += 1;
+        members.sort_unstable();
+        placed.push(GroupPlacement { group_id, members, preferred_leader });
+    }
+    while shift_one_leader(&mut leaders, &mut placed) {}
     Ok(Layout { groups: placed })
 }
 
@@ -208,6 +236,11 @@ pub fn layout_hash(cluster_id: &str, group: &GroupPlacement, life: u32) -> Strin
     digest(text.as_bytes())
 }
 
+/// Like [`layout_hash`], for a shard or the catalog of keyspaces.
+pub fn keyspace_layout_hash(cluster_id: &str, group: &GroupPlacement, life: u32) -> String {
+    format!("{LAYOUT_PREFIX}{}", layout_hash(cluster_id, group, life))
+}
+
 /// Returns a hash as 32 hexadecimal digits, the same in all versions.
 #[doc(hidden)]
 pub fn digest(bytes: &[u8]) -> String {
@@ -239,6 +272,34 @@ mod tests {
             loads.get_mut(&group.preferred_leader).unwrap().leaders += 1;
         }
         loads
+    }
+
+    #[test]
+    fn each_keyspace_is_spread_evenly_and_so_are_all_together() {
+        let gaps = |loads: &BTreeMap<u64, NodeLoad>| {
+            let gap = |of: fn(&NodeLoad) -> usize| {
+                loads.values().map(of).max().unwrap() - loads.values().map(of).min().unwrap()
+            };
+            (gap(|load| load.replicas), gap(|load| load.leaders))
+        };
+        for nodes in 3..=12 {
+            let empty: BTreeMap<u64, NodeLoad> =
+                (1..=nodes).map(|node| (node, NodeLoad::default())).collect();
+            let mut all = empty.clone();
+            for shards in [1; 100].into_iter().chain([16, 2, 64, 1, 4, 8, 32]) {
+                let mut own = empty.clone();
+                for group in place_shards(&all, &Vec::from_iter(0..shards), 3).unwrap().groups {
+                    for loads in [&mut own, &mut all] {
+                        group.members.iter().for_each(|node| loads.get_mut(node).unwrap().replicas += 1);
+                        loads.get_mut(&group.preferred_leader).unwrap().leaders += 1;
+                    }
+                }
+                assert!(
+                    matches!((gaps(&own), gaps(&all)), ((0..=1, 0..=1), (0..=1, 0..=3))),
+                    "{own:?} {all:?}"
+                );
+            }
+        }
     }
 
     #[test]

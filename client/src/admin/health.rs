@@ -4,6 +4,7 @@
 
 mod finding;
 mod groups;
+mod keyspaces;
 mod links;
 mod nodes;
 #[cfg(test)]
@@ -14,7 +15,7 @@ pub use finding::{Finding, FindingKind, Severity};
 
 use super::survey::{can_hide, merge_groups};
 use super::{GroupInfo, GroupsReport, NodeInfo};
-use crate::v1::{GroupStatus, IdentityResponse, NodeHealth, PeerLink};
+use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse, NodeHealth, PeerLink};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
@@ -23,6 +24,8 @@ pub const LAG_ENTRIES_MAX: u64 = 1_000;
 /// A peer, a disk or a commit that takes longer than this, in ms, is a fault. Nodes ping each other several times a
 /// second, also for parked groups.
 pub const WAIT_MS_MAX: u64 = 5_000;
+/// A keyspace that uses this much of its quota is nearly full.
+pub const QUOTA_WARNING_PERCENT: u64 = 80;
 
 /// What is known about one node.
 #[derive(Clone, Debug)]
@@ -50,6 +53,8 @@ pub struct Reports {
     pub is_partial: bool,
     /// The time. Without it, the expiry of certificates is not judged.
     pub now: Option<SystemTime>,
+    /// The catalog. Without it, keyspaces are not judged.
+    pub keyspaces: Option<ListKeyspacesResponse>,
 }
 
 /// The result of [`assess`].
@@ -64,6 +69,8 @@ pub struct Health {
     pub node_warnings: BTreeMap<u64, Vec<String>>,
     /// The findings that are about no single node or group, in short.
     pub cluster_warnings: Vec<String>,
+    /// Those of them that are about a keyspace, without its name.
+    pub keyspace_warnings: BTreeMap<String, Vec<String>>,
 }
 
 /// The health of one group.
@@ -100,20 +107,26 @@ pub fn assess(reports: &Reports) -> Health {
     faults.extend(links::faults(&broken));
     faults.extend(nodes::with_other_rules(reports));
     faults.extend(nodes::of_cluster(reports));
+    faults.extend(keyspaces::faults(reports));
     let mut health = Health::default();
     for fault in &faults {
         let Some(warning) = wording::words(fault, "").of_subject else { continue };
-        match fault.nodes.first() {
-            Some(node) => health.node_warnings.entry(*node).or_default().push(warning),
-            None => health.cluster_warnings.push(warning),
+        match (fault.nodes.first(), &fault.keyspace) {
+            (Some(node), _) => health.node_warnings.entry(*node).or_default().push(warning),
+            (_, Some(name)) => {
+                health.cluster_warnings.push(format!("keyspace {name}: {warning}"));
+                health.keyspace_warnings.entry(name.clone()).or_default().push(warning);
+            }
+            _ => health.cluster_warnings.push(warning),
         }
     }
+    health.cluster_warnings.dedup();
     for group in &reports.groups {
         let (judged, found) = groups::judge(group, reports, &broken);
         health.groups.insert(group.group_id, judged);
         faults.extend(found);
     }
-    health.findings = finding::merge(&faults);
+    health.findings = finding::merge(&faults, &reports.groups);
     health
 }
 
@@ -145,7 +158,7 @@ impl Reports {
             nodes: nodes.iter().filter(|node| !node.tombstone).map(report).collect(),
             groups: groups.groups.clone(),
             is_partial: groups.is_partial,
-            now: None,
+            ..Reports::default()
         }
     }
 
@@ -154,13 +167,25 @@ impl Reports {
         let answered = nodes.iter().filter(|(_, report)| report.identity().is_some());
         let hosts: BTreeSet<u64> = answered.map(|(id, _)| *id).collect();
         let groups = merge_groups(replicas, &hosts);
-        Reports { is_partial: can_hide(&groups, nodes.len() - hosts.len()), nodes, groups, now: None }
+        Reports {
+            is_partial: can_hide(&groups, nodes.len() - hosts.len()),
+            nodes,
+            groups,
+            ..Reports::default()
+        }
     }
 
     /// Also judges the expiry of certificates, at this time.
     #[must_use]
     pub fn at(self, now: SystemTime) -> Reports {
         Reports { now: Some(now), ..self }
+    }
+
+    /// Also judges these keyspaces. The groups must include their shards; see [`Admin::with_shards`](super::Admin::with_shards).
+    #[must_use]
+    pub fn with_keyspaces(self, mut listed: ListKeyspacesResponse) -> Reports {
+        listed.keyspaces.retain(Keyspace::is_valid);
+        Reports { keyspaces: Some(listed), ..self }
     }
 
     fn identity(&self, node: u64) -> Option<&IdentityResponse> {

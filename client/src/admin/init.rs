@@ -3,6 +3,7 @@
 use super::{Admin, GroupsReport, NodeAdmin};
 use crate::channel::{Address, parse_address};
 use crate::error::Error;
+use crate::keyspace::CATALOG_GROUP;
 use crate::placement::{self, GroupPlacement, Layout, NodeLoad, PlacementError};
 use crate::v1::failure::Reason;
 use crate::v1::{IdentityResponse, NodeAddress};
@@ -11,9 +12,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const GROUPS_AT_ONCE: usize = 16;
+pub(super) const GROUPS_AT_ONCE: usize = 16;
 /// Maximum number of times that a group can be created again with the same members.
-const LIVES_MAX: u32 = 10_000;
+pub(super) const LIVES_MAX: u32 = 10_000;
 
 /// Options of [`Admin::cluster_init`].
 #[derive(Clone, Debug)]
@@ -276,8 +277,8 @@ impl Admin {
     /// - `GroupNotReady`: the group has no leader in time.
     pub async fn group_create(&self, group_id: u32, replicas: usize) -> Result<GroupPlacement, Error> {
         let (cluster_id, mut loads) = self.takers().await?;
-        let report = self.groups().await?;
-        let existing = report.groups.iter().find(|group| group.group_id == group_id);
+        let report = self.clone().with_shards().groups().await?;
+        let existing = report.groups.iter().find(|group| group.group_id == group_id && group.is_numbered());
         if existing.is_none() && report.is_partial {
             return Err(may_exist(group_id, &report));
         }
@@ -332,9 +333,21 @@ impl Admin {
     /// Destroys a group with all its data, on every node. Returns the number of destroyed replicas.
     ///
     /// # Errors
-    /// If a node does not answer, its replica remains. Repeat the call when the node is back.
+    /// If a node does not answer, its replica remains. Repeat the call when the node is back. `InvalidArgument` for
+    /// a shard or the catalog.
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
+        if group_id >= CATALOG_GROUP
+            && nodes.iter().flat_map(|node| &node.identity).any(|node| node.knows_catalog)
+        {
+            let numbered = Admin { lists_shards: false, ..self.clone() }.groups().await?.groups;
+            if !numbered.iter().any(|group| group.group_id == group_id) {
+                return Err(Error::invalid(format!(
+                    "the group ids from {CATALOG_GROUP} belong to keyspaces, and a keyspace can only be destroyed as a \
+                     whole; see dtkv keyspace destroy --help"
+                )));
+            }
+        }
         let identities = nodes.iter().filter_map(|node| node.identity.as_ref().ok());
         let cluster_id = identities.map(|identity| identity.cluster_id.clone()).max().unwrap_or_default();
         let calls = nodes.iter().map(|node| {

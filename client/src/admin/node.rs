@@ -53,6 +53,12 @@ impl NodeAdmin {
         NodeAdmin { admin, target }
     }
 
+    /// Makes [`NodeAdmin::list_groups`] include the shards of keyspaces and their catalog.
+    #[must_use]
+    pub fn with_shards(self) -> NodeAdmin {
+        NodeAdmin { admin: self.admin.with_shards(), ..self }
+    }
+
     /// Returns the identity and state of the node.
     ///
     /// # Errors
@@ -77,7 +83,7 @@ impl NodeAdmin {
         self.read(v1::LimitsRequest {}, async |mut admin, request| admin.limits(request).await).await
     }
 
-    /// Returns the status of all replicas on the node.
+    /// Returns the status of the node's replicas of numbered groups; see [`NodeAdmin::with_shards`].
     ///
     /// # Errors
     /// See [`admin`](crate::admin#errors).
@@ -354,7 +360,7 @@ impl NodeAdmin {
         self.change(request, async |mut admin, request| admin.transfer_leader(request).await).await
     }
 
-    async fn read<Q, T, C>(&self, request: Q, call: C) -> Result<T, Error>
+    pub(super) async fn read<Q, T, C>(&self, request: Q, call: C) -> Result<T, Error>
     where
         C: AsyncFn(AdminClient<Connection>, Request<Q>) -> Result<Response<T>, Status>,
     {

@@ -293,7 +293,7 @@ impl Admin {
                 }
                 (Ok(identity), false) => {
                     cluster_id = identity.cluster_id;
-                    replicas.extend(self.node(id).list_groups().await?.groups);
+                    replicas.extend(self.node(id).with_shards().list_groups().await?.groups);
                 }
             }
         }

@@ -4,8 +4,9 @@ use super::round::Round;
 use super::{Admin, init};
 use crate::channel::parse_address;
 use crate::error::Error;
+use crate::keyspace::CATALOG_GROUP;
 use crate::v1::failure::Reason;
-use crate::v1::{GroupStatus, IdentityResponse, ListGroupsResponse, NodeAddress, Role};
+use crate::v1::{GroupStatus, IdentityResponse, ListGroupsResponse, NodeAddress, Role, Shard};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node of the cluster.
@@ -38,6 +39,27 @@ pub struct GroupInfo {
     pub missing: Vec<u64>,
 }
 
+impl GroupInfo {
+    /// Whether it is neither a shard nor the catalog of keyspaces.
+    pub fn is_numbered(&self) -> bool {
+        !self.replicas.iter().any(|replica| replica.of_keyspaces)
+    }
+
+    /// Which shard it is, if a replica knows that.
+    pub fn shard(&self) -> Option<&Shard> {
+        self.replicas.iter().find_map(|replica| replica.shard.as_ref())
+    }
+
+    /// For people: `g7`, `shard 3 of carts (g1000001003)` or `the catalog (g1000000000)`.
+    pub fn name(&self) -> String {
+        match (self.group_id, self.shard()) {
+            (id, Some(shard)) => format!("shard {} of {} (g{id})", shard.number, shard.keyspace),
+            (id @ CATALOG_GROUP, _) if !self.is_numbered() => format!("the catalog (g{id})"),
+            (id, _) => format!("g{id}"),
+        }
+    }
+}
+
 /// All groups of the cluster, and the nodes that did not answer.
 #[derive(Clone, Debug, Default)]
 pub struct GroupsReport {
@@ -60,7 +82,7 @@ impl Admin {
         Ok(node_infos(&round))
     }
 
-    /// Returns all groups of the cluster. Waits for the nodes like [`Admin::nodes`].
+    /// Returns all numbered groups; see [`Admin::with_shards`]. Waits for the nodes like [`Admin::nodes`].
     ///
     /// # Errors
     /// `DidNotHappen` if no node answers.

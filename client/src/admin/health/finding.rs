@@ -1,6 +1,7 @@
 //! Findings, and the single faults that they sum up.
 
 use super::wording::words;
+use crate::admin::GroupInfo;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -20,6 +21,9 @@ pub struct Finding {
     pub nodes: Vec<u64>,
     /// The groups that it affects.
     pub groups: Vec<u32>,
+    /// The keyspace, if it is about one as a whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyspace: Option<String>,
 }
 
 /// How bad a finding is.
@@ -106,6 +110,18 @@ pub enum FindingKind {
     NoGroups,
     /// A node has other access rules than the rest, or none.
     RulesDiffer,
+    /// No node reports a replica of some shards of a keyspace.
+    ShardMissing,
+    /// No node reports a replica of the catalog of keyspaces.
+    CatalogLost,
+    /// Nodes have shards that the catalog does not list.
+    ShardsUnlisted,
+    /// A keyspace has reached its quota.
+    QuotaFull,
+    /// A keyspace uses [`QUOTA_WARNING_PERCENT`](super::QUOTA_WARNING_PERCENT) of its quota.
+    QuotaNearlyFull,
+    /// A keyspace is being created, restored or destroyed.
+    KeyspaceUnfinished,
 }
 
 impl FindingKind {
@@ -138,39 +154,49 @@ pub(super) struct Fault {
     pub kind: FindingKind,
     pub nodes: Vec<u64>,
     pub group: Option<u32>,
+    pub keyspace: Option<String>,
     /// The part of its wording that the kind does not determine.
     pub detail: String,
 }
 
 impl Fault {
     pub fn new(kind: FindingKind, nodes: impl Into<Vec<u64>>, detail: impl Into<String>) -> Fault {
-        Fault { kind, nodes: nodes.into(), group: None, detail: detail.into() }
+        Fault { kind, nodes: nodes.into(), group: None, keyspace: None, detail: detail.into() }
     }
 }
 
 /// One finding for all faults with the same cause; the worst first.
-pub(super) fn merge(faults: &[Fault]) -> Vec<Finding> {
+pub(super) fn merge(faults: &[Fault], all: &[GroupInfo]) -> Vec<Finding> {
     let mut causes: BTreeMap<_, (&Fault, Vec<u32>)> = BTreeMap::new();
     for fault in faults {
         let detail = if fault.kind.has_detail_per_group() { "" } else { &fault.detail };
-        let (_, groups) = causes.entry((fault.kind, &fault.nodes, detail)).or_insert((fault, Vec::new()));
+        let (_, groups) =
+            causes.entry((fault.kind, &fault.nodes, &fault.keyspace, detail)).or_insert((fault, Vec::new()));
         groups.extend(fault.group);
     }
     let mut findings: Vec<Finding> =
-        causes.into_values().map(|(first, groups)| finding(first, groups)).collect();
+        causes.into_values().map(|(first, groups)| finding(first, groups, all)).collect();
     findings.sort_by_key(|finding| finding.severity);
     findings
 }
 
-fn finding(fault: &Fault, groups: Vec<u32>) -> Finding {
+fn finding(fault: &Fault, groups: Vec<u32>, all: &[GroupInfo]) -> Finding {
     let named = match groups[..] {
         [] => String::new(),
-        [id] => format!("g{id}"),
+        [id] => all.iter().find(|group| group.group_id == id).map_or(format!("g{id}"), GroupInfo::name),
         _ => format!("{} groups", groups.len()),
     };
     let words = words(fault, &named);
     let mut advice = format!("{}.", words.advice);
     advice[..1].make_ascii_uppercase();
     let (kind, nodes) = (fault.kind, fault.nodes.clone());
-    Finding { kind, severity: words.severity, text: words.text + ".", advice, nodes, groups }
+    Finding {
+        kind,
+        severity: words.severity,
+        text: words.text + ".",
+        advice,
+        nodes,
+        groups,
+        keyspace: fault.keyspace.clone(),
+    }
 }

@@ -310,3 +310,39 @@ fn a_certificate_is_a_warning_from_three_days_before_its_end() {
     assert_eq!(warnings(259_299), "n1 has a certificate that expires in 2 d 23 h.");
     assert_eq!(warnings(99), "n1 has a certificate that has expired.");
 }
+
+#[test]
+fn keyspaces_are_judged_by_their_shards_and_quota() {
+    use crate::keyspace::CATALOG_GROUP;
+    use crate::v1::keyspace::State;
+    let carts = Keyspace {
+        name: "carts".into(),
+        number: 1,
+        partition_depth: 1,
+        shards: 2,
+        state: State::Ready.into(),
+        ..Default::default()
+    };
+    let all = [CATALOG_GROUP, carts.group_id(0), carts.group_id(1)];
+    let kinds = |ids: &[u32], entry: Option<Keyspace>, hidden| {
+        let mut cluster = Cluster::new();
+        for (replica, id) in cluster.replicas.iter_mut().zip(ids.iter().flat_map(|id| [*id; 3])) {
+            (replica.group_id, replica.of_keyspaces, replica.used_bytes) = (id, true, 400);
+        }
+        let listed = ListKeyspacesResponse { keyspaces: Vec::from_iter(entry), hidden, last_number: 1 };
+        Vec::from_iter(assess(&cluster.reports().with_keyspaces(listed)).findings.iter().map(|it| it.kind))
+    };
+    let with_quota = |quota_bytes| Some(Keyspace { quota_bytes, ..carts.clone() });
+    assert_eq!(kinds(&all, with_quota(0), 0), []);
+    assert_eq!(kinds(&all, with_quota(1001), 0), []);
+    assert_eq!(kinds(&all, with_quota(1000), 0), [QuotaNearlyFull]);
+    assert_eq!(kinds(&all, with_quota(800), 0), [QuotaFull]);
+    assert_eq!(kinds(&all[..2], with_quota(0), 0), [ShardMissing]);
+    assert_eq!(kinds(&all[1..], with_quota(0), 0), [CatalogLost]);
+    assert_eq!(kinds(&all, None, 0), [ShardsUnlisted]);
+    assert_eq!(kinds(&all, None, 1), [], "the caller has no right in it");
+    assert_eq!(
+        kinds(&all[..1], Some(Keyspace { state: State::Creating.into(), ..carts }), 0),
+        [KeyspaceUnfinished]
+    );
+}

@@ -51,6 +51,9 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         };
         Words { severity: Severity::Error, text, ..words }.group(format!("cannot grow: {node} has {what}"))
     };
+    let keyspace = fault.keyspace.as_deref().unwrap_or_default();
+    let make_room =
+        "remove keys, or raise the quota with `dtkv keyspace set`, or in its DtKvKeyspace on Kubernetes";
     match fault.kind {
         NoQuorum => error(
             format!("{groups} cannot serve, because too few replicas are running"),
@@ -193,6 +196,30 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "this is normal for a moment during a move. If it lasts, repeat the move",
         )
         .group(format!("{node} has a replica but is not a member")),
+
+        ShardMissing => error(
+            format!("No node reports a replica of {detail} shards of keyspace {keyspace}"),
+            "bring back the nodes that are away. If their disks are gone for good, restore the missing shards with \
+             `dtkv backup restore --keyspaces`",
+        )
+        .subject(format!("{detail} shards are missing")),
+        CatalogLost => error(
+            "No node reports a replica of the catalog, so keyspaces serve, but cannot be changed or backed up".to_owned(),
+            "bring back the nodes that are away. If their disks are gone for good, rebuild it with `dtkv keyspace repair`",
+        )
+        .subject("the catalog of keyspaces is missing; see dtkv keyspace repair --help"),
+        ShardsUnlisted => warning(
+            format!("The catalog has no keyspace for {groups}"),
+            "this is normal for a moment after a change. If it lasts, run `dtkv keyspace repair`",
+        )
+        .subject("some shards belong to no keyspace; see dtkv keyspace repair --help"),
+        QuotaFull => error(format!("Keyspace {keyspace} refuses writes that grow, because it uses {detail}"), make_room).subject("full"),
+        QuotaNearlyFull => warning(format!("Keyspace {keyspace} is nearly full: it uses {detail}"), make_room).subject("nearly full"),
+        KeyspaceUnfinished => warning(
+            format!("Keyspace {keyspace} is being {detail}"),
+            "if this lasts, repeat the command that began it, or on Kubernetes see the status of its DtKvKeyspace",
+        )
+        .subject(format!("being {detail}")),
 
         MixedClusters => error(format!("The nodes belong to different clusters{cause}"), "check their addresses")
             .subject(format!("the nodes belong to different clusters{cause}")),

@@ -1,0 +1,37 @@
+//! The faults of keyspaces and of their catalog. Each shard is also judged like any group.
+
+use super::FindingKind::*;
+use super::finding::Fault;
+use super::{QUOTA_WARNING_PERCENT, Reports};
+use crate::admin::keyspaces::{shards_of, unlisted, usage, used_bytes};
+use crate::keyspace::CATALOG_GROUP;
+use crate::v1::Keyspace;
+use crate::v1::keyspace::State;
+
+pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
+    let Some(listed) = &reports.keyspaces else { return Vec::new() };
+    let mut faults: Vec<Fault> = listed.keyspaces.iter().filter_map(|entry| fault(entry, reports)).collect();
+    if listed.last_number > 0 && !reports.groups.iter().any(|group| group.group_id == CATALOG_GROUP) {
+        faults.push(Fault::new(CatalogLost, [], ""));
+    }
+    let stray = |id| Fault { group: Some(id), ..Fault::new(ShardsUnlisted, [], "") };
+    faults.extend(unlisted(listed, &reports.groups).map(|group| stray(group.group_id)));
+    faults
+}
+
+fn fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
+    let shards = shards_of(entry, &reports.groups);
+    let (used, quota): (u64, u64) = (shards.iter().map(used_bytes).sum(), entry.quota_bytes);
+    let (kind, detail) = match (entry.state(), entry.shards as usize - shards.len()) {
+        (State::Creating, _) if entry.backup.is_empty() => (KeyspaceUnfinished, "created".to_owned()),
+        (State::Creating, _) => (KeyspaceUnfinished, "restored".to_owned()),
+        (State::Destroying, _) => (KeyspaceUnfinished, "destroyed".to_owned()),
+        (State::Ready, missing @ 1..) => (ShardMissing, format!("{missing} of {}", entry.shards)),
+        (State::Ready, 0) => match used.saturating_mul(100).checked_div(quota)? {
+            100.. => (QuotaFull, usage(used, quota)),
+            QUOTA_WARNING_PERCENT.. => (QuotaNearlyFull, usage(used, quota)),
+            _ => return None,
+        },
+    };
+    Some(Fault { keyspace: Some(entry.name.clone()), ..Fault::new(kind, [], detail) })
+}

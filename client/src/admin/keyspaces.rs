@@ -1,0 +1,185 @@
+//! Creates, changes and destroys keyspaces. Each step records its intention in the catalog first, so any later call can
+//! finish it. A number is never used twice, so a late request cannot touch the shards of another keyspace.
+
+mod calls;
+mod catalog;
+mod create;
+mod found;
+mod repair;
+mod view;
+
+pub use catalog::Catalog;
+pub use create::NewKeyspace;
+pub use view::{KeyspaceView, ShardView};
+pub(super) use view::{shards_of, unlisted, usage, used_bytes};
+
+use super::Admin;
+use crate::error::Error;
+use crate::keyspace::check_name;
+use crate::retry::{self, Next};
+use crate::v1::failure::Reason;
+use crate::v1::keyspace::State;
+use crate::v1::{IdentityResponse, Keyspace, ListKeyspacesResponse};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+
+impl Admin {
+    /// Returns the keyspaces in which the caller has any right. With `fresh` they come from the catalog, and otherwise from
+    /// the copies of the nodes, which need no quorum and may be a second old.
+    ///
+    /// # Errors
+    /// `GroupNotReady` if the catalog is needed and cannot be read.
+    pub async fn keyspaces(&self, fresh: bool) -> Result<ListKeyspacesResponse, Error> {
+        let nodes = self.nodes().await?.into_iter().filter(|node| !node.tombstone);
+        let nodes: Vec<_> = nodes.flat_map(|node| node.identity).collect();
+        Ok(self.keyspaces_at(&nodes, fresh).await?.1)
+    }
+
+    /// Also returns the node that has answered; 0 if none knows of a catalog.
+    async fn keyspaces_at(
+        &self,
+        nodes: &[IdentityResponse],
+        fresh: bool,
+    ) -> Result<(u64, ListKeyspacesResponse), Error> {
+        let ask =
+            |id: u64| async move { self.node(id).list_keyspaces(fresh).await.map(|listed| (id, listed)) };
+        let mut answers: FuturesUnordered<_> =
+            nodes.iter().filter(|node| node.knows_catalog).map(|node| ask(node.node_id)).collect();
+        let (mut copies, mut otherwise) = (Vec::new(), Ok(Default::default()));
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(current) if fresh => return Ok(current),
+                Ok(copy) => copies.push(copy),
+                Err(error) => otherwise = Err(error),
+            }
+        }
+        copies.into_iter().max_by_key(|(id, copy)| (copy.last_number, *id)).map_or(otherwise, Ok)
+    }
+
+    /// Sets the quota of a keyspace; 0 removes it. A quota below its usage deletes nothing.
+    ///
+    /// # Errors
+    /// `KeyspaceNotFound`, or `Precondition` if an operator manages the cluster.
+    pub async fn keyspace_set_quota(&self, name: &str, quota_bytes: u64) -> Result<Keyspace, Error> {
+        check_name(name).map_err(Error::invalid)?;
+        let mut run = Run::new(self, format!("the quota of {name} may have changed"));
+        loop {
+            let attempt = async {
+                let catalog = Catalog::open(self).await?;
+                let Some(before) = run.entry(&catalog, name).filter(|it| it.state() != State::Destroying)
+                else {
+                    let message =
+                        format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces");
+                    return Err(Error::did_not_happen(Reason::KeyspaceNotFound, message));
+                };
+                let after = Keyspace { quota_bytes, ..before.clone() };
+                run.swap(&catalog, Some(before), Some(&after)).await?;
+                catalog.publish().await;
+                Ok(after)
+            };
+            match attempt.await {
+                Ok(keyspace) => return Ok(keyspace),
+                Err(error) => run.pause_after(error).await?,
+            }
+        }
+    }
+
+    /// Destroys a keyspace with all its data. Returns false if it does not exist.
+    ///
+    /// # Errors
+    /// `Precondition` if an operator manages the cluster, or a node does not answer. In that case the keyspace stops serving,
+    /// but its name stays taken: repeat the call when the node is back, or has a tombstone.
+    pub async fn keyspace_destroy(&self, name: &str) -> Result<bool, Error> {
+        check_name(name).map_err(Error::invalid)?;
+        let mut run = Run::new(self, format!("keyspace {name} is not completely destroyed"));
+        while let Err(error) = self.try_destroy(name, &mut run).await {
+            run.pause_after(error).await?;
+        }
+        Ok(run.number.is_some())
+    }
+
+    async fn try_destroy(&self, name: &str, run: &mut Run) -> Result<(), Error> {
+        let catalog = Catalog::open(self).await?;
+        let Some(before) = run.entry(&catalog, name) else { return Ok(()) };
+        let marked = Keyspace { state: State::Destroying.into(), ..before.clone() };
+        run.swap(&catalog, Some(before), Some(&marked)).await?;
+        catalog.publish().await;
+        catalog.destroy(shards_of(&marked, &catalog.groups)).await?;
+        // A move or a slow create may have added a replica.
+        let catalog = Catalog::open(self).await?;
+        if !shards_of(&marked, &catalog.groups).is_empty() {
+            return Err(not_yet("some of its replicas are left"));
+        }
+        // A replica that comes back would serve old keys under the rights of the name's next owner.
+        catalog.check_all_answer("may have its replicas")?;
+        catalog.swap(Some(&marked), None).await?;
+        catalog.publish().await;
+        catalog.sweep().await;
+        Ok(())
+    }
+}
+
+/// The attempts of one call. Each starts from what the cluster reports.
+struct Run {
+    deadline: Instant,
+    attempts: u32,
+    /// The keyspace that the call is about, even if another one takes its name.
+    number: Option<u32>,
+    has_written: bool,
+    /// What a failure means after a write.
+    unfinished: String,
+}
+
+impl Run {
+    fn new(admin: &Admin, unfinished: String) -> Run {
+        Run {
+            deadline: Instant::now() + admin.change_timeout,
+            attempts: 0,
+            number: None,
+            has_written: false,
+            unfinished,
+        }
+    }
+
+    fn entry<'a>(&mut self, catalog: &'a Catalog, name: &str) -> Option<&'a Keyspace> {
+        catalog.entry(name).filter(|entry| *self.number.get_or_insert(entry.number) == entry.number)
+    }
+
+    async fn swap(
+        &mut self,
+        catalog: &Catalog,
+        before: Option<&Keyspace>,
+        after: Option<&Keyspace>,
+    ) -> Result<(), Error> {
+        let swapped = catalog.swap(before, after).await;
+        self.has_written |= !swapped.as_ref().is_err_and(Error::is_definite);
+        swapped
+    }
+
+    /// Returns the error if there must be no further attempt.
+    async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
+        self.attempts += 1;
+        let is_final = error.reason() == Reason::KeyspaceNotFound
+            || retry::decide(&error, true, self.attempts) == Next::Fail;
+        if !is_final && Instant::now() < self.deadline {
+            tokio::time::sleep(retry::delay(self.attempts)).await;
+            return Ok(());
+        }
+        Err(match self.has_written {
+            true => {
+                Error::outcome_unknown(error.reason(), format!("{}: {}", self.unfinished, error.message()))
+            }
+            false => error,
+        })
+    }
+}
+
+fn refused(message: impl Into<String>) -> Error {
+    Error::did_not_happen(Reason::Precondition, message)
+}
+
+/// A failure that the next attempt may not have.
+fn not_yet(message: &str) -> Error {
+    Error::did_not_happen(Reason::GroupNotReady, message)
+}

@@ -1,0 +1,235 @@
+//! The catalog and the replicas of a cluster at one time: what every change of keyspaces starts from.
+
+use super::calls::{Change, check_epoch, check_limits};
+use super::{not_yet, refused, unlisted};
+use crate::admin::init::GROUPS_AT_ONCE;
+use crate::admin::survey::merge_groups;
+use crate::admin::{Admin, GroupInfo};
+use crate::error::Error;
+use crate::keyspace::{CATALOG_GROUP, numbers_of};
+use crate::text;
+use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse};
+use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// By then, a node updates its copy by itself.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The catalog and the replicas of a cluster. Its writes do not update it.
+pub struct Catalog {
+    pub(super) admin: Admin,
+    pub(super) cluster_id: String,
+    /// The nodes of the cluster that answer, by id.
+    pub(super) nodes: Vec<IdentityResponse>,
+    pub(super) silent: Vec<u64>,
+    /// By id. They are older than the entries, so a shard without an entry is not a new one.
+    pub(super) groups: Vec<GroupInfo>,
+    pub(super) listed: ListKeyspacesResponse,
+    /// A node that reaches the leader of the catalog.
+    via: u64,
+}
+
+impl Catalog {
+    /// Reads the catalog. It is empty if the cluster has never had one.
+    ///
+    /// # Errors
+    /// `Precondition` if it is lost or the epoch is outdated, `GroupNotReady` if it has no quorum.
+    pub async fn open(admin: &Admin) -> Result<Catalog, Error> {
+        Catalog::survey(admin).await?.read().await
+    }
+
+    /// Everything but the entries.
+    pub(super) async fn survey(admin: &Admin) -> Result<Catalog, Error> {
+        let admin = admin.clone().with_shards();
+        let mut asked = Vec::new();
+        for node in admin.nodes().await? {
+            if !node.tombstone {
+                let (id, at) = (node.address.node_id, admin.node(node.address.client_address));
+                asked.push(async move {
+                    Ok((node.identity.map_err(|_| id)?, at.list_groups().await.map_err(|_| id)?))
+                });
+            }
+        }
+        let (mut nodes, mut silent, mut replicas) = (Vec::new(), Vec::new(), Vec::new());
+        for answer in join_all(asked).await {
+            match answer {
+                Ok((node, _)) if node.cluster_id.is_empty() => {}
+                Ok((node, listed)) => {
+                    check_epoch(&node, admin.epoch)?;
+                    replicas.extend(listed.groups);
+                    nodes.push(node);
+                }
+                Err(id) => silent.push(id),
+            }
+        }
+        let groups = merge_groups(replicas, &nodes.iter().map(|node| node.node_id).collect());
+        let cluster_id = nodes.first().map(|node| node.cluster_id.clone()).unwrap_or_default();
+        Ok(Catalog { admin, cluster_id, nodes, silent, groups, listed: Default::default(), via: 0 })
+    }
+
+    pub(super) async fn read(mut self) -> Result<Catalog, Error> {
+        self.check_single()?;
+        if self.group().is_none() {
+            self.check_all_answer("may have the catalog of keyspaces")?;
+            return match self.is_known() {
+                true => Err(refused(
+                    "no replica of the catalog of keyspaces is left; rebuild it with dtkv keyspace repair",
+                )),
+                false => Ok(self),
+            };
+        }
+        (self.via, self.listed) = self.admin.keyspaces_at(&self.nodes, true).await?;
+        if self.via == 0 { Err(not_yet("the catalog of keyspaces is being created")) } else { Ok(self) }
+    }
+
+    /// The entry with this name, in any state.
+    pub fn entry(&self, name: &str) -> Option<&Keyspace> {
+        self.listed.keyspaces.iter().find(|entry| entry.name == name)
+    }
+
+    /// The highest number that has been used. A revived catalog may have forgotten some that shards still have.
+    pub fn last_number(&self) -> u32 {
+        let of_shards = self.groups.iter().filter_map(|group| Some(numbers_of(group.group_id)?.0));
+        of_shards.fold(self.listed.last_number, u32::max)
+    }
+
+    /// Checks that these keyspaces can be added.
+    ///
+    /// # Errors
+    /// `Precondition` if they exceed a limit, the nodes cannot have keyspaces, or the catalog has lost one of these names.
+    pub fn check_new(&self, new: &[Keyspace]) -> Result<(), Error> {
+        self.check_nodes()?;
+        let mut lost = unlisted(&self.listed, &self.groups)
+            .filter(|group| !group.replicas.iter().all(is_empty))
+            .filter_map(GroupInfo::shard);
+        match lost.find(|shard| new.iter().any(|new| new.name == shard.keyspace)) {
+            Some(shard) => Err(refused(format!(
+                "the nodes have keys of {}, but the catalog has lost its entry; bring it back with dtkv keyspace repair",
+                shard.keyspace
+            ))),
+            None => check_limits(&self.listed, new),
+        }
+    }
+
+    /// Adds, changes or removes an entry.
+    ///
+    /// # Errors
+    /// `GroupNotReady` if another change came first, `Precondition` at a limit.
+    pub async fn swap(&self, before: Option<&Keyspace>, after: Option<&Keyspace>) -> Result<(), Error> {
+        unless_overtaken(self.admin.node(self.via).swap_keyspace(before, after).await?)
+    }
+
+    /// Makes sure that no later keyspace gets a number up to this one.
+    ///
+    /// # Errors
+    /// `GroupNotReady` if another change came first.
+    pub async fn skip_numbers(&self, up_to: u32) -> Result<(), Error> {
+        match self.admin.node(self.via).list_keyspaces(true).await?.last_number {
+            last if last >= up_to => Ok(()),
+            last => self.write(Change::default().if_last_number(last).set_last_number(up_to)).await,
+        }
+    }
+
+    pub(super) async fn write(&self, change: Change) -> Result<(), Error> {
+        unless_overtaken(self.admin.node(self.via).write_catalog(change).await?)
+    }
+
+    /// Has every node update its copy, so that a change applies everywhere when its call returns.
+    pub async fn publish(&self) {
+        let admin = &self.admin.clone().with_timeout(PUBLISH_TIMEOUT);
+        let update = |id: u64| async move { drop(admin.node(id).list_keyspaces(true).await) };
+        join_all(self.nodes.iter().map(|node| update(node.node_id))).await;
+    }
+
+    pub(super) fn group(&self) -> Option<&GroupInfo> {
+        self.groups.iter().find(|group| group.group_id == CATALOG_GROUP && !group.is_numbered())
+    }
+
+    /// Whether the cluster has ever had a catalog.
+    pub(super) fn is_known(&self) -> bool {
+        self.nodes.iter().any(|node| node.knows_catalog)
+    }
+
+    /// The nodes that accept new replicas.
+    pub(super) fn takers(&self) -> Vec<u64> {
+        self.nodes.iter().filter(|node| !node.draining).map(|node| node.node_id).collect()
+    }
+
+    /// The generations of the catalog that no revival has replaced.
+    pub(super) fn generations(&self) -> BTreeSet<u64> {
+        let replicas = || self.group().into_iter().flat_map(|group| &group.replicas);
+        let replaced: Vec<u64> =
+            replicas().filter_map(|it| Some(it.origin.as_ref()?.replaced_generation)).collect();
+        replicas().map(|it| it.generation).filter(|it| *it != 0 && !replaced.contains(it)).collect()
+    }
+
+    pub(super) fn check_single(&self) -> Result<(), Error> {
+        match self.generations().len() {
+            0 | 1 => Ok(()),
+            _ => Err(refused(
+                "the catalog of keyspaces was begun twice; remove the unused one with dtkv keyspace repair",
+            )),
+        }
+    }
+
+    /// `why` continues "n3 did not answer, and".
+    pub(super) fn check_all_answer(&self, why: &str) -> Result<(), Error> {
+        if self.silent.is_empty() {
+            return Ok(());
+        }
+        let silent = text::nodes(&self.silent);
+        Err(refused(format!(
+            "{silent} did not answer, and {why}; try again when every node is back or removed for good"
+        )))
+    }
+
+    /// Destroys the reported replicas of these groups.
+    pub(super) async fn destroy(&self, groups: &[GroupInfo]) -> Result<(), Error> {
+        let destroy = |node: u64, group: u32| async move {
+            self.admin.node(node).destroy_group(group, &self.cluster_id).await.map(drop)
+        };
+        run_all(
+            groups
+                .iter()
+                .flat_map(|group| &group.replicas)
+                .map(|it| destroy(it.node_id, it.group_id))
+                .collect(),
+        )
+        .await
+    }
+
+    /// Destroys the shards of abandoned creates, which never have keys. What it cannot destroy stays for the next time.
+    pub(super) async fn sweep(&self) {
+        let _ = self.destroy(&self.abandoned()).await;
+    }
+
+    fn abandoned(&self) -> Vec<GroupInfo> {
+        let number = |group: &GroupInfo| numbers_of(group.group_id).map(|(number, _)| number);
+        let is_unused = |group: &&GroupInfo| {
+            let is_superseded = |name| self.entry(name).map(|entry| entry.number) > number(group);
+            group.replicas.iter().all(is_empty)
+                && group.shard().is_none_or(|shard| is_superseded(&shard.keyspace))
+        };
+        let unlisted: Vec<&GroupInfo> = unlisted(&self.listed, &self.groups).collect();
+        let unused =
+            unlisted.chunk_by(|a, b| number(a) == number(b)).filter(|shards| shards.iter().all(is_unused));
+        unused.flatten().copied().cloned().collect()
+    }
+}
+
+/// Whether a replica has no keys, in its tree or in its log. The first two entries are the voters and the first election.
+pub(super) fn is_empty(replica: &GroupStatus) -> bool {
+    replica.failure.is_empty()
+        && replica.tree_nodes <= 1
+        && replica.last_index <= replica.applied_index.max(1)
+}
+
+pub(super) async fn run_all(steps: Vec<impl Future<Output = Result<(), Error>>>) -> Result<(), Error> {
+    stream::iter(steps).buffer_unordered(GROUPS_AT_ONCE).try_collect().await
+}
+
+fn unless_overtaken(has_happened: bool) -> Result<(), Error> {
+    if has_happened { Ok(()) } else { Err(not_yet("another change of the catalog of keyspaces came first")) }
+}

@@ -1,0 +1,241 @@
+//! Creates a keyspace: writes its entry, bootstraps the shards, defines them once all have a leader, and marks it ready.
+
+use super::catalog::{Catalog, run_all};
+use super::{Run, not_yet, refused, shards_of};
+use crate::admin::Admin;
+use crate::error::Error;
+use crate::keyspace::{check_name, check_shape};
+use crate::placement::{GroupPlacement, NodeLoad, place_shards};
+use crate::text;
+use crate::v1::keyspace::State;
+use crate::v1::{DefineShardRequest, FirstMembers, Keyspace, NodeAddress};
+use std::collections::BTreeMap;
+
+/// Options of [`Admin::keyspace_create`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct NewKeyspace {
+    entry: Keyspace,
+    replicas: Option<usize>,
+}
+
+impl NewKeyspace {
+    /// One tree on one shard, without a quota.
+    pub fn new(name: impl Into<String>) -> NewKeyspace {
+        NewKeyspace {
+            entry: Keyspace { name: name.into(), shards: 1, ..Keyspace::default() },
+            replicas: None,
+        }
+    }
+
+    /// Sets how many leading segments of a key are its partition. It cannot be changed later.
+    pub fn partition_depth(mut self, depth: u32) -> NewKeyspace {
+        self.entry.partition_depth = depth;
+        self
+    }
+
+    /// Sets the number of shards: a power of two up to 64. It cannot be changed later, and more than one need a depth.
+    pub fn shards(mut self, shards: u32) -> NewKeyspace {
+        self.entry.shards = shards;
+        self
+    }
+
+    /// Limits the size of all shards together; 0 means no limit.
+    pub fn quota_bytes(mut self, bytes: u64) -> NewKeyspace {
+        self.entry.quota_bytes = bytes;
+        self
+    }
+
+    /// Sets the number of voters of each shard. The default is 3, or all nodes if there are fewer.
+    pub fn replicas(mut self, replicas: usize) -> NewKeyspace {
+        self.replicas = Some(replicas);
+        self
+    }
+
+    /// Checks that an entry with this name is the wanted keyspace.
+    fn check_same(&self, found: &Keyspace) -> Result<(), Error> {
+        let settings = |it: &Keyspace| (it.kind, it.partition_depth, it.shards, it.quota_bytes);
+        let why = match found.state() {
+            State::Destroying => "is being destroyed; finish that with dtkv keyspace destroy".to_owned(),
+            _ if !found.backup.is_empty() => {
+                format!("is being restored from {}; repeat that restore, or destroy it", found.backup)
+            }
+            _ if settings(found) == settings(&self.entry) => return Ok(()),
+            _ => format!(
+                "exists already, with {}, partition depth {} and {} quota; use these settings, or another name",
+                text::count(found.shards as usize, "shard"),
+                found.partition_depth,
+                if found.quota_bytes == 0 { "no".to_owned() } else { text::size(found.quota_bytes) }
+            ),
+        };
+        Err(refused(format!("keyspace {} {why}", found.name)))
+    }
+}
+
+impl Admin {
+    /// Creates a keyspace, and with the first one the catalog. Returns it once it serves, and whether this call is known to
+    /// have taken the name. If the keyspace exists with the same settings, the call finishes what is left to do.
+    ///
+    /// # Errors
+    /// - `InvalidArgument`: name, depth or shards break their rules, or too few nodes can take a replica.
+    /// - `Precondition`: the name is taken, the cluster is at a limit, or an operator manages it. For the first keyspace,
+    ///   every node must also answer and run 0.22.0 or later.
+    pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
+        let Keyspace { name, partition_depth, shards, .. } = &new.entry;
+        check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
+        let (mut run, mut is_new) = (Run::new(self, format!("keyspace {name} is not ready")), false);
+        loop {
+            match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {
+                Ok(keyspace) => return Ok((keyspace, is_new)),
+                Err(error) => run.pause_after(error).await?,
+            }
+        }
+    }
+
+    async fn try_create(
+        &self,
+        new: &NewKeyspace,
+        run: &mut Run,
+        is_new: &mut bool,
+    ) -> Result<Keyspace, Error> {
+        let catalog = Catalog::survey(self).await?.found(false).await?.read().await?;
+        catalog.sweep().await;
+        let found = catalog.entry(&new.entry.name);
+        found.map_or(Ok(()), |found| new.check_same(found))?;
+        let entry = match found {
+            Some(ready) if ready.state() == State::Ready => {
+                catalog.publish().await;
+                return Ok(ready.clone());
+            }
+            Some(begun) if catalog.can_finish(begun)? => begun.clone(),
+            None if run.number.is_some() => return Err(refused("it was destroyed meanwhile")),
+            // With a new number, so that no old replica can ever meet a new one.
+            _ => {
+                let entry = catalog.plan(new)?;
+                run.swap(&catalog, found, Some(&entry)).await?;
+                if found.is_some() {
+                    return Err(not_yet("its shards need other nodes"));
+                }
+                *is_new = true;
+                entry
+            }
+        };
+        (run.number, run.has_written) = (Some(entry.number), true);
+        let started = catalog.start_shards(&entry).await;
+        // A destroy that begins after this sees all replicas. After an earlier one, the next attempt sweeps them.
+        catalog.swap(Some(&entry), Some(&entry)).await?;
+        started?;
+        run_all((0..entry.shards).map(|shard| self.define_shard(&entry, shard)).collect()).await?;
+        let ready = catalog.mark_ready(&entry).await?;
+        catalog.publish().await;
+        Ok(ready)
+    }
+
+    async fn define_shard(&self, entry: &Keyspace, shard: u32) -> Result<(), Error> {
+        let group_id = entry.group_id(shard);
+        let request = DefineShardRequest { epoch: self.epoch, group_id, shard: Some(entry.shard(shard)) };
+        self.at_leader(group_id, false, request, async |mut admin, request| admin.define_shard(request).await)
+            .await
+            .map(drop)
+    }
+}
+
+impl Catalog {
+    /// Lets a keyspace serve, and returns its new entry. All its shards must be defined.
+    ///
+    /// # Errors
+    /// `GroupNotReady` if the entry has changed.
+    pub async fn mark_ready(&self, entry: &Keyspace) -> Result<Keyspace, Error> {
+        let ready = Keyspace {
+            state: State::Ready.into(),
+            first_members: Vec::new(),
+            backup: String::new(),
+            ..entry.clone()
+        };
+        self.swap(Some(entry), Some(&ready)).await.map(|()| ready)
+    }
+
+    fn plan(&self, new: &NewKeyspace) -> Result<Keyspace, Error> {
+        let entry = Keyspace { number: self.last_number().saturating_add(1), ..new.entry.clone() };
+        self.check_new(std::slice::from_ref(&entry))?;
+        // Silent nodes count, so that a shard does not get too few replicas.
+        let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(3));
+        let loads = self.loads();
+        if loads.len() < replicas {
+            self.check_all_answer(&format!("each shard needs {replicas} nodes"))?;
+        }
+        let layout = place_shards(&loads, &Vec::from_iter(entry.group_ids()), replicas)
+            .map_err(|error| Error::invalid(error.to_string()))?;
+        let leader_first = |GroupPlacement { members: mut nodes, preferred_leader, .. }| {
+            nodes.sort_by_key(|node| *node != preferred_leader);
+            FirstMembers { nodes }
+        };
+        Ok(Keyspace { first_members: layout.groups.into_iter().map(leader_first).collect(), ..entry })
+    }
+
+    /// Includes the shards that other callers are about to create.
+    fn loads(&self) -> BTreeMap<u64, NodeLoad> {
+        let mut groups: BTreeMap<u32, (&[u64], Option<u64>)> =
+            self.groups.iter().map(|group| (group.group_id, (&group.voters[..], group.leader))).collect();
+        for entry in &self.listed.keyspaces {
+            groups.extend(entry.group_ids().zip(
+                entry.first_members.iter().map(|first| (&first.nodes[..], first.nodes.first().copied())),
+            ));
+        }
+        let load = |node: u64| NodeLoad {
+            replicas: groups.values().filter(|(voters, _)| voters.contains(&node)).count(),
+            leaders: groups.values().filter(|(_, leader)| *leader == Some(node)).count(),
+        };
+        self.takers().into_iter().map(|node| (node, load(node))).collect()
+    }
+
+    /// Then all shards have existed, and may have keys: a revived catalog can have forgotten that the keyspace was ready.
+    fn has_defined_shard(&self, entry: &Keyspace) -> bool {
+        shards_of(entry, &self.groups).iter().any(|group| group.shard().is_some())
+    }
+
+    /// Whether an interrupted create can go on with its first members.
+    fn can_finish(&self, entry: &Keyspace) -> Result<bool, Error> {
+        if self.has_defined_shard(entry) {
+            return Ok(true);
+        }
+        if self.group().is_some_and(|group| group.replicas.iter().any(|replica| replica.origin.is_some())) {
+            self.check_all_answer("may have keys that the revived catalog does not know of")?;
+        }
+        let takers = self.takers();
+        let is_there = |first: &&FirstMembers| {
+            !first.nodes.is_empty() && first.nodes.iter().all(|node| takers.contains(node))
+        };
+        Ok(entry.first_members.iter().take_while(is_there).count() == entry.shards as usize)
+    }
+
+    async fn start_shards(&self, entry: &Keyspace) -> Result<(), Error> {
+        if self.has_defined_shard(entry) {
+            return Ok(());
+        }
+        run_all(
+            entry
+                .group_ids()
+                .zip(&entry.first_members)
+                .map(|(id, first)| self.start_shard(id, &first.nodes))
+                .collect(),
+        )
+        .await
+    }
+
+    /// Creates the group of a shard, and waits for its leader.
+    async fn start_shard(&self, group_id: u32, nodes: &[u64]) -> Result<(), Error> {
+        let mut group = GroupPlacement { group_id, members: nodes.to_vec(), preferred_leader: nodes[0] };
+        group.members.sort_unstable();
+        // The leader comes last, so that it wins its first election.
+        for node in nodes.iter().rev() {
+            self.bootstrap(*node, &group, 0).await?;
+        }
+        // Saves asking every node for all its groups.
+        self.admin
+            .shared()
+            .router
+            .redirect(group_id, &NodeAddress { node_id: nodes[0], ..NodeAddress::default() });
+        self.admin.group_status(group_id, true).await.map(drop)
+    }
+}

@@ -1,0 +1,127 @@
+//! Repairs a catalog that is lost, or has lost writes. The nodes have copies of it, and each shard knows what it is.
+
+use super::calls::Change;
+use super::catalog::{Catalog, is_empty};
+use super::{Run, not_yet, refused, shards_of, unlisted};
+use crate::admin::Admin;
+use crate::error::Error;
+use crate::keyspace::{CATALOG_GROUP, numbers_of};
+use crate::v1::Keyspace;
+use crate::v1::keyspace::State;
+use std::collections::BTreeMap;
+
+const ENTRIES_AT_ONCE: usize = 128;
+
+impl Admin {
+    /// Rebuilds a catalog that has no replica left from the copies of the nodes. Also gives shards without an entry a new one,
+    /// without a quota. Returns the entries that it has written. It never deletes a key.
+    ///
+    /// # Errors
+    /// `Precondition` if a node does not answer, or two keyspaces with shards have one name. `GroupNotReady` if the catalog has
+    /// replicas but no quorum; it then needs a [revival](crate::admin::revival).
+    pub async fn catalog_repair(&self) -> Result<Vec<Keyspace>, Error> {
+        let (mut run, mut written) =
+            (Run::new(self, "the catalog is only partly repaired".into()), Vec::new());
+        while let Err(error) = Box::pin(self.try_repair(&mut written)).await {
+            run.has_written = !written.is_empty();
+            run.pause_after(error).await?;
+        }
+        Ok(written)
+    }
+
+    async fn try_repair(&self, written: &mut Vec<Keyspace>) -> Result<(), Error> {
+        let catalog = Catalog::survey(self).await?;
+        catalog.check_all_answer("may have shards or the catalog")?;
+        if !catalog.is_known() {
+            return Ok(());
+        }
+        catalog.remove_twin().await?;
+        let catalog = catalog.found(true).await?;
+        written.extend(catalog.refill().await?);
+        let catalog = catalog.read().await?;
+        catalog.skip_numbers(catalog.last_number()).await?;
+        catalog.sweep().await;
+        // What is still there was not being destroyed when the catalog was read.
+        let left = Catalog::survey(self).await?;
+        left.check_all_answer("may have shards")?;
+        for entry in &catalog.listed.keyspaces {
+            let defined =
+                shards_of(entry, &left.groups).iter().filter(|group| group.shard().is_some()).count();
+            if entry.state() == State::Creating && defined == entry.shards as usize {
+                written.push(catalog.mark_ready(entry).await?);
+            }
+        }
+        for lost in catalog.lost_entries().into_values().rev() {
+            if shards_of(&lost, &left.groups).is_empty() {
+                continue;
+            }
+            let (name, other) = (&lost.name, catalog.entry(&lost.name));
+            if other.is_some_and(|other| !shards_of(other, &left.groups).is_empty()) {
+                return Err(refused(format!(
+                    "the shards from g{} belong to another keyspace {name} than the one in the catalog; back that one up, \
+                     destroy it, and repair again",
+                    lost.group_id(0)
+                )));
+            }
+            catalog.write(Change::default().if_entry(name, other).set_entry(name, Some(&lost))).await?;
+            written.push(lost);
+        }
+        catalog.publish().await;
+        Ok(())
+    }
+}
+
+impl Catalog {
+    /// Of several catalogs, destroys the empty one with the fewest replicas.
+    async fn remove_twin(&self) -> Result<(), Error> {
+        let (Some(group), Err(twice)) = (self.group(), self.check_single()) else { return Ok(()) };
+        let of =
+            |generation: u64| group.replicas.iter().filter(move |replica| replica.generation == generation);
+        let unused = self
+            .generations()
+            .into_iter()
+            .filter(|it| of(*it).all(is_empty))
+            .min_by_key(|it| of(*it).count());
+        let both = "two catalogs have entries; stop the nodes of the outdated one, and name them as lost";
+        let generation = unused.ok_or_else(|| refused(both))?;
+        for replica in &group.replicas {
+            self.admin
+                .node(replica.node_id)
+                .destroy_generation(&self.cluster_id, CATALOG_GROUP, generation)
+                .await?;
+        }
+        Err(not_yet(twice.message()))
+    }
+
+    /// Writes the newest copy into a new catalog. Nodes keep their copies until it has its last number, so that comes last.
+    async fn refill(&self) -> Result<Vec<Keyspace>, Error> {
+        let (node, copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
+        let (node, if_new) = (self.admin.node(node), || Change::default().if_last_number(0));
+        for entries in copy.keyspaces.chunks(ENTRIES_AT_ONCE) {
+            let change =
+                entries.iter().fold(if_new(), |change, entry| change.set_entry(&entry.name, Some(entry)));
+            node.write_catalog(change).await?;
+        }
+        let is_refilled =
+            copy.last_number > 0 && node.write_catalog(if_new().set_last_number(copy.last_number)).await?;
+        Ok(if is_refilled { copy.keyspaces } else { Vec::new() })
+    }
+
+    /// The entries that shards imply and the catalog lacks, by number.
+    fn lost_entries(&self) -> BTreeMap<u32, Keyspace> {
+        let implied = unlisted(&self.listed, &self.groups).filter_map(|group| {
+            let ((number, _), shard) =
+                (numbers_of(group.group_id)?, group.shard().filter(|it| it.is_valid())?);
+            let entry = Keyspace {
+                name: shard.keyspace.clone(),
+                number,
+                partition_depth: shard.partition_depth,
+                shards: 1 << shard.level,
+                state: State::Ready.into(),
+                ..Keyspace::default()
+            };
+            Some((number, entry))
+        });
+        implied.collect()
+    }
+}

@@ -1,0 +1,178 @@
+//! Keyspaces with their shards and usage, in the form that the command lines and the console show.
+
+use crate::admin::health::{Health, Reports};
+use crate::admin::{GroupInfo, GroupView};
+use crate::keyspace::CATALOG_GROUP;
+use crate::text::{self, size};
+use crate::v1::keyspace::State;
+use crate::v1::{Keyspace, ListKeyspacesResponse};
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// A keyspace with its usage and warnings, for output.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct KeyspaceView {
+    /// Its name.
+    pub name: String,
+    /// Its number, from which the group ids of its shards follow.
+    pub number: u32,
+    /// `creating`, `ready` or `destroying`.
+    pub state: &'static str,
+    /// Number of leading segments of a key that are its partition; 0 for one tree.
+    pub partition_depth: u32,
+    /// Number of shards.
+    pub shards: u32,
+    /// The limit for `used_bytes`.
+    pub quota_bytes: Option<u64>,
+    /// Size of all shards in memory, without sessions.
+    pub used_bytes: u64,
+    /// Number of nodes in all trees. A directory above the partitions counts once in each shard.
+    pub keys: u64,
+    /// Whether the sums lack shards that no node has reported.
+    pub is_partial: bool,
+    /// The reported shards.
+    pub groups: Vec<ShardView>,
+    /// Problems of the keyspace and of its shards, each once.
+    pub warnings: Vec<String>,
+}
+
+/// A shard of a keyspace.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ShardView {
+    /// Its number, from 0.
+    pub shard: u32,
+    /// What counts against the quota.
+    pub used_bytes: u64,
+    /// Its group.
+    #[serde(flatten)]
+    pub group: GroupView,
+}
+
+impl KeyspaceView {
+    /// The keyspaces of [`Reports::with_keyspaces`], by name.
+    pub fn all(reports: &Reports, health: &Health) -> Vec<KeyspaceView> {
+        let entries = reports.keyspaces.iter().flat_map(|listed| &listed.keyspaces);
+        entries.map(|entry| KeyspaceView::new(entry, shards_of(entry, &reports.groups), health)).collect()
+    }
+
+    fn new(entry: &Keyspace, shards: &[GroupInfo], health: &Health) -> KeyspaceView {
+        let view = |info: &GroupInfo| ShardView {
+            shard: info.group_id - entry.group_id(0),
+            used_bytes: used_bytes(info),
+            group: GroupView::new(info.clone(), health),
+        };
+        let groups: Vec<ShardView> = shards.iter().map(view).collect();
+        let of_shards: BTreeSet<&String> = groups.iter().flat_map(|shard| &shard.group.warnings).collect();
+        KeyspaceView {
+            name: entry.name.clone(),
+            number: entry.number,
+            state: match entry.state() {
+                State::Creating => "creating",
+                State::Ready => "ready",
+                State::Destroying => "destroying",
+            },
+            partition_depth: entry.partition_depth,
+            shards: entry.shards,
+            quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
+            used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
+            keys: groups.iter().map(|shard| shard.group.keys).sum(),
+            is_partial: groups.len() < entry.shards as usize,
+            warnings: health
+                .keyspace_warnings
+                .get(&entry.name)
+                .into_iter()
+                .flatten()
+                .chain(of_shards)
+                .cloned()
+                .collect(),
+            groups,
+        }
+    }
+
+    /// `1.0 GiB of 8.0 GiB (12 %)`, or `1.0 GiB` without a quota.
+    pub fn usage(&self) -> String {
+        let bound = if self.is_partial { "at least " } else { "" };
+        format!("{bound}{}", usage(self.used_bytes, self.quota_bytes.unwrap_or(0)))
+    }
+
+    /// A table with one line for each keyspace.
+    pub fn table<'a>(views: impl IntoIterator<Item = &'a KeyspaceView>) -> String {
+        let row = |it: &KeyspaceView| {
+            [
+                it.name.clone(),
+                it.partition_depth.to_string(),
+                it.shards.to_string(),
+                it.keys.to_string(),
+                it.usage(),
+                state(&it.warnings),
+            ]
+        };
+        text::table(
+            &["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "STATE"],
+            &[1, 2, 3],
+            views.into_iter().map(row),
+        )
+    }
+
+    /// Its settings, and a table of its shards.
+    pub fn describe(&self) -> String {
+        let head = text::pairs(&[
+            ("keyspace", self.name.clone()),
+            ("state", state(&self.warnings)),
+            ("partition depth", self.partition_depth.to_string()),
+            ("shards", self.shards.to_string()),
+            ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
+        ]);
+        let row = |ShardView { shard, used_bytes, group }: &ShardView| {
+            let (leader, voters) = (text::nodes(group.leader.as_slice()), text::nodes(&group.voters));
+            [
+                shard.to_string(),
+                group.group_id.to_string(),
+                leader,
+                voters,
+                group.keys.to_string(),
+                size(*used_bytes),
+                state(&group.warnings),
+            ]
+        };
+        let header = ["SHARD", "GROUP", "LEADER", "VOTERS", "KEYS", "USED", "STATE"];
+        format!("{head}\n{}", text::table(&header, &[0, 1, 4, 5], self.groups.iter().map(row)))
+    }
+}
+
+fn state(warnings: &[String]) -> String {
+    if warnings.is_empty() { "ok".into() } else { warnings.join("; ") }
+}
+
+pub(in crate::admin) fn usage(used: u64, quota: u64) -> String {
+    match used.saturating_mul(100).checked_div(quota) {
+        Some(percent) => format!("{} of {} ({percent} %)", size(used), size(quota)),
+        None => size(used),
+    }
+}
+
+/// By the leader, or else by the most recent replica.
+pub(in crate::admin) fn used_bytes(group: &GroupInfo) -> u64 {
+    let newest = group.replicas.iter().max_by_key(|it| (Some(it.node_id) == group.leader, it.applied_index));
+    newest.map_or(0, |replica| replica.used_bytes)
+}
+
+/// The reported shards of a keyspace. `groups` are sorted by id.
+pub(in crate::admin) fn shards_of<'a>(entry: &Keyspace, groups: &'a [GroupInfo]) -> &'a [GroupInfo] {
+    let position = |shard| groups.partition_point(|group| group.group_id < entry.group_id(shard));
+    &groups[position(0)..position(entry.shards)]
+}
+
+/// The shards that belong to no entry; none if entries are hidden.
+pub(in crate::admin) fn unlisted<'a>(
+    listed: &'a ListKeyspacesResponse,
+    groups: &'a [GroupInfo],
+) -> impl Iterator<Item = &'a GroupInfo> {
+    let ids: BTreeSet<u32> =
+        listed.keyspaces.iter().flat_map(Keyspace::group_ids).chain([CATALOG_GROUP]).collect();
+    groups
+        .iter()
+        .filter(move |group| listed.hidden == 0 && !group.is_numbered() && !ids.contains(&group.group_id))
+}
