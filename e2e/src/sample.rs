@@ -13,6 +13,13 @@ pub use record::{Line, Record, now_ms};
 pub use verify::{Verdict, verify};
 pub use writer::{Options, write};
 
+use dtkv_client::{Client, Group};
+
+/// The keyspace if there is one, or else the group.
+fn store(client: &Client, keyspace: Option<&str>, group: u32) -> Group {
+    keyspace.map_or_else(|| client.group(group), |name| client.keyspace(name))
+}
+
 /// The directory that contains the keys of a run, in every group.
 fn directory(run: &str) -> String {
     format!("sample.{run}")

@@ -77,17 +77,31 @@ impl Namespaced {
     /// # Errors
     /// When the API server refuses or does not answer.
     pub async fn list<K: Kind>(&self, labels: &str) -> Result<Vec<K>, Failure> {
-        let doing = doing::<K>("list", labels);
-        let mut params = ListParams::default().labels(labels).limit(PAGE);
-        let mut all = Vec::new();
+        let (mut all, mut next) = (Vec::new(), None);
         loop {
-            let page = timed(&doing, self.api::<K>().list(&params)).await?;
-            all.extend(page.items);
-            match page.metadata.continue_.filter(|token| !token.is_empty()) {
-                Some(token) => params = params.continue_token(&token),
-                None => return Ok(all),
+            all.extend(self.page(labels, PAGE, &mut next).await?);
+            if next.is_none() {
+                return Ok(all);
             }
         }
+    }
+
+    /// Reads the page at `next`, or the first, and sets `next` to the following one. An empty namespace means all.
+    ///
+    /// # Errors
+    /// When the API server refuses or does not answer.
+    pub async fn page<K: Kind>(
+        &self,
+        labels: &str,
+        limit: u32,
+        next: &mut Option<String>,
+    ) -> Result<Vec<K>, Failure> {
+        let params =
+            ListParams { continue_token: next.take(), ..ListParams::default() }.labels(labels).limit(limit);
+        let api = if self.namespace.is_empty() { Api::all(self.client.clone()) } else { self.api::<K>() };
+        let page = timed(&doing::<K>("list", labels), api.list(&params)).await?;
+        *next = page.metadata.continue_.filter(|token| !token.is_empty());
+        Ok(page.items)
     }
 
     /// Creates an object; `None` if the name exists already.

@@ -7,6 +7,7 @@ pub mod events;
 pub mod execute;
 pub mod external;
 pub mod identity;
+pub mod keyspaces;
 pub mod never_served;
 pub mod objects;
 pub mod observe;

@@ -4,6 +4,7 @@ use crate::backoff::Backoff;
 use crate::cluster::build::users::PodUsers;
 use crate::cluster::events::Events;
 use crate::cluster::execute::failpoint::Failpoints;
+use crate::cluster::keyspaces::report::Reported;
 use crate::cluster::problems::api_server::Refusals;
 use crate::machines::Machines;
 use crate::metrics::Metrics;
@@ -73,6 +74,8 @@ pub struct Remembered {
     pub loaded: BTreeMap<NodeId, Loaded>,
     /// The memory of the nodes; `None` until they have been asked.
     pub footprints: Option<BTreeMap<NodeId, Footprint>>,
+    /// What was recently written for `DtKvKeyspace` objects.
+    pub keyspaces: Reported,
     /// The CAs of the certificates in Secrets.
     pub authorities: BTreeSet<String>,
     /// The issuer of ServiceAccount tokens, with the time when it was read.

@@ -3,16 +3,17 @@
 mod namespace_permission;
 
 use crate::api::Namespaced;
+use crate::cluster::keyspaces;
 use crate::cluster::reconcile::{Guarded, after_failure, reconcile};
 use crate::cluster::security::orphans;
 use crate::context::Context;
-use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvKeyspace, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
-use kube::runtime::reflector::ObjectRef;
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::utils::Backoff;
 use kube::runtime::{Config, Controller, controller, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
@@ -79,7 +80,8 @@ async fn watch(
     if is_served(&recoveries).await {
         controller = controller.watches(recoveries, watcher::Config::default(), of_recovery);
     }
-    controller
+    with_keyspaces(controller, &client, namespace)
+        .await
         .with_config(config)
         .trigger_backoff(Constant)
         // These streams are not filtered by generation, because a deletion does not change it. An object that loses its
@@ -123,6 +125,34 @@ async fn watch(
             std::future::ready(())
         })
         .await;
+}
+
+/// Adds a watch for the keyspaces of the clusters in `namespace`: in all namespaces if the operator may, or else in that.
+async fn with_keyspaces(
+    controller: Controller<Guarded>,
+    client: &Client,
+    namespace: Option<&str>,
+) -> Controller<Guarded> {
+    let clusters = controller.store();
+    for scope in [None, namespace] {
+        let objects = api::<DeserializeGuard<DtKvKeyspace>>(client, scope);
+        if is_served(&objects).await {
+            let config = watcher::Config::default().page_size(keyspaces::PAGE);
+            return controller
+                .watches(objects, config, move |object| of_keyspace(&object.0.ok()?, &clusters));
+        }
+    }
+    tracing::info!(namespace, "cannot watch DtKvKeyspace objects; the periodic reconcile looks for them");
+    controller
+}
+
+/// Objects without an allowance cause no reconcile.
+fn of_keyspace(object: &DtKvKeyspace, clusters: &Store<Guarded>) -> Option<ObjectRef<Guarded>> {
+    let ((namespace, name), own) = (object.cluster(), object.namespace()?);
+    let cluster = ObjectRef::new(&name).within(&namespace);
+    let is_allowed =
+        clusters.get(&cluster)?.0.as_ref().ok()?.spec.keyspaces.iter().any(|it| it.namespace == own);
+    is_allowed.then_some(cluster)
 }
 
 /// The back-off of the watches.

@@ -23,11 +23,12 @@ pub const LONG: Duration = Duration::from_secs(300);
 pub const RELEASE: &str = "dtkv-operator";
 
 /// Names of the custom resource definitions.
-pub const DEFINITIONS: [&str; 7] = [
+pub const DEFINITIONS: [&str; 8] = [
     "dtkvaccesses.dtkv.dev",
     "dtkvbackups.dtkv.dev",
     "dtkvbackupschedules.dtkv.dev",
     "dtkvclusters.dtkv.dev",
+    "dtkvkeyspaces.dtkv.dev",
     "dtkvnodes.dtkv.dev",
     "dtkvrebalances.dtkv.dev",
     "dtkvunsaferecoveries.dtkv.dev",
@@ -429,7 +430,7 @@ pub fn is_settled(object: &DtKvCluster) -> bool {
         && status.ready_nodes == Some(object.spec.nodes)
         && status.nodes == Some(object.spec.nodes)
         && status.updated_nodes == Some(object.spec.nodes)
-        && groups.total == object.spec.groups.count
+        && groups.total >= object.spec.groups.count
         && groups.healthy == groups.total
 }
 

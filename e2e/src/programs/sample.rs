@@ -73,6 +73,9 @@ struct Run {
     /// Name of the run, which becomes part of the keys: letters, digits and hyphens
     #[arg(long, default_value = "sample", env = "DTKV_SAMPLE_RUN")]
     name: String,
+    /// Keyspace that `write` and `verify` use instead of groups
+    #[arg(long, env = "DTKV_KEYSPACE")]
+    keyspace: Option<String>,
 }
 
 impl Run {
@@ -92,7 +95,8 @@ pub async fn main() -> Result<()> {
             let client = run.client()?;
             let options = Options {
                 run: run.name,
-                groups: (1..=groups).collect(),
+                groups: if run.keyspace.is_some() { vec![0] } else { (1..=groups).collect() },
+                keyspace: run.keyspace,
                 pause: Duration::from_millis(pause_ms),
                 stall: Duration::from_millis(stall_ms),
                 timeout: Duration::from_millis(timeout_ms),
@@ -124,7 +128,8 @@ async fn verify(run: &Run) -> Result<()> {
     let mut log = String::new();
     std::io::stdin().read_to_string(&mut log).context("standard input")?;
     let record = Record::parse(&log)?;
-    let verdict = sample::verify(&run.client()?, &run.name, &record.acknowledged).await?;
+    let verdict =
+        sample::verify(&run.client()?, run.keyspace.as_deref(), &run.name, &record.acknowledged).await?;
     println!("{}", serde_json::to_string(&verdict)?);
     let missing: usize = verdict.missing.values().map(Vec::len).sum();
     promise!(missing == 0, "{missing} of {} acknowledged writes are missing", verdict.acknowledged);

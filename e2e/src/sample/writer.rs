@@ -1,7 +1,7 @@
 //! The writers of the sample service: one per group. Each write is retried until it is acknowledged.
 
 use super::record::{Line, now_ms};
-use super::{directory, key, number};
+use super::{directory, key, number, store};
 use anyhow::{Context, Result};
 use dtkv_client::{Client, Error, ErrorKind, Group, ListOptions, MkdirOptions};
 use futures::TryStreamExt;
@@ -23,6 +23,8 @@ pub struct Options {
     pub run: String,
     /// Groups to write to.
     pub groups: Vec<u32>,
+    /// Keyspace to write to instead. It is reported as group 0.
+    pub keyspace: Option<String>,
     /// Pause between two writes to a group.
     pub pause: Duration,
     /// Writes that take longer are reported as stalls.
@@ -52,7 +54,8 @@ pub async fn write(client: &Client, options: Options, stop: impl Future<Output =
     let shared = Arc::new(Shared { options, totals: Mutex::default() });
     let mut writers = tokio::task::JoinSet::new();
     for &group in &shared.options.groups {
-        let group = client.group(group).with_timeout(shared.options.timeout);
+        let group =
+            store(client, shared.options.keyspace.as_deref(), group).with_timeout(shared.options.timeout);
         writers.spawn(write_group(shared.clone(), group));
     }
     let mut every_second = tokio::time::interval(Duration::from_secs(1));

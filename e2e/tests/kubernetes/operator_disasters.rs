@@ -1,6 +1,7 @@
 //! Backups, restores and lost quorums, with required TLS and enforced rules. The commands are those of the manual.
 
 mod backups;
+mod keyspaces;
 mod manual;
 mod quorum;
 

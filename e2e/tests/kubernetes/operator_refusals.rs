@@ -66,10 +66,11 @@ async fn invalid_specifications_are_rejected_with_an_explanation() -> Result<()>
 }
 
 /// Test cases of the package `crds`. A real API server must give the same results.
-const CASES: [&str; 7] = [
+const CASES: [&str; 8] = [
     "access.yaml",
     "backup.yaml",
     "cluster.yaml",
+    "keyspace.yaml",
     "node.yaml",
     "rebalance.yaml",
     "recovery.yaml",

@@ -2,6 +2,7 @@
 
 use super::{created, owns};
 use crate::api::Namespaced;
+use crate::cluster::keyspaces;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvAccess, DtKvCluster, TlsStage, condition, names};
 use jiff::{SignedDuration, Timestamp};
@@ -10,6 +11,9 @@ use serde_json::{Value, json};
 
 /// After this time, a node that has not loaded the rules is down. It must not prevent a backup.
 const LOADING: SignedDuration = SignedDuration::from_mins(2);
+
+/// Annotation with the time at which an object of an earlier version got its rule for keyspaces.
+const EXTENDED_AT: &str = "dtkv.dev/extended-at";
 
 /// What a pod is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,6 +30,10 @@ impl Purpose {
 
     fn spec(self, cluster: &DtKvCluster) -> Value {
         let mut allow = vec![json!({"verbs": ["read"], "prefix": ""})];
+        allow.extend(
+            keyspaces::are_supported(cluster)
+                .then(|| json!({"verbs": ["read"], "prefix": "", "keyspaces": ["*"]})),
+        );
         allow.extend((self == Purpose::Restore).then(|| json!({"verbs": ["operate"]})));
         let who = [json!({"certificate": {"secretName": self.access(cluster)}})];
         json!({"clusterRef": {"name": cluster.name_any()}, "who": who, "allow": allow})
@@ -58,8 +66,21 @@ pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) ->
     if !owns(cluster, &live) {
         return Err(Failure::Foreign(format!("the operator needs the name of DtKvAccess {name}; delete it")));
     }
-    let is_late = Timestamp::now() >= created(&live) + LOADING;
-    match live.status.as_ref().and_then(|status| condition::get(&status.conditions, condition::READY)) {
+    let has_keyspaces = |access: &DtKvAccess| access.spec.allow.iter().any(|it| it.keyspaces.is_some());
+    if keyspaces::are_supported(cluster) && !has_keyspaces(&live) {
+        let change = json!({"metadata": {"annotations": {EXTENDED_AT: Timestamp::now().to_string()}}, "spec": purpose.spec(cluster)});
+        // An older role or definition must not stop backups. The pod fails if there is a keyspace that it may not read.
+        match api.merge(&name, &change).await {
+            Ok(changed) if has_keyspaces(&changed) => return waiting("not loaded yet"),
+            Err(failure) if !failure.is_denial() => return Err(failure),
+            _ => {}
+        }
+    }
+    let extended =
+        live.annotations().get(EXTENDED_AT).filter(|_| has_keyspaces(&live)).and_then(|at| at.parse().ok());
+    let is_late = Timestamp::now().duration_since(extended.unwrap_or(created(&live))) >= LOADING;
+    let status = live.status.as_ref().filter(|it| it.observed_generation == live.metadata.generation);
+    match status.and_then(|status| condition::get(&status.conditions, condition::READY)) {
         Some(ready) if ready.status == "True" || is_late => Ok(()),
         ready => waiting(ready.map_or("not loaded yet", |ready| &ready.message)),
     }

@@ -122,12 +122,8 @@ impl Pods<'_> {
 
     fn endpoint(&self) -> String {
         let scheme = if has_tls(self.cluster) { "https" } else { "http" };
-        let service = names::client_service(&self.cluster.name_any());
-        format!(
-            "{scheme}://{service}.{}.svc:{}",
-            self.cluster.namespace().unwrap_or_default(),
-            names::PORT_CLIENT
-        )
+        let namespace = self.cluster.namespace().unwrap_or_default();
+        format!("{scheme}://{}", names::service_address(&self.cluster.name_any(), &namespace))
     }
 }
 

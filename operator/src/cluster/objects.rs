@@ -5,6 +5,7 @@
 use super::apply::controller;
 use super::build::pod::USER;
 use super::external::External;
+use super::keyspaces::Keyspaces;
 use crate::api::{Kind, Namespaced};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
@@ -32,6 +33,8 @@ pub struct Objects {
     pub service: Option<Service>,
     /// The rebalances of the cluster, by name.
     pub rebalances: BTreeMap<String, DtKvRebalance>,
+    /// The keyspaces that teams have specified for it.
+    pub keyspaces: Keyspaces,
     /// Its recoveries.
     pub recoveries: Vec<DtKvUnsafeRecovery>,
     /// The pod that restores its backup, if it waits for one.
@@ -49,6 +52,8 @@ impl Objects {
         let name = cluster.name_any();
         let labels = format!("{}={name}", names::LABEL_CLUSTER);
         let service = names::client_service(&name);
+        // First, because it may be slow, and decisions need a recent view of the pods.
+        let keyspaces = Keyspaces::read(api, &cluster).await;
         let (nodes, pods, volumes, rebalances, service, recoveries, restore) = tokio::try_join!(
             api.list::<DeserializeGuard<DtKvNode>>(&labels),
             api.list::<Pod>(&labels),
@@ -65,6 +70,7 @@ impl Objects {
             pods: by_id(pods, |id| names::node(&name, id)),
             volumes: by_id(volumes, |id| names::volume(&name, id)),
             rebalances: of_cluster(&name, rebalances),
+            keyspaces,
             recoveries,
             restore,
             service,

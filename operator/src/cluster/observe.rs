@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Observes a cluster whose objects were just read; `confirm` as in `ask`.
 pub async fn observe(
     context: &Context,
-    objects: &Objects,
+    objects: &mut Objects,
     policy: Policy,
     remembered: &Remembered,
     confirm: bool,
@@ -34,6 +34,8 @@ pub async fn observe(
     let addresses = addresses(objects);
     context.stores.retain(objects.uid(), |node| addresses.contains_key(&node));
     let answers = ask(&context.stores, objects.uid(), &addresses, confirm).await;
+    let keyspaces =
+        objects.keyspaces.admit(&objects.cluster.spec.keyspaces, &answers.catalog, &answers.replicas);
     let volumes = volume::volumes(context, objects).await;
     let (zones, scheduling) = schedulable_zones::survey(context, objects, &policy, &volumes).await;
     let identity = identity::recorded(&objects.cluster);
@@ -57,6 +59,8 @@ pub async fn observe(
             .map(|(name, object)| (name.clone(), convert::rebalance(object)))
             .collect(),
         recoveries: recoveries.collect(),
+        catalog: answers.catalog,
+        keyspaces,
         restore: objects.restore.clone(),
         memory: remembered.memory.clone(),
         now: seconds_now(),

@@ -11,6 +11,7 @@ mod grant;
 mod holder;
 mod issuer;
 mod keeper;
+mod keyspace_rules;
 mod migration;
 pub mod orphans;
 pub mod report;

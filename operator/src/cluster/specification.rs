@@ -72,14 +72,16 @@ fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>
     }
 }
 
-/// The object with the last valid specification, which is stored in the ConfigMap. `paused` always comes from the
-/// user's.
+/// The object with the last valid specification, which is stored in the ConfigMap. `paused` and the allowances always
+/// come from the user's.
 async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvCluster>, Failure> {
     let config = api.get::<ConfigMap>(&names::config(&live.name_any())).await?;
     let ours = config.filter(|config| apply::controller(config) == live.metadata.uid.as_deref());
     let text = ours.and_then(|config| config.data?.remove(SPECIFICATION));
     let spec: Option<DtKvClusterSpec> = text.and_then(|text| serde_json::from_str(&text).ok());
-    let with =
-        |spec| DtKvCluster { spec: DtKvClusterSpec { paused: live.spec.paused, ..spec }, ..live.clone() };
+    let with = |spec| DtKvCluster {
+        spec: DtKvClusterSpec { paused: live.spec.paused, keyspaces: live.spec.keyspaces.clone(), ..spec },
+        ..live.clone()
+    };
     Ok(spec.map(with))
 }

@@ -295,8 +295,10 @@ pub fn count(metrics: &Metrics, namespace: &str, name: &str, decision: &Decision
         };
         metrics.condition(namespace, name, condition.kind, status);
     }
-    if decision.conditions.iter().all(|found| found.kind != condition::ACCESS_READY) {
-        metrics.remove_condition(namespace, name, condition::ACCESS_READY);
+    for optional in [condition::ACCESS_READY, condition::KEYSPACES_OBSERVED] {
+        if decision.conditions.iter().all(|found| found.kind != optional) {
+            metrics.remove_condition(namespace, name, optional);
+        }
     }
     metrics.condition(namespace, name, condition::VALID, if is_valid { "True" } else { "False" });
     let groups = &decision.groups;

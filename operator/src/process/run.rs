@@ -5,6 +5,7 @@ use super::http::{self, Readiness};
 use super::lease::{self, Election};
 use crate::cluster::build::users::UserIds;
 use crate::cluster::events::Events;
+use crate::cluster::keyspaces::strays;
 use crate::context::Context;
 use crate::machines::Machines;
 use crate::metrics::Metrics;
@@ -156,13 +157,14 @@ async fn work(
         Namespaces::Named(named) => named.into_iter().map(Some).collect(),
     };
     let mut controllers = JoinSet::new();
-    for scope in scopes {
+    for scope in scopes.iter().cloned() {
         controllers.spawn(crate::backup::controllers::run(context.clone(), scope.clone(), stop.clone()));
         controllers.spawn(controller::run(context.clone(), scope, concurrency, stop.clone()));
     }
     let all = async { while controllers.join_next().await.is_some() {} };
     tokio::select! {
         () = all => {}
+        () = strays::keep_reporting(&context, &scopes) => {}
         () = controller::keep_looking_for_kinds(&context) => {}
     }
 }

@@ -41,7 +41,7 @@ pub fn cluster(schedule: &DtKvBackupSchedule, original: &DtKvCluster, backup: &D
         image_pull_policy: from.image_pull_policy,
         image_pull_secrets: from.image_pull_secrets,
         nodes: 1,
-        groups: Groups { count: made.groups.unwrap_or(from.groups.count), replicas: 1 },
+        groups: Groups { count: made.groups.unwrap_or(from.groups.count).max(1), replicas: 1 },
         resources: test.resources.unwrap_or(from.resources),
         settings: from.settings,
         tls: Some(Tls::new(if has_tls { TlsMode::Required } else { TlsMode::Disabled })),

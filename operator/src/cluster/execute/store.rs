@@ -16,6 +16,14 @@ impl Executor<'_> {
         let called =
             called(step).ok_or_else(|| Failure::Outdated(format!("{step} does not change the store")))?;
         let node = self.admin(called)?;
+        if let Step::ChangeCatalog { change, .. } = step {
+            let call = node.swap_keyspace(change.before.as_ref(), change.after.as_ref());
+            return match self.context.stores.count("ChangeCatalog", call).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(Failure::Outdated("the catalog has changed".to_owned())),
+                Err(error) => Err(Failure::store(step, error)),
+            };
+        }
         let outcome = self.call(step, &node, cluster);
         outcome.await.map_err(|error| Failure::store(step, error))
     }
@@ -43,6 +51,12 @@ impl Executor<'_> {
                 let (cluster_id, members) = (id(), ids(members));
                 let call = node.bootstrap(&cluster_id, *group, members, layout_hash, Some(*preferred_leader));
                 stores.count("Bootstrap", call).await.map(drop)
+            }
+            Step::DefineShard { group, shard, .. } => {
+                stores.count("DefineShard", node.define_shard(*group, shard.clone())).await
+            }
+            Step::DestroyShard { group, .. } => {
+                stores.count("DestroyGroup", node.destroy_group(*group, &id())).await.map(drop)
             }
             Step::AddLearner { group, node: learner, config_index, .. } => {
                 let call = node.add_learner(*group, address(cluster, *learner), *config_index);
@@ -109,11 +123,14 @@ fn called(step: &Step) -> Option<NodeId> {
         | Step::SetDraining { node, .. }
         | Step::DestroyReplica { node, .. }
         | Step::DestroyGeneration { node, .. }
+        | Step::DestroyShard { node, .. }
+        | Step::ChangeCatalog { node, .. }
         | Step::TombstoneLost { node, .. }
         | Step::Tombstone { node, .. } => Some(*node),
         Step::ReviveGroup { source, .. } => Some(source.node),
         Step::AddLearner { leader, .. }
         | Step::ChangeMembership { leader, .. }
+        | Step::DefineShard { leader, .. }
         | Step::TransferLeader { leader, .. } => Some(*leader),
         _ => None,
     }

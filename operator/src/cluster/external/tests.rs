@@ -27,6 +27,7 @@ fn objects(wanted: &Wanted, machines: &[(NodeId, Option<&str>)]) -> Objects {
             .expect("a pod")
     };
     Objects {
+        keyspaces: Default::default(),
         recoveries: Vec::new(),
         restore: None,
         cluster: cluster(wanted),

@@ -3,8 +3,10 @@
 
 use crate::store::Stores;
 use dtkv_client::admin::NodeAdmin;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrity, ListNodesResponse, Role};
 use dtkv_operator_decide::footprint::Footprint;
+use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{
     CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, LogEnd, NodeId, Origin, Peer, Reach,
     Replica, Store,
@@ -24,6 +26,8 @@ pub struct Answers {
     pub groups: BTreeMap<GroupId, Group>,
     /// All replicas, as their nodes report them.
     pub replicas: Vec<GroupStatus>,
+    /// The catalog of keyspaces.
+    pub catalog: Catalog,
 }
 
 struct NodeAnswer {
@@ -50,6 +54,7 @@ pub async fn ask(
     let heard: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
     let mut answers = Answers::default();
     let mut starved: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
+    let mut knows_catalog = None;
     for (node, answer) in heard {
         let Some(answer) = answer else {
             answers.stores.insert(node, Reach::Silent);
@@ -59,6 +64,9 @@ pub async fn ask(
             let group = answers.groups.entry(status.group_id).or_default();
             group.replicas.insert(node, replica(status));
             starved.extend(status.starved.then_some((status.group_id, node)));
+        }
+        if answer.identity.knows_catalog || answer.groups.iter().any(|status| status.of_keyspaces) {
+            knows_catalog.get_or_insert(node);
         }
         answers.stores.insert(node, Reach::Answered(store(&answer)));
         answers.replicas.extend(answer.groups);
@@ -71,6 +79,13 @@ pub async fn ask(
             peer.contact_ms = u64::MAX;
         }
         answers.groups.entry(group).or_default().leader = Some(leader);
+    }
+    if let Some(any) = knows_catalog {
+        let leader =
+            answers.groups.get(&CATALOG_GROUP).and_then(|group| nodes.get(&group.leader.as_ref()?.node));
+        // Without a leader, the copy of a node may be of any age.
+        let call = leader.unwrap_or(&nodes[&any]).list_keyspaces(confirm || leader.is_none());
+        answers.catalog = Catalog::new(true, stores.count("ListKeyspaces", call).await.ok());
     }
     answers
 }
@@ -93,7 +108,8 @@ async fn ask_node(stores: &Stores, node: &NodeAdmin) -> Option<NodeAnswer> {
         // It has not joined a cluster yet, so it has no groups.
         return Some(NodeAnswer { identity, groups: Vec::new(), nodes: ListNodesResponse::default() });
     }
-    let groups = stores.count("ListGroups", node.list_groups());
+    let with_shards = node.clone().with_shards();
+    let groups = stores.count("ListGroups", with_shards.list_groups());
     let nodes = stores.count("ListNodes", node.list_nodes());
     let (groups, nodes) = futures::future::try_join(groups, nodes).await.ok()?;
     Some(NodeAnswer { identity, groups: groups.groups, nodes })
@@ -131,6 +147,7 @@ fn store(answer: &NodeAnswer) -> Store {
         node_id: identity.node_id,
         incarnation: identity.incarnation.clone(),
         version: identity.version.clone(),
+        data_format: identity.disk_format_version,
         epoch: identity.operator_epoch,
         draining: identity.draining,
         evicting: identity.evicting_leaders,
@@ -184,6 +201,7 @@ fn replica(status: &GroupStatus) -> Replica {
     Replica {
         config: config(status),
         leader: Some(status.leader_id).filter(|leader| *leader != 0),
+        keyspace: status.shard.as_ref().map(|shard| shard.keyspace.clone()),
         ready: status.ready,
         failure: Some(status.failure.clone())
             .filter(|failure| !failure.is_empty())

@@ -6,7 +6,7 @@ use crate::cluster::problems::api_server::Refusals;
 use crate::cluster::problems::nodes::NodeProblems;
 use crate::cluster::problems::oom_kill;
 use crate::cluster::security::report::Report;
-use crate::cluster::{problems, status};
+use crate::cluster::{keyspaces, problems, status};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, condition};
 use jiff::Timestamp;
@@ -31,6 +31,9 @@ impl Reconcile<'_> {
         let all = problems::all(objects, refusals, &of_nodes, observed.policy.volume_bytes);
         let security = Report::new(security, self.context, objects);
         security.add_to(decision);
+        if !objects.cluster.spec.keyspaces.is_empty() {
+            decision.conditions.push(objects.keyspaces.condition());
+        }
         problems::explain(decision, &of_nodes, observed.policy.paused);
         problems::hold_ready(decision, refusals, wanted.spec_error.as_deref());
         problems::degrade(decision, &all);
@@ -67,6 +70,15 @@ impl Reconcile<'_> {
         let written =
             status::write_all(&self.api, objects, observed, decision, &findings, refusals, now).await;
         self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
+        let (context, waits) = (self.context, &decision.keyspaces);
+        let of_keyspaces = keyspaces::report::Report {
+            context,
+            objects,
+            observed,
+            waits,
+            security: security.for_keyspaces(),
+        };
+        of_keyspaces.write(&self.api).await;
         written.and(security.write_grants(&self.api, now).await)
     }
 

@@ -39,6 +39,8 @@ struct State {
 struct Call {
     method: Method,
     address: String,
+    /// Empty in shop, otherwise `NAMESPACE/`.
+    elsewhere: String,
     plural: String,
     name: Option<String>,
     is_status: bool,
@@ -47,6 +49,10 @@ struct Call {
 }
 
 type ApiResponse = Result<Value, (StatusCode, String)>;
+
+fn elsewhere(namespace: Option<String>) -> String {
+    namespace.filter(|it| it != "shop").map(|it| it + "/").unwrap_or_default()
+}
 
 fn refusal(code: StatusCode, reason: &str) -> (StatusCode, String) {
     (code, reason.to_owned())
@@ -67,13 +73,14 @@ impl Server {
         let address = parts.uri.to_string();
         let path = parts.uri.path().to_owned();
         let mut path = path.split('/').skip_while(|part| *part != "namespaces").skip(1).map(str::to_owned);
-        let elsewhere = path.next().filter(|it| it != "shop").map(|it| it + "/").unwrap_or_default();
+        let elsewhere = elsewhere(path.next());
         let body = body.collect_bytes().await.map_err(std::io::Error::other)?;
         let kind = parts.headers.get(http::header::CONTENT_TYPE);
         let call = Call {
             method: parts.method,
             plural: path.next().unwrap_or_default(),
-            name: path.next().map(|name| elsewhere + &name),
+            name: path.next().map(|name| format!("{elsewhere}{name}")),
+            elsewhere,
             is_status: path.next().is_some(),
             is_apply: kind.is_some_and(|kind| kind == "application/apply-patch+yaml"),
             body: serde_json::from_slice(&body).unwrap_or_default(),
@@ -125,7 +132,8 @@ impl Server {
     }
 
     pub fn put<K: Resource<DynamicType = ()> + Serialize>(&self, object: &K) {
-        let key = (K::plural(&()).into_owned(), object.meta().name.clone().expect("a name"));
+        let name = object.meta().name.as_ref().expect("a name");
+        let key = (K::plural(&()).into_owned(), elsewhere(object.meta().namespace.clone()) + name);
         let value = serde_json::to_value(object).expect("JSON");
         self.0.lock().store(key, value);
     }
@@ -174,8 +182,8 @@ impl State {
         }
         match (&call.method, &call.name) {
             (&Method::GET, Some(name)) => self.find(&call.plural, name),
-            (&Method::GET, None) => Ok(self.list(&call.plural, &selector(&call.address))),
-            (&Method::POST, _) => self.create(call.plural, call.body),
+            (&Method::GET, None) => Ok(self.list(&call, &selector(&call.address))),
+            (&Method::POST, _) => self.create(call),
             (&Method::DELETE, Some(name)) => {
                 let gone = self.find(&call.plural, name)?;
                 self.objects.remove(&(call.plural, name.clone()));
@@ -191,17 +199,29 @@ impl State {
         found.cloned().ok_or_else(|| refusal(StatusCode::NOT_FOUND, "NotFound"))
     }
 
-    fn list(&self, plural: &str, labels: &[(String, String)]) -> Value {
+    fn list(&self, call: &Call, labels: &[(String, String)]) -> Value {
         let is_selected = |object: &&Value| {
             labels.iter().all(|(name, value)| object["metadata"]["labels"][name] == **value)
         };
-        let of_kind = self.objects.iter().filter(|(key, _)| key.0 == plural).map(|(_, value)| value);
+        let is_here = |name: &str| name.strip_prefix(&call.elsewhere).is_some_and(|rest| !rest.contains('/'));
+        let of_kind = self
+            .objects
+            .iter()
+            .filter(|(key, _)| key.0 == call.plural && is_here(&key.1))
+            .map(|(_, value)| value);
         let items: Vec<&Value> = of_kind.filter(is_selected).collect();
-        json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": items})
+        let number = |name: &str| {
+            call.address.split(['?', '&']).find_map(|it| it.strip_prefix(name)?.parse::<usize>().ok())
+        };
+        let first = number("continue=").unwrap_or(0).min(items.len());
+        let end = number("limit=").map_or(items.len(), |limit| items.len().min(first + limit));
+        let metadata =
+            json!({"resourceVersion": "1", "continue": (end < items.len()).then(|| end.to_string())});
+        json!({"apiVersion": "v1", "kind": "List", "metadata": metadata, "items": items[first..end]})
     }
 
-    fn create(&mut self, plural: String, object: Value) -> ApiResponse {
-        let name = object["metadata"]["name"].as_str().unwrap_or("event").to_owned();
+    fn create(&mut self, Call { plural, elsewhere, body: object, .. }: Call) -> ApiResponse {
+        let name = elsewhere + object["metadata"]["name"].as_str().unwrap_or("event");
         if self.find(&plural, &name).is_ok() {
             return Err(refusal(StatusCode::CONFLICT, "AlreadyExists"));
         }
@@ -211,7 +231,7 @@ impl State {
     fn store(&mut self, key: (String, String), mut object: Value) -> Value {
         self.version += 1;
         let metadata = &mut object["metadata"];
-        metadata["namespace"] = json!("shop");
+        metadata["namespace"] = json!(key.1.split_once('/').map_or("shop", |(namespace, _)| namespace));
         metadata["resourceVersion"] = json!(self.version.to_string());
         if metadata["uid"].is_null() {
             metadata["uid"] = json!(format!("uid-{}", self.version));

@@ -1,17 +1,17 @@
-//! Makes the access file from the `DtKvAccess` objects of a cluster. What cannot be read stays as it is in the file, so
-//! a failure of the API server revokes no rights.
+//! Makes the access file from the `DtKvAccess` and `DtKvKeyspace` objects of a cluster. What cannot be read stays as it
+//! is in the file, so a failure of the API server revokes no rights.
 
 use super::certificates::Certificates;
 use super::grant::Grant;
 use super::keeper::{AT_ONCE, Keeper, file};
 use super::tokens::Accepted;
-use super::{bundles, issuer, migration, rules};
+use super::{bundles, issuer, keyspace_rules, migration, rules};
 use crate::api::Namespaced;
 use crate::failure::{Failure, is_not_found};
 use crate::security::issuers::{self, Replaced};
 use dtkv_crds::DtKvAccess;
 use dtkv_crds::names::{self, ACCESS_FILE};
-use dtkv_credentials::access_file::{ANYONE, AccessFile, Mode};
+use dtkv_credentials::access_file::{ANYONE, AccessFile, Mode, Rule};
 use dtkv_credentials::fingerprint;
 use dtkv_credentials::names::is_label;
 use futures::{StreamExt, stream};
@@ -33,6 +33,8 @@ struct Record {
     /// The namespaces that may have the cluster's CAs.
     published_in: BTreeSet<String>,
     replaced_issuers: Replaced,
+    /// How many rules at the end of the file come from `DtKvKeyspace` objects.
+    keyspace_rules: usize,
 }
 
 #[derive(Default)]
@@ -41,7 +43,12 @@ pub struct Rules {
     pub file: Option<String>,
     /// Whether that file refuses all clients without credentials.
     pub needs_identity: bool,
+    /// Whether it refuses what no rule allows.
+    pub is_enforced: bool,
     pub grants: Vec<Grant>,
+    pub left_out_of_keyspaces: keyspace_rules::LeftOut,
+    /// Why nodes cannot check the tokens of ServiceAccounts.
+    pub lacks_issuer: Option<String>,
     /// The CAs of the certificates of clients.
     pub authorities: Vec<String>,
     /// The namespaces that lack the current CAs; `None` if nothing was tried.
@@ -69,16 +76,18 @@ impl Rules {
         let name = names::access(&keeper.name);
         let map = keeper.read_map(&name).await?;
         let text = file(map.as_ref(), ACCESS_FILE);
-        let (live, hash) = (AccessFile::parse(text).ok(), fingerprint(text.as_bytes()));
+        let (mut live, hash) = (AccessFile::parse(text).ok(), fingerprint(text.as_bytes()));
         let mut record: Record = serde_json::from_str(file(map.as_ref(), RECORD)).unwrap_or_default();
         // They become parts of URLs.
         record.published_in.retain(|namespace| is_label(namespace));
+        let of_keyspaces =
+            live.as_mut().map(|it| it.allow.split_off(it.allow.len().saturating_sub(record.keyspace_rules)));
         let is_loaded =
             keeper.nodes.values().all(|node| node.as_ref().is_some_and(|it| it.access_file == hash));
         let (mut wanted, namespaces) = match list(keeper.api, &keeper.name).await {
             Ok(objects) => {
                 let accepted = Accepted { file: live.as_ref(), is_loaded };
-                let grants = fitting(objects, &keeper.cluster_id).into_iter();
+                let grants = fitting(objects, keeper).into_iter();
                 let grants: Vec<_> =
                     grants.map(|it| it.with_secrets(keeper, certificates, accepted)).collect();
                 self.grants = stream::iter(grants).buffered(AT_ONCE).collect().await;
@@ -91,6 +100,7 @@ impl Rules {
                 (live.clone().unwrap_or_default(), record.published_in.clone())
             }
         };
+        record.keyspace_rules = self.add_keyspaces(keeper, &mut wanted, of_keyspaces.unwrap_or_default());
         wanted.mode = match rules::mode(keeper.objects.cluster.access_mode()) {
             Mode::Enforce if migration::lacks_rules(keeper.objects) => Mode::Log,
             mode => mode,
@@ -109,12 +119,26 @@ impl Rules {
             .write_map(&name, map.as_ref(), &[(ACCESS_FILE, &text), (RECORD, &json!(record).to_string())])
             .await?;
         self.file = Some(fingerprint(text.as_bytes()));
-        self.needs_identity = wanted.mode == Mode::Enforce
-            && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
+        self.is_enforced = wanted.mode == Mode::Enforce;
+        self.needs_identity =
+            self.is_enforced && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
         if !certificates.trust.phases.is_empty() {
             self.unpublished = Some(bundles::set(keeper, &namespaces, Some(&certificates.trust)).await);
         }
         Ok(())
+    }
+
+    /// Gives teams the room that the cluster's owner leaves, and returns the number of their rules.
+    fn add_keyspaces(&mut self, keeper: &Keeper<'_>, file: &mut AccessFile, live: Vec<Rule>) -> usize {
+        if !keyspace_rules::are_readable(keeper.objects) {
+            return 0;
+        }
+        let taken = self.grants.iter().map(Grant::bytes).sum::<usize>().max(file.render().len());
+        let (rules, left_out) =
+            keyspace_rules::rules(&keeper.objects.keyspaces, live, RULES_BYTES_MAX.saturating_sub(taken));
+        self.left_out_of_keyspaces = left_out;
+        file.allow.extend_from_slice(&rules);
+        rules.len()
     }
 
     async fn follow_issuer(&mut self, keeper: &Keeper<'_>, file: &mut AccessFile, record: &mut Record) {
@@ -130,6 +154,7 @@ impl Rules {
                 );
             }
             Err(failure) => {
+                self.lacks_issuer = file.issuer.is_empty().then(|| failure.to_string());
                 for grant in self.grants.iter_mut().filter(|grant| !grant.namespaces().is_empty()) {
                     grant.obstacle.get_or_insert(("IssuerUnreadable", failure.to_string()));
                 }
@@ -149,10 +174,10 @@ impl Rules {
 }
 
 /// Translates the objects, and leaves out those for which the file has no room.
-fn fitting(objects: Vec<DtKvAccess>, cluster_id: &str) -> Vec<Grant> {
+fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>) -> Vec<Grant> {
     let mut room = RULES_BYTES_MAX;
     let fit = |object: DtKvAccess| {
-        let grant = Grant::of(&object, cluster_id);
+        let grant = Grant::of(&object, &keeper.cluster_id, keyspace_rules::are_readable(keeper.objects));
         let Some(left) = room.checked_sub(grant.bytes()) else {
             let why = format!("all rules together exceed {} KiB; use fewer", RULES_BYTES_MAX >> 10);
             return Grant::refused(object, "TooLarge", &why);

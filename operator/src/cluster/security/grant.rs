@@ -6,6 +6,7 @@ use super::holder::Holder;
 use super::keeper::Keeper;
 use super::rules;
 use super::tokens::{self, Accepted};
+use crate::cluster::keyspaces::TOO_OLD;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvAccess, Who};
 use dtkv_credentials::access_file::{AccessFile, Hashes};
@@ -40,7 +41,7 @@ impl Grant {
     }
 
     /// Translates an object, without its Secrets.
-    pub fn of(object: &DtKvAccess, cluster_id: &str) -> Grant {
+    pub fn of(object: &DtKvAccess, cluster_id: &str, knows_keyspaces: bool) -> Grant {
         let mut grant = Grant::empty(object.clone());
         for (at, who) in object.spec.who.iter().enumerate() {
             match rules::identity(object, who, cluster_id) {
@@ -50,6 +51,9 @@ impl Grant {
         }
         for (at, allow) in object.spec.allow.iter().enumerate().filter(|_| !grant.who.is_empty()) {
             match rules::rule(grant.who.values().cloned().collect(), allow) {
+                Ok(rule) if rule.keyspaces.is_some() && !knows_keyspaces => {
+                    grant.left_out.push(("NodesTooOld", format!("spec.allow[{at}]: {TOO_OLD}")));
+                }
                 Ok(rule) => grant.part.allow.push(rule),
                 Err(why) => grant.left_out.push(("Invalid", format!("spec.allow[{at}]: {why}"))),
             }

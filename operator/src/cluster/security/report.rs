@@ -17,6 +17,7 @@ use dtkv_operator_decide::draft::{list, nodes};
 use dtkv_operator_decide::observed::{Loaded, NodeId};
 use jiff::Timestamp;
 use kube::ResourceExt;
+use std::collections::BTreeMap;
 
 /// Whether a condition holds, with its reason and message.
 type Verdict = (bool, &'static str, String);
@@ -26,6 +27,18 @@ pub struct Report<'a> {
     security: &'a Security,
     objects: &'a Objects,
     answers: LoadedByNode,
+}
+
+/// What the ConfigMaps and the status of `DtKvKeyspace` objects depend on.
+pub struct ForKeyspaces<'a> {
+    /// Whether the access file is enforced; `None` if it could not be written.
+    pub is_enforced: Option<bool>,
+    /// Why a node that answers may refuse clients that have rights.
+    pub not_loaded: Option<String>,
+    /// The mistakes in rules, by keyspace.
+    pub left_out: &'a BTreeMap<String, String>,
+    /// The files with CAs, without content if clients must not use TLS; `None` if they are unknown.
+    pub trust: Option<[(&'static str, Option<&'a str>); 2]>,
 }
 
 impl<'a> Report<'a> {
@@ -41,6 +54,30 @@ impl<'a> Report<'a> {
         let mut willing =
             self.answered().filter(|(_, it)| it.tls_problem.is_none() && it.access_problem.is_none());
         willing.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
+    }
+
+    /// The part that concerns keyspaces.
+    pub fn for_keyspaces(&self) -> ForKeyspaces<'a> {
+        let (cluster, rules, trust) =
+            (&self.objects.cluster, &self.security.rules, &self.security.certificates.trust);
+        let enforces = cluster.access_mode() == AccessMode::Enforce;
+        let is_behind = self.answered().any(|(_, node)| rules.file.as_ref() != Some(&node.access_file));
+        // A client uses TLS as soon as it finds a CA, so it switches only when all pods accept the new way.
+        let mut stages = self.objects.pods.values().map(TlsStage::of_pod).chain([cluster.tls_stage()]);
+        let uses_tls = match cluster.tls_mode() {
+            TlsMode::Disabled => stages.any(|stage| stage == TlsStage::Required),
+            _ => stages.all(|stage| stage != TlsStage::Plaintext),
+        };
+        let is_known = self.security.has_stage && !(uses_tls && trust.phases.is_empty());
+        ForKeyspaces {
+            is_enforced: (rules.file.is_some() || !enforces).then_some(rules.is_enforced),
+            not_loaded: is_behind
+                .then(|| self.access().2)
+                .or(rules.lacks_issuer.clone())
+                .filter(|_| enforces),
+            left_out: &rules.left_out_of_keyspaces,
+            trust: is_known.then(|| trust.files().map(|(key, pem)| (key, pem.filter(|_| uses_tls)))),
+        }
     }
 
     /// Why there are no certificates, for users.

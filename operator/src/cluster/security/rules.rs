@@ -25,14 +25,7 @@ pub fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<Stri
     match (&who.service_account, &who.certificate, &who.token, who.anyone == Some(true)) {
         (Some(account), None, None, false) => {
             let namespace = account.namespace.clone().or(access.namespace()).unwrap_or_default();
-            let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
-            if !is_label(&namespace) || account.name.is_empty() || !account.name.chars().all(is_allowed) {
-                return Err(format!(
-                    "{namespace}/{} cannot be a ServiceAccount; use a-z, 0-9 and -",
-                    account.name
-                ));
-            }
-            Ok(format!("sa:{namespace}/{}", account.name))
+            service_account(&namespace, &account.name)
         }
         (None, Some(secret), None, false) => {
             Ok(format!("cert:{}", Name::new(Role::Client(name(secret)?), cluster_id)))
@@ -41,6 +34,15 @@ pub fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<Stri
         (None, None, None, true) => Ok(ANYONE.to_owned()),
         _ => Err("set exactly one of serviceAccount, certificate, token and anyone".to_owned()),
     }
+}
+
+/// The identity of a ServiceAccount, or its mistake.
+pub fn service_account(namespace: &str, name: &str) -> Result<String, String> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
+    if !is_label(namespace) || name.is_empty() || !name.chars().all(is_allowed) {
+        return Err(format!("{namespace}/{name} cannot be a ServiceAccount; use a-z, 0-9 and -"));
+    }
+    Ok(format!("sa:{namespace}/{name}"))
 }
 
 /// The rule for an item of `allow`, or its mistake.
@@ -57,6 +59,7 @@ pub fn rule(who: Vec<String>, allow: &Allow) -> Result<Rule, String> {
     let rule = Rule {
         who,
         groups: allow.groups.clone(),
+        keyspaces: allow.keyspaces.clone(),
         prefix: allow.prefix.clone(),
         verbs: allow.verbs.iter().map(verb).collect(),
         audit,

@@ -88,7 +88,7 @@ impl Trust {
     }
 
     /// The files for the Secret of a client.
-    pub fn files(&self) -> [(&str, Option<&str>); 2] {
+    pub fn files(&self) -> [(&'static str, Option<&str>); 2] {
         [(CA, Some(&self.pem)), (CA_WITH_ROOTS, Some(&self.with_roots))]
     }
 

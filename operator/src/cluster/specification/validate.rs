@@ -82,12 +82,14 @@ pub fn version(cluster: &DtKvCluster, repository: &str) -> Result<(), Vec<String
 
 /// Whether neither the version nor the tag of the image names nodes before this major and minor version.
 pub fn is_at_least(spec: &DtKvClusterSpec, since: (u64, u64)) -> bool {
-    let minor = |version: &str| {
-        let mut parts = version.trim_start_matches('v').split(['.', '-']);
-        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-    };
     let tag = spec.image.as_deref().and_then(|image| Some(image.split('@').next()?.rsplit_once(':')?.1));
-    tag.into_iter().chain([spec.version.as_str()]).filter_map(minor).all(|version| version >= since)
+    tag.into_iter().chain([spec.version.as_str()]).all(|version| is_version_at_least(version, since))
+}
+
+/// Whether a text names no earlier major and minor version.
+pub fn is_version_at_least(version: &str, since: (u64, u64)) -> bool {
+    let mut parts = version.trim_start_matches('v').split(['.', '-']).map_while(|part| part.parse().ok());
+    parts.next().zip(parts.next()).is_none_or(|version| version >= since)
 }
 
 /// Patch versions share their data format, so they may follow each other in any order.

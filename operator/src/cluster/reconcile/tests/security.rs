@@ -3,6 +3,7 @@
 mod bundles;
 mod certificates;
 mod defaults;
+mod keyspaces;
 mod rights;
 
 use super::*;

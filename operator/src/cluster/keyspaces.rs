@@ -1,0 +1,152 @@
+//! The `DtKvKeyspace` objects of a cluster. Teams write them, so no failure to read or serve one fails a reconcile.
+
+mod admit;
+mod config_map;
+pub mod report;
+mod status;
+pub mod strays;
+
+use super::specification::validate::{is_at_least, is_version_at_least};
+use crate::api::Namespaced;
+use crate::failure::{Failure, is_not_found};
+use dtkv_client::v1::GroupStatus;
+use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, condition};
+use dtkv_operator_decide::decision::{Condition, Truth};
+use dtkv_operator_decide::draft::list;
+use dtkv_operator_decide::keyspace::{Catalog, Wanted};
+use futures::{StreamExt, stream};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
+use kube::core::DeserializeGuard;
+use std::collections::BTreeMap;
+
+/// The first version of the nodes with keyspaces. Earlier ones refuse an access file that names one.
+pub const SINCE: (u64, u64) = (0, 22);
+/// The message for objects that need later nodes.
+pub const TOO_OLD: &str = "keyspaces require 0.22.0 or later on all nodes; raise spec.version of the cluster";
+/// Objects per request. The metadata of each can have a megabyte.
+pub const PAGE: u32 = 16;
+/// Most objects in one namespace.
+const OBJECTS_MAX: usize = 256;
+/// Namespaces to read at the same time.
+const AT_ONCE: usize = 4;
+
+/// The reason and message of a condition.
+type Finding = (&'static str, String);
+
+/// The objects in the allowed namespaces, and what the last observation of the store means for them.
+#[derive(Default)]
+pub struct Keyspaces {
+    /// The oldest first, so that a new one displaces no other.
+    pub objects: Vec<DtKvKeyspace>,
+    /// The namespaces whose objects are unknown.
+    pub unread: BTreeMap<String, Failure>,
+    lacks_definition: bool,
+    /// Bytes by group id.
+    sizes: admit::Sizes,
+    /// Why an object does not get what it specifies, by the name of its keyspace.
+    refused: BTreeMap<String, Finding>,
+}
+
+/// Whether neither the specification nor the status names nodes without keyspaces.
+pub fn are_supported(cluster: &DtKvCluster) -> bool {
+    let running = cluster.status.as_ref().and_then(|status| status.version.as_deref());
+    is_at_least(&cluster.spec, SINCE) && running.is_none_or(|version| is_version_at_least(version, SINCE))
+}
+
+impl Keyspaces {
+    /// Reads each allowed namespace by itself, so that none can hide the objects of another.
+    pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Keyspaces {
+        let own = &(cluster.namespace().unwrap_or_default(), cluster.name_any());
+        let namespaces = cluster.spec.keyspaces.iter().map(|it| it.namespace.clone());
+        let calls: Vec<_> =
+            namespaces.map(|it| async move { (objects_in(api.within(&it), own).await, it) }).collect();
+        let mut all = Keyspaces::default();
+        for (objects, namespace) in stream::iter(calls).buffered(AT_ONCE).collect::<Vec<_>>().await {
+            match objects {
+                Ok(objects) => all.objects.extend(objects),
+                Err(Failure::Api { error, .. }) if is_not_found(&error) => all.lacks_definition = true,
+                Err(failure) => drop(all.unread.insert(namespace, failure)),
+            }
+        }
+        all.objects.sort_by_cached_key(|it| (it.creation_timestamp(), it.keyspace()));
+        all
+    }
+
+    /// Returns what the decisions may create, change and destroy.
+    pub fn admit(
+        &mut self,
+        allowances: &[Allowance],
+        catalog: &Catalog,
+        replicas: &[GroupStatus],
+    ) -> BTreeMap<String, Wanted> {
+        self.sizes = admit::Sizes::of(replicas);
+        let admitted = admit::admit(&self.objects, allowances, catalog, &self.sizes);
+        self.refused = admitted.refused;
+        admitted.wanted
+    }
+
+    /// The condition `KeyspacesObserved`.
+    pub fn condition(&self) -> Condition {
+        let (status, reason, message) = match self.unread.values().next() {
+            _ if self.lacks_definition => {
+                let advice = "DtKvKeyspace is not defined; install the definitions (CRDs) of this release";
+                (Truth::False, "DefinitionMissing", advice.to_owned())
+            }
+            Some(failure) => {
+                let (reason, why) = match failure.is_not_permitted() {
+                    true => (
+                        "Forbidden",
+                        "the operator may not read the objects; set rbac.keyspaceNamespaces of its chart"
+                            .to_owned(),
+                    ),
+                    false => ("NotRead", failure.to_string()),
+                };
+                (
+                    Truth::False,
+                    reason,
+                    format!("keyspaces and rights of {} stay as they are: {why}", list(self.unread.keys())),
+                )
+            }
+            None => (Truth::True, "Observed", format!("DtKvKeyspace objects: {}", self.objects.len())),
+        };
+        Condition { kind: condition::KEYSPACES_OBSERVED, status, reason, message }
+    }
+}
+
+async fn objects_in(api: Namespaced, cluster: &(String, String)) -> Result<Vec<DtKvKeyspace>, Failure> {
+    let (mut ours, mut count, mut next) = (Vec::new(), 0, None);
+    loop {
+        let page = api.page::<DeserializeGuard<DtKvKeyspace>>("", PAGE, &mut next).await?;
+        count += page.len();
+        if count > OBJECTS_MAX {
+            return Err(Failure::Unusable(format!(
+                "a namespace can have {OBJECTS_MAX} DtKvKeyspace objects; delete some"
+            )));
+        }
+        let readable = page.into_iter().filter_map(|guard| guard.0.ok());
+        ours.extend(
+            readable
+                .filter(|it| it.cluster() == *cluster && it.metadata.deletion_timestamp.is_none())
+                .map(trimmed),
+        );
+        if next.is_none() {
+            return Ok(ours);
+        }
+    }
+}
+
+/// Drops the metadata whose size the definition cannot limit.
+fn trimmed(object: DtKvKeyspace) -> DtKvKeyspace {
+    let ObjectMeta { name, namespace, uid, generation, creation_timestamp, .. } = object.metadata;
+    let metadata =
+        ObjectMeta { name, namespace, uid, generation, creation_timestamp, ..ObjectMeta::default() };
+    DtKvKeyspace { metadata, ..object }
+}
+
+/// A size for people.
+fn size(bytes: u64) -> String {
+    let units = [("Ti", 1_u64 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)];
+    let (suffix, unit) = units.into_iter().find(|(_, unit)| bytes >= *unit).unwrap_or(("", 1));
+    format!("{}{suffix}", (bytes as f64 / unit as f64 * 10.0).floor() / 10.0)
+}

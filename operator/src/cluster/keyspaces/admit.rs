@@ -1,0 +1,182 @@
+//! Decides which objects fit the allowance of their namespace. Pure.
+//!
+//! Only the catalog records what was granted. So data counts without its object, and room is free only after the
+//! catalog has changed.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Finding, size};
+use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, check_name, check_shape};
+use dtkv_client::v1::keyspace::State;
+use dtkv_client::v1::{GroupStatus, Keyspace};
+use dtkv_crds::{Allowance, DtKvKeyspace, names};
+use dtkv_operator_decide::keyspace::{Catalog, Wanted};
+use dtkv_operator_decide::observed::GroupId;
+use dtkv_operator_decide::quantity;
+use std::collections::BTreeMap;
+
+/// The bytes that count against a quota, for each shard that a node reports.
+#[derive(Default)]
+pub struct Sizes(BTreeMap<GroupId, u64>);
+
+impl Sizes {
+    /// The largest replica counts, because a new one is still empty.
+    pub fn of(replicas: &[GroupStatus]) -> Sizes {
+        let mut sizes = Sizes::default();
+        for replica in replicas.iter().filter(|replica| replica.of_keyspaces) {
+            let largest = sizes.0.entry(replica.group_id).or_default();
+            *largest = replica.used_bytes.max(replica.unloaded_bytes).max(*largest);
+        }
+        sizes
+    }
+
+    pub fn used(&self, entry: &Keyspace) -> u64 {
+        self.0.range(entry.group_ids()).map(|(_, bytes)| bytes).sum()
+    }
+}
+
+/// Both by the name of the keyspace.
+#[derive(Default)]
+pub struct Admitted {
+    pub wanted: BTreeMap<String, Wanted>,
+    pub refused: BTreeMap<String, Finding>,
+}
+
+/// What some keyspaces take together.
+#[derive(Clone, Copy, Default)]
+struct Taken {
+    keyspaces: usize,
+    shards: u32,
+    bytes: u64,
+}
+
+impl Taken {
+    fn add(&mut self, more: Taken) {
+        self.keyspaces += more.keyspaces;
+        self.shards += more.shards;
+        self.bytes = self.bytes.saturating_add(more.bytes);
+    }
+}
+
+/// Admits the objects in their order.
+pub fn admit(
+    objects: &[DtKvKeyspace],
+    allowances: &[Allowance],
+    catalog: &Catalog,
+    sizes: &Sizes,
+) -> Admitted {
+    let mut admitted = Admitted::default();
+    if matches!(catalog, Catalog::Unreadable) {
+        return admitted;
+    }
+    let (mut cluster, mut namespaces) = (Taken::default(), BTreeMap::<&str, Taken>::new());
+    for entry in catalog.entries() {
+        let taken = Taken { keyspaces: 1, shards: entry.shards, bytes: charge(entry, sizes) };
+        cluster.add(taken);
+        namespaces
+            .entry(names::namespace_of_keyspace(&entry.name).unwrap_or_default())
+            .or_default()
+            .add(taken);
+    }
+    for object in objects {
+        let is_its = |it: &&Allowance| object.metadata.namespace.as_ref() == Some(&it.namespace);
+        let Some(allowance) = allowances.iter().find(is_its) else { continue };
+        let (name, namespace) = (object.keyspace(), namespaces.entry(&allowance.namespace).or_default());
+        let outcome = wish(object).and_then(|wanted| {
+            let more = growth(&wanted, catalog.entry(&name), allowance, sizes)?;
+            check_room(more, *namespace, allowance, cluster)?;
+            namespace.add(more);
+            cluster.add(more);
+            Ok(wanted)
+        });
+        match outcome {
+            Ok(wanted) => admitted.wanted.extend([(name, wanted)]),
+            Err(finding) => admitted.refused.extend([(name, finding)]),
+        }
+    }
+    admitted
+}
+
+/// Usage counts too, or a team could fill a keyspace, lower its quota, and create the next.
+fn charge(entry: &Keyspace, sizes: &Sizes) -> u64 {
+    entry.quota_bytes.max(sizes.used(entry))
+}
+
+fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
+    let (partition_depth, shards) = (object.spec.partition_depth, object.spec.shards);
+    check_name(&object.keyspace())
+        .and(check_shape(partition_depth, shards))
+        .map_err(|why| ("Invalid", why))?;
+    let quota_bytes = match &object.spec.quota {
+        Some(quota) => quantity::bytes(&quota.0)
+            .filter(|bytes| *bytes > 0)
+            .ok_or(("Invalid", "spec.quota must be a quantity between 1Ki and 7Ei, like 8Gi".to_owned()))?,
+        None => 0,
+    };
+    Ok(Wanted { partition_depth, shards, quota_bytes, destroy: object.asks_to_destroy() })
+}
+
+/// What a wish takes beyond that which its keyspace has.
+fn growth(
+    wanted: &Wanted,
+    entry: Option<&Keyspace>,
+    allowance: &Allowance,
+    sizes: &Sizes,
+) -> Result<Taken, Finding> {
+    match entry {
+        _ if wanted.destroy => Ok(Taken::default()),
+        Some(entry) if entry.state() == State::Destroying => {
+            Err(("Destroying", "an earlier keyspace of this name is being destroyed".to_owned()))
+        }
+        Some(&Keyspace { partition_depth, shards, .. })
+            if (partition_depth, shards) != (wanted.partition_depth, wanted.shards) =>
+        {
+            Err((
+                "ShapeDiffers",
+                format!(
+                    "the keyspace exists with partitionDepth {partition_depth} and shards {shards}; delete this object and \
+                 create it with those, or choose another name"
+                ),
+            ))
+        }
+        _ if wanted.quota_bytes == 0 && allowance.quota.is_some() => {
+            Err(("QuotaRequired", "the allowance of this namespace has a quota; set spec.quota".to_owned()))
+        }
+        Some(entry) => {
+            Ok(Taken { bytes: wanted.quota_bytes.saturating_sub(charge(entry, sizes)), ..Taken::default() })
+        }
+        None => Ok(Taken { keyspaces: 1, shards: wanted.shards, bytes: wanted.quota_bytes }),
+    }
+}
+
+fn check_room(more: Taken, namespace: Taken, allowance: &Allowance, cluster: Taken) -> Result<(), Finding> {
+    let bytes_max = allowance.quota.as_ref().map(|quota| quantity::bytes(&quota.0).unwrap_or_default());
+    let exceeded = |need: String, taken: String, limit: String| {
+        let message = format!(
+            "this needs {need}, and the keyspaces of this namespace have {taken} of {limit}, including those without an \
+             object; specify less, destroy a keyspace, or ask the cluster's owner to raise spec.keyspaces"
+        );
+        Err(("AllowanceExceeded", message))
+    };
+    if more.shards > allowance.shards.saturating_sub(namespace.shards) {
+        return exceeded(
+            format!("{} more shards", more.shards),
+            namespace.shards.to_string(),
+            allowance.shards.to_string(),
+        );
+    }
+    if let Some(limit) = bytes_max.filter(|limit| more.bytes > limit.saturating_sub(namespace.bytes)) {
+        return exceeded(format!("{} more quota", size(more.bytes)), size(namespace.bytes), size(limit));
+    }
+    if more.keyspaces > 0
+        && (cluster.keyspaces >= KEYSPACES_MAX || cluster.shards + more.shards > CLUSTER_SHARDS_MAX)
+    {
+        let limits = format!("{KEYSPACES_MAX} keyspaces with {CLUSTER_SHARDS_MAX} shards in total");
+        return Err((
+            "ClusterFull",
+            format!("a cluster has at most {limits}; destroy some, or use another cluster"),
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+use super::*;
+use serde_json::{Value, json};
+
+/// Name, shards, quota and usage.
+type Existing<'a> = (&'a str, u32, u64, u64);
+
+/// The outcome for objects in shop, which may have 8 shards and 100 bytes.
+fn outcomes(existing: &[Existing<'_>], objects: &[(&str, Value)]) -> Vec<&'static str> {
+    let (mut entries, mut sizes) = (BTreeMap::new(), Sizes::default());
+    for (number, &(name, shards, quota_bytes, used)) in (1..).zip(existing) {
+        let entry = Keyspace {
+            name: name.to_owned(),
+            number,
+            partition_depth: 1,
+            shards,
+            quota_bytes,
+            ..Keyspace::default()
+        };
+        sizes.0.insert(entry.group_id(shards - 1), used);
+        entries.insert(entry.name.clone(), entry);
+    }
+    let object = |(name, mut spec): (&str, Value)| {
+        spec["clusterRef"] = json!({"name": "orders"});
+        spec["partitionDepth"] = json!(1);
+        serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec}))
+            .expect("valid")
+    };
+    let objects: Vec<DtKvKeyspace> = objects.iter().cloned().map(object).collect();
+    let allowances =
+        [serde_json::from_value(json!({"namespace": "shop", "shards": 8, "quota": 100})).expect("valid")];
+    assert!(admit(&objects, &allowances, &Catalog::Unreadable, &sizes).wanted.is_empty());
+    let admitted = admit(&objects, &allowances, &Catalog::Read { entries, last_number: 0 }, &sizes);
+    assert!(admitted.wanted.keys().all(|name| name.starts_with("shop.")));
+    let outcome = |name: String| match admitted.wanted.get(&name) {
+        Some(wanted) if wanted.destroy => "destroy",
+        Some(_) => "ok",
+        None => admitted.refused[&name].0,
+    };
+    objects.iter().map(DtKvKeyspace::keyspace).map(outcome).collect()
+}
+
+const EXCEEDED: &str = "AllowanceExceeded";
+
+fn asks(name: &str, shards: u32, quota: u64) -> (&str, Value) {
+    (name, json!({"shards": shards, "quota": quota}))
+}
+
+#[test]
+fn data_without_an_object_counts_for_its_own_namespace_only() {
+    let existing = [("shop.left", 4, 50, 0), ("shop", 8, 100, 0), ("shop2.a", 8, 100, 0)];
+    let objects = [asks("a", 8, 1), asks("b", 1, 51), asks("c", 4, 50), asks("d", 1, 1)];
+    assert_eq!(outcomes(&existing, &objects), [EXCEEDED, EXCEEDED, "ok", EXCEEDED]);
+}
+
+#[test]
+fn a_keyspace_above_a_lowered_allowance_is_adopted_but_cannot_grow() {
+    for (quota, expected) in [(499, "ok"), (500, "ok"), (501, EXCEEDED)] {
+        let objects = [asks("older", 1, 1), asks("a", 16, quota)];
+        assert_eq!(outcomes(&[("shop.a", 16, 500, 0)], &objects), [EXCEEDED, expected]);
+    }
+}
+
+#[test]
+fn room_is_free_only_when_quota_and_data_have_shrunk() {
+    for (quota, used, expected) in [(100, 0, EXCEEDED), (10, 100, EXCEEDED), (10, 10, "ok")] {
+        assert_eq!(
+            outcomes(&[("shop.a", 1, quota, used)], &[asks("a", 1, 10), asks("b", 1, 90)]),
+            ["ok", expected]
+        );
+    }
+}
+
+#[test]
+fn mistakes_are_refused_and_only_its_own_name_destroys_a_keyspace() {
+    for (spec, expected) in [
+        (json!({}), "QuotaRequired"),
+        (json!({"quota": "1e30"}), "Invalid"),
+        (json!({"quota": 1, "shards": 2}), "ShapeDiffers"),
+        (json!({"quota": 1, "destroy": "bank.a"}), "ok"),
+        (json!({"destroy": "a"}), "destroy"),
+    ] {
+        assert_eq!(outcomes(&[("shop.a", 1, 1, 0), ("bank.a", 1, 1, 0)], &[("a", spec)]), [expected]);
+    }
+}
+
+#[test]
+fn the_last_keyspace_of_a_cluster_goes_to_the_older_object() {
+    let names: Vec<String> = (1..KEYSPACES_MAX).map(|number| number.to_string()).collect();
+    let existing: Vec<Existing<'_>> = names.iter().map(|name| (name.as_str(), 1, 0, 0)).collect();
+    assert_eq!(outcomes(&existing, &[asks("a", 1, 1), asks("b", 1, 1)]), ["ok", "ClusterFull"]);
+}

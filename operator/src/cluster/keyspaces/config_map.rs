@@ -1,0 +1,66 @@
+//! The ConfigMap with which pods connect to a keyspace.
+
+use super::Finding;
+use crate::api::Namespaced;
+use crate::cluster::apply::controller;
+use crate::failure::Failure;
+use dtkv_crds::{DtKvKeyspace, names};
+use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::{Resource, ResourceExt};
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// Values by key; `None` for a key that must not exist.
+pub type Data = BTreeMap<&'static str, Option<String>>;
+
+/// The keys are names of environment variables and of files at once.
+pub fn data(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> Data {
+    let (namespace, cluster) = object.cluster();
+    let mut data = Data::from([
+        ("DTKV_ENDPOINTS", Some(names::service_address(&cluster, &namespace))),
+        ("DTKV_KEYSPACE", Some(object.keyspace())),
+        ("DTKV_AUDIENCE", Some(names::audience(&cluster, &namespace))),
+    ]);
+    data.extend(trust.map(|(key, pem)| (key, pem.map(str::to_owned))));
+    data
+}
+
+/// Creates or updates the ConfigMap. It does not use apply, which would take over one that appears meanwhile.
+pub async fn keep(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Result<(), Failure> {
+    let (own, name) = (object.name_any(), names::keyspace_config(&object.name_any()));
+    let Some(live) = api.get::<ConfigMap>(&name).await? else {
+        let owner = object.owner_ref(&()).map(|it| OwnerReference { controller: Some(true), ..it });
+        let labels = json!({names::LABEL_KEYSPACE: own, "app.kubernetes.io/managed-by": names::MANAGER});
+        let map = json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": name, "labels": labels, "ownerReferences": [owner]},
+            "data": data.iter().filter(|(_, value)| value.is_some()).collect::<BTreeMap<_, _>>(),
+        });
+        let made = api.create_from::<ConfigMap>(&map).await?;
+        return made.map(drop).ok_or_else(|| Failure::Outdated(format!("ConfigMap {name} already exists")));
+    };
+    // Tools that restore objects remove their owners.
+    let has_label = live.labels().get(names::LABEL_KEYSPACE) == Some(&own);
+    if !controller(&live).map_or(has_label, |uid| object.metadata.uid.as_deref() == Some(uid)) {
+        return Err(Failure::Foreign(format!(
+            "ConfigMap {name} does not belong to this object; delete or rename the ConfigMap"
+        )));
+    }
+    if data.iter().any(|(key, value)| live.data.as_ref().and_then(|live| live.get(*key)) != value.as_ref()) {
+        let change = json!({"metadata": {"resourceVersion": live.resource_version()}, "data": data});
+        api.merge::<ConfigMap>(&name, &change).await?;
+    }
+    Ok(())
+}
+
+pub fn explain(object: &DtKvKeyspace, failure: &Failure) -> Finding {
+    if !failure.is_not_permitted() {
+        return ("ConfigMapNotWritten", failure.to_string());
+    }
+    let options = "--verb=get,create,patch --resource=configmaps";
+    let commands = failure.granting(&object.namespace().unwrap_or_default(), "dtkv-keyspaces", options);
+    let advice = "add the namespace to rbac.keyspaceNamespaces of its chart, or run";
+    ("ConfigMapForbidden", format!("the operator may not write ConfigMaps here; {advice}: {commands}"))
+}

@@ -1,0 +1,211 @@
+//! Writes the ConfigMap and the status of each `DtKvKeyspace` at the end of a reconcile.
+
+use super::{Finding, TOO_OLD, are_supported, config_map, status};
+use crate::api::Namespaced;
+use crate::cluster::apply::json;
+use crate::cluster::objects::Objects;
+use crate::cluster::security::report::ForKeyspaces;
+use crate::context::Context;
+use dtkv_client::v1::Keyspace;
+use dtkv_client::v1::keyspace::State;
+use dtkv_crds::{DtKvKeyspace, condition, names};
+use dtkv_operator_decide::keyspace::Catalog;
+use dtkv_operator_decide::observed::{Cluster, Seconds};
+use futures::{StreamExt, stream};
+use kube::ResourceExt;
+use std::collections::{BTreeMap, BTreeSet};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Objects to serve at the same time.
+const AT_ONCE: usize = 16;
+/// Least time between two updates of the usage, each of which causes another reconcile.
+const USAGE_INTERVAL: Seconds = 10;
+/// Time after which unchanged ConfigMaps are read again.
+const CHECK_INTERVAL: Seconds = 60;
+
+/// What spares the API server a request for each keyspace in each reconcile.
+#[derive(Clone, Debug, Default)]
+pub struct Reported {
+    usage_at: Seconds,
+    checked_at: Seconds,
+    /// Hashes of the ConfigMaps that were correct since then.
+    config_maps: BTreeSet<u64>,
+}
+
+/// The result of a reconcile.
+pub struct Report<'a> {
+    /// Remembers [`Reported`].
+    pub context: &'a Context,
+    /// The objects of the cluster.
+    pub objects: &'a Objects,
+    /// Its catalog and shards.
+    pub observed: &'a Cluster,
+    /// What the decisions wait for, by keyspace.
+    pub waits: &'a BTreeMap<String, String>,
+    /// Its rules and CAs.
+    pub security: ForKeyspaces<'a>,
+}
+
+impl Report<'_> {
+    /// Writes what has changed. Failures are shown on the object, or else logged.
+    pub async fn write(&self, api: &Namespaced) {
+        let now = self.observed.now;
+        let updates_usage = self.remember(|reported| {
+            if is_due(&mut reported.checked_at, CHECK_INTERVAL, now) {
+                reported.config_maps.clear();
+            }
+            is_due(&mut reported.usage_at, USAGE_INTERVAL, now)
+        });
+        let calls: Vec<_> =
+            self.objects.keyspaces.objects.iter().map(|it| self.write_one(api, it, updates_usage)).collect();
+        stream::iter(calls).buffer_unordered(AT_ONCE).collect::<()>().await;
+    }
+
+    fn remember<T>(&self, change: impl FnOnce(&mut Reported) -> T) -> T {
+        self.context.remember(self.objects.uid(), |known| change(&mut known.keyspaces))
+    }
+
+    async fn write_one(&self, api: &Namespaced, object: &DtKvKeyspace, updates_usage: bool) {
+        let (api, keyspace) = (api.within(&object.namespace().unwrap_or_default()), object.keyspace());
+        let mut wanted = status::of(object);
+        wanted.enforced = self.security.is_enforced.or(wanted.enforced);
+        match self.observed.catalog.entry(&keyspace) {
+            Some(entry) => {
+                let shown = wanted.used_bytes.filter(|_| !updates_usage);
+                let used = shown.unwrap_or_else(|| self.objects.keyspaces.sizes.used(entry));
+                status::set_figures(&mut wanted, entry, used, self.serving(entry));
+            }
+            None if self.knows_catalog() => status::clear_figures(&mut wanted),
+            None => {}
+        }
+        let mut ready = self.check_store(object).and_then(|()| self.check_rules(object));
+        // New pods wait for the ConfigMap. Running ones need new CAs, whatever else is wrong.
+        if ready.is_ok() || wanted.config_map.is_some() {
+            match self.publish(&api, object).await {
+                Ok(()) => wanted.config_map = Some(names::keyspace_config(&object.name_any())),
+                failed => ready = ready.and(failed),
+            }
+        }
+        status::set_ready(&mut wanted, ready.err().unwrap_or_else(|| self.conclusion(object)));
+        let (name, live) = (object.name_any(), object.status.as_ref().map(json));
+        if let Err(failure) = crate::cluster::status::write::<DtKvKeyspace>(&api, &name, live, &wanted).await
+        {
+            tracing::warn!(keyspace, %failure, "cannot write the status of a keyspace");
+        }
+    }
+
+    /// A silent node, or a backup that is being restored, may have a catalog that no other node knows.
+    fn knows_catalog(&self) -> bool {
+        let mut nodes = self.observed.nodes.values().filter(|node| node.object.is_some());
+        self.observed.identity.bootstrapped
+            && match self.observed.catalog {
+                Catalog::Absent => nodes.all(|node| node.store.answer().is_some()),
+                Catalog::Unreadable => false,
+                Catalog::Read { .. } => true,
+            }
+    }
+
+    fn serving(&self, entry: &Keyspace) -> u32 {
+        self.observed
+            .groups
+            .range(entry.group_ids())
+            .map(|(_, shard)| u32::from(shard.leader.is_some()))
+            .sum()
+    }
+
+    fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
+        let keyspace = object.keyspace();
+        let (entry, wait) = (self.observed.catalog.entry(&keyspace), self.waits.get(&keyspace));
+        let usual =
+            if self.observed.policy.paused { "the cluster is paused" } else { "waiting for the cluster" };
+        let waiting = |reason| (reason, wait.map_or(usual, String::as_str).to_owned());
+        if !are_supported(&self.objects.cluster) {
+            return Err(("NodesTooOld", TOO_OLD.to_owned()));
+        }
+        if let Some(refusal) = self.objects.keyspaces.refused.get(&keyspace) {
+            return Err(refusal.clone());
+        }
+        Err(match entry {
+            _ if !self.knows_catalog() => {
+                let why = "the cluster is starting, or its catalog cannot be read; existing keyspaces may still serve";
+                (status::UNKNOWN, why.to_owned())
+            }
+            None if object.asks_to_destroy() && wait.is_none() => (
+                "Destroyed",
+                "the data is deleted; delete this object, or remove spec.destroy to begin empty".to_owned(),
+            ),
+            _ if object.asks_to_destroy() => waiting("Destroying"),
+            Some(entry) if entry.state() == State::Ready => match entry.shards - self.serving(entry) {
+                0 if self
+                    .observed
+                    .keyspaces
+                    .get(&keyspace)
+                    .is_some_and(|it| it.quota_bytes != entry.quota_bytes) =>
+                {
+                    waiting("ChangingQuota")
+                }
+                0 => return Ok(()),
+                lost => (
+                    "Unavailable",
+                    format!(
+                        "no leader in {lost} of {} shards; if this lasts, ask the cluster's owner",
+                        entry.shards
+                    ),
+                ),
+            },
+            _ => waiting("Creating"),
+        })
+    }
+
+    /// Once the rules of a generation are loaded, those of other teams do not make the object wait again.
+    fn check_rules(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
+        let ready = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::READY));
+        let were_loaded = ready.is_some_and(|it| {
+            it.reason == status::SERVING && it.observed_generation == object.metadata.generation
+        });
+        match &self.security.not_loaded {
+            Some(why) if !were_loaded => Err(("RulesNotLoaded", why.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    async fn publish(&self, api: &Namespaced, object: &DtKvKeyspace) -> Result<(), Finding> {
+        let trust = self.security.trust.ok_or((
+            "ConfigMapNotWritten",
+            "the CAs are unknown; see the cluster's condition TlsReady".to_owned(),
+        ))?;
+        let data = config_map::data(object, trust);
+        let hash = xxh3_64(json(&(object.uid(), &data)).to_string().as_bytes());
+        if !self.remember(|reported| reported.config_maps.contains(&hash)) {
+            config_map::keep(api, object, &data)
+                .await
+                .map_err(|failure| config_map::explain(object, &failure))?;
+            self.remember(|reported| reported.config_maps.insert(hash));
+        }
+        Ok(())
+    }
+
+    fn conclusion(&self, object: &DtKvKeyspace) -> Finding {
+        if let Some(why) = self.security.left_out.get(&object.keyspace()) {
+            return ("RulesLeftOut", why.clone());
+        }
+        let remark = match self.security.is_enforced {
+            Some(false) => {
+                "; every client of the cluster can read and write it until the cluster's spec.access.mode is Enforce"
+            }
+            _ if object.spec.access.is_empty() => "; give their ServiceAccounts rights in spec.access",
+            _ => "",
+        };
+        let name = names::keyspace_config(&object.name_any());
+        (status::SERVING, format!("pods reach the keyspace with the ConfigMap {name}{remark}"))
+    }
+}
+
+/// Whether an interval has passed. If so, the next one begins.
+fn is_due(began: &mut Seconds, interval: Seconds, now: Seconds) -> bool {
+    let is_due = began.abs_diff(now) >= interval;
+    if is_due {
+        *began = now;
+    }
+    is_due
+}

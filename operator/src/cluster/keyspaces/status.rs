@@ -1,0 +1,88 @@
+//! Sets the parts of the status of a `DtKvKeyspace`. Pure.
+
+use super::{Finding, size};
+use dtkv_client::v1::Keyspace;
+use dtkv_crds::condition::{self, READY, Status, WITHIN_QUOTA};
+use dtkv_crds::{DtKvKeyspace, DtKvKeyspaceStatus};
+use jiff::Timestamp;
+
+/// The reason for which `Ready` is unknown.
+pub const UNKNOWN: &str = "CatalogUnknown";
+/// The reason for which it is true.
+pub const SERVING: &str = "Serving";
+
+/// The last status, for the current generation.
+pub fn of(object: &DtKvKeyspace) -> DtKvKeyspaceStatus {
+    let mut status = object.status.clone().unwrap_or_default();
+    (status.observed_generation, status.keyspace) = (object.metadata.generation, Some(object.keyspace()));
+    status
+}
+
+pub fn set_ready(status: &mut DtKvKeyspaceStatus, (reason, message): Finding) {
+    let holds = if reason == UNKNOWN { Status::Unknown } else { (reason == SERVING).into() };
+    condition::set(
+        &mut status.conditions,
+        READY,
+        holds,
+        reason,
+        message,
+        status.observed_generation,
+        Timestamp::now(),
+    );
+}
+
+pub fn clear_figures(status: &mut DtKvKeyspaceStatus) {
+    (status.used_bytes, status.quota_bytes, status.usage, status.shards, status.serving_shards) =
+        Default::default();
+    status.conditions.retain(|it| it.type_ != WITHIN_QUOTA);
+}
+
+/// Small changes of the usage are left out, so that the status is not written all the time.
+pub fn set_figures(status: &mut DtKvKeyspaceStatus, entry: &Keyspace, measured: u64, serving: u32) {
+    let quota = Some(entry.quota_bytes).filter(|quota| *quota > 0);
+    let is_full = |used: u64| quota.is_some_and(|quota| used >= quota);
+    let is_close =
+        |shown: &u64| shown.abs_diff(measured) <= shown / 32 && is_full(*shown) == is_full(measured);
+    let used = status.used_bytes.filter(is_close).unwrap_or(measured);
+    let usage = quota.map_or_else(|| size(used), |quota| format!("{} of {}", size(used), size(quota)));
+    let (reason, message) = match is_full(used) {
+        true => (
+            "QuotaExceeded",
+            format!("{usage}: writes that grow the data are refused; remove keys, or raise spec.quota"),
+        ),
+        false => ("BelowQuota", usage.clone()),
+    };
+    let (holds, generation) = ((!is_full(used)).into(), status.observed_generation);
+    condition::set(
+        &mut status.conditions,
+        WITHIN_QUOTA,
+        holds,
+        reason,
+        message,
+        generation,
+        Timestamp::now(),
+    );
+    status.conditions.retain(|it| it.type_ != WITHIN_QUOTA || quota.is_some());
+    (status.used_bytes, status.quota_bytes, status.usage) = (Some(used), quota, Some(usage));
+    (status.shards, status.serving_shards) = (Some(entry.shards), Some(serving));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_change_shows_only_if_it_crosses_the_quota() {
+        let (mut status, entry) =
+            (DtKvKeyspaceStatus::default(), Keyspace { quota_bytes: 1_024, ..Keyspace::default() });
+        for (measured, shown, has_room) in
+            [(1_000, "1000 of 1Ki", true), (1_023, "1000 of 1Ki", true), (1_024, "1Ki of 1Ki", false)]
+        {
+            set_figures(&mut status, &entry, measured, 1);
+            assert_eq!(
+                (status.usage.as_deref(), condition::is_true(&status.conditions, WITHIN_QUOTA)),
+                (Some(shown), has_room)
+            );
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Writes the status of the `DtKvKeyspace` objects that no cluster reads. It runs apart from all reconciles, so a
+//! namespace without an allowance cannot delay one.
+
+use super::{Finding, PAGE, status};
+use crate::api::Namespaced;
+use crate::context::Context;
+use crate::failure::Failure;
+use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, names};
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+use kube::core::DeserializeGuard;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Time that another operator gets to write the first status.
+const UNCLAIMED: SignedDuration = SignedDuration::from_mins(1);
+
+/// The allowances of clusters by namespace and name; `None` if there is no such cluster.
+type Clusters = BTreeMap<(String, String), Option<Vec<Allowance>>>;
+
+/// Never returns. `managed` has the namespaces of this operator, or `None` for all.
+pub async fn keep_reporting(context: &Context, managed: &[Option<String>]) {
+    let api = Namespaced::new(context.client.clone(), "", context.metrics.clone());
+    loop {
+        // Clusters report a missing definition or permission.
+        if report(&api, managed).await.is_err_and(|failure| failure.is_denial()) {
+            for namespace in managed.iter().flatten() {
+                let _ = report(&api.within(namespace), managed).await;
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Reports on the objects that `api` lists.
+///
+/// # Errors
+/// If they cannot be listed.
+pub async fn report(api: &Namespaced, managed: &[Option<String>]) -> Result<(), Failure> {
+    let (mut clusters, mut next) = (Clusters::new(), None);
+    loop {
+        for guard in api.page::<DeserializeGuard<DtKvKeyspace>>("", PAGE, &mut next).await? {
+            let Ok(object) = guard.0 else { continue };
+            if let Some(finding) = finding(api, &object, managed, &mut clusters).await {
+                write(api, &object, finding).await;
+            }
+        }
+        if next.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+async fn finding(
+    api: &Namespaced,
+    object: &DtKvKeyspace,
+    managed: &[Option<String>],
+    clusters: &mut Clusters,
+) -> Option<Finding> {
+    let (cluster, own) = (object.cluster(), object.namespace()?);
+    let (namespace, name) = &cluster;
+    if !managed.iter().any(|it| it.as_ref().is_none_or(|it| it == namespace)) {
+        let is_unclaimed =
+            object.status.is_none() && Timestamp::now() > object.creation_timestamp()?.0 + UNCLAIMED;
+        let why = format!(
+            "no operator has reported a cluster in the namespace {namespace}; check spec.clusterRef.namespace"
+        );
+        return is_unclaimed.then_some(("NotManaged", why));
+    }
+    if !clusters.contains_key(&cluster) {
+        let live = api.within(namespace).get::<DtKvCluster>(name).await.ok()?;
+        clusters.insert(cluster.clone(), live.map(|it| it.spec.keyspaces));
+    }
+    match &clusters[&cluster] {
+        None => Some((
+            "NoCluster",
+            format!("there is no DtKvCluster {name} in the namespace {namespace}; check spec.clusterRef"),
+        )),
+        Some(allowances) if allowances.iter().any(|it| it.namespace == own) => None,
+        Some(_) => Some((
+            "NoAllowance",
+            format!(
+                "ask the owner of the DtKvCluster {namespace}/{name} to add the namespace {own} to its spec.keyspaces; any data is kept"
+            ),
+        )),
+    }
+}
+
+async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
+    let mut wanted = status::of(object);
+    wanted.enforced = None;
+    status::clear_figures(&mut wanted);
+    status::set_ready(&mut wanted, finding);
+    if object.status.as_ref() == Some(&wanted) {
+        return;
+    }
+    // With its version, because the cluster may have appeared and reported meanwhile.
+    let (api, version) = (api.within(&object.namespace().unwrap_or_default()), object.resource_version());
+    let written = api
+        .apply_status::<DtKvKeyspace>(&object.name_any(), names::MANAGER_STATUS, version.as_deref(), &wanted)
+        .await;
+    if let Err(failure) = written {
+        tracing::debug!(keyspace = object.keyspace(), %failure, "cannot write the status of a keyspace");
+    }
+}
