@@ -1,22 +1,25 @@
 //! Batches. Small ones are sent in frames like single operations, large ones as unary calls.
 
-use crate::answer::{BatchRead, BatchWritten, Node, OpAnswer, PutOptions};
+use crate::answer::{BatchRead, BatchWritten, Node, OpAnswer, OpResult, PutOptions};
 use crate::dispatch::frame::ManyResults;
 use crate::error::Error;
 use crate::group::Group;
+use crate::group::map::Map;
+use crate::group::resolver::Lookup;
+use crate::group::unary::{Attempt, Kv};
 use crate::limits::{FRAME_BYTES_TARGET, check_key_or_root};
 use crate::packed::{self, Kind, Op};
-use crate::unary::{Attempt, Kv};
 use crate::v1::{self, Code};
 use bytes::Bytes;
 use dtkv_contract::check::{check_batch_size, check_item, check_rules};
 
 impl Group {
     /// Puts many values, in order and in one step. Each item has its own code; one that fails does not affect the
-    /// others.
+    /// others. In a keyspace, each shard takes its items in a step of its own.
     ///
     /// # Errors
-    /// `InvalidRequest` if the batch is empty or exceeds 1,024 items or 4 MiB. See also [`Group`](Group#errors).
+    /// `InvalidRequest` if the batch is empty or exceeds 1,024 items or 4 MiB. If only some shards of a keyspace fail,
+    /// `OutcomeUnknown` with the reason of one of them. See also [`Group`](Group#errors).
     pub async fn batch_put<K, V>(
         &self,
         items: impl IntoIterator<Item = (K, V)>,
@@ -64,7 +67,7 @@ impl Group {
         write(self, packer).await
     }
 
-    /// Reads many nodes from the same state.
+    /// Reads many nodes from the same state; in a keyspace, from one state of each shard.
     ///
     /// # Errors
     /// See [`Group::batch_put`]. A read never has an unknown outcome.
@@ -110,10 +113,10 @@ impl Packer {
 /// Sends a packed batch of puts or of removes.
 async fn write(group: &Group, batch: Packer) -> Result<BatchWritten, Error> {
     batch.check_size()?;
-    if batch.ops.len() > FRAME_BYTES_TARGET {
-        return write_unary(group, &batch.ops.into()).await;
-    }
-    let result = group.call(&Op::new(Kind::Batch, b"", &batch.ops)).await?;
+    let result = match batch.ops.len() > FRAME_BYTES_TARGET {
+        true => Box::pin(write_large(group, batch.ops.into())).await?,
+        false => group.call(&Op::new(Kind::Batch, b"", &batch.ops)).await?,
+    };
     match result.answer {
         OpAnswer::Batch(Code::Success, codes) => {
             written(result.index, codes.iter().map(|&code| i32::from(code)))
@@ -131,27 +134,34 @@ fn written(index: u64, codes: impl Iterator<Item = i32>) -> Result<BatchWritten,
     Ok(BatchWritten { index, codes })
 }
 
-async fn write_unary(group: &Group, ops: &Bytes) -> Result<BatchWritten, Error> {
+async fn write_large(group: &Group, ops: Bytes) -> Result<OpResult, Error> {
+    let Some(shards) = group.shards(group.deadline()) else { return write_unary(group.clone(), ops).await };
+    let guard = group.guard.as_ref().map(|token| (token.fencing_token(), &token.lock()[..]));
+    let batch = Op { guard, ..Op::new(Kind::Batch, b"", &ops) };
+    let map = shards.checked(shards.map(Lookup::Cached).await?, |map| map.place(&batch).map(drop)).await?;
+    shards.write_batch(map, &ops, write_unary).await
+}
+
+async fn write_unary(group: Group, ops: Bytes) -> Result<OpResult, Error> {
+    let (group, ops) = (&group, &ops);
     let first = packed::ops(ops).next().and_then(Result::ok);
     let response = if first.is_some_and(|op| op.kind == Kind::Remove) {
-        let request = v1::BatchRemoveRequest { guard: guard(group), ..remove_request(group.id, ops) };
+        let request = v1::BatchRemoveRequest { guard: guard(group), ..remove_request(group.id(), ops) };
         let call = move |mut kv: Kv, attempt: Attempt| {
             let request = v1::BatchRemoveRequest { session: attempt.session.clone(), ..request.clone() };
             async move { kv.batch_remove(attempt.wrap(request)).await }
         };
         group.unary_write(call).await?
     } else {
-        let request = v1::BatchPutRequest { guard: guard(group), ..put_request(group.id, ops) };
+        let request = v1::BatchPutRequest { guard: guard(group), ..put_request(group.id(), ops) };
         let call = move |mut kv: Kv, attempt: Attempt| {
             let request = v1::BatchPutRequest { session: attempt.session.clone(), ..request.clone() };
             async move { kv.batch_put(attempt.wrap(request)).await }
         };
         group.unary_write(call).await?
     };
-    match response.code() {
-        Code::Success => written(response.index, response.codes.into_iter()),
-        code => Err(Error::refused(code)),
-    }
+    let codes = response.codes.iter().map(|code| u8::try_from(*code).unwrap_or(u8::MAX)).collect();
+    Ok(OpResult { index: response.index, lag_ms: None, answer: OpAnswer::Batch(response.code(), codes) })
 }
 
 fn guard(group: &Group) -> Option<v1::Guard> {
@@ -173,7 +183,6 @@ fn remove_request(group_id: u32, ops: &Bytes) -> v1::BatchRemoveRequest {
     v1::BatchRemoveRequest { group_id, keys, ..Default::default() }
 }
 
-/// Reads many keys from the same state.
 async fn read(group: &Group, keys: Vec<Bytes>) -> Result<BatchRead, Error> {
     let mut bytes = 0;
     for (item, key) in keys.iter().enumerate() {
@@ -182,6 +191,27 @@ async fn read(group: &Group, keys: Vec<Bytes>) -> Result<BatchRead, Error> {
         bytes += key.len();
     }
     check_batch_size(keys.len(), bytes).map_err(Error::invalid)?;
+    let Some(shards) = group.shards(group.deadline()) else { return read_together(group, keys).await };
+    let number_of = |map: &Map, at: usize| map.keyspace.shard_of(&keys[at]);
+    let read_part = |group: Group, positions: &[usize]| {
+        let keys = positions.iter().map(|at| keys[*at].clone()).collect();
+        async move { read_together(&group, keys).await }
+    };
+    let mut parts = shards.spread(shards.map(Lookup::Cached).await?, keys.len(), number_of, read_part).await;
+    if parts.len() == 1 {
+        return parts.swap_remove(0).1;
+    }
+    let mut all = BatchRead { index: 0, lag_ms: Some(0), nodes: vec![None; keys.len()] };
+    for (positions, part) in parts {
+        let part = part?;
+        all.lag_ms = all.lag_ms.zip(part.lag_ms).map(|(one, other)| one.max(other));
+        positions.into_iter().zip(part.nodes).for_each(|(at, node)| all.nodes[at] = node);
+    }
+    Ok(all)
+}
+
+/// Reads many keys with one request.
+async fn read_together(group: &Group, keys: Vec<Bytes>) -> Result<BatchRead, Error> {
     match group.call_gets(&keys).await {
         Some(results) => from_frame(keys, results?),
         None => read_unary(group, keys).await,
@@ -202,8 +232,11 @@ fn from_frame(keys: Vec<Bytes>, results: ManyResults) -> Result<BatchRead, Error
 }
 
 async fn read_unary(group: &Group, keys: Vec<Bytes>) -> Result<BatchRead, Error> {
-    let request =
-        v1::BatchGetRequest { group_id: group.id, keys: keys.clone(), consistency: group.consistency.into() };
+    let request = v1::BatchGetRequest {
+        group_id: group.id(),
+        keys: keys.clone(),
+        consistency: group.consistency.into(),
+    };
     let response = group
         .unary_read(move |mut kv, attempt| {
             let request = attempt.wrap(request.clone());

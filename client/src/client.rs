@@ -45,7 +45,16 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Returns a group of the cluster, without a request. If the group does not exist, its calls fail with the reason
+    /// Returns a keyspace, without a request. The first call looks the name up for the whole client. Calls then go
+    /// straight to the leader of each shard, also after the keyspace was restored, or destroyed and created again.
+    ///
+    /// If it does not exist, its calls fail with the reason `KeyspaceNotFound`; for an invalid name with
+    /// `InvalidRequest`.
+    pub fn keyspace(&self, name: impl AsRef<str>) -> Group {
+        Group::of_keyspace(&self.handle, name.as_ref())
+    }
+
+    /// Returns a numbered group, without a request. If the group does not exist, its calls fail with the reason
     /// `GroupNotFound`.
     pub fn group(&self, id: u32) -> Group {
         Group::of(&self.handle, id)

@@ -2,6 +2,7 @@
 //!
 //! A lane packs the operations of one group into frames. A pipe is the stream of frames to one node.
 
+mod calls;
 mod detours;
 pub(crate) mod frame;
 pub(crate) mod lane;
@@ -10,29 +11,25 @@ pub(crate) mod numbering;
 mod pipe;
 mod shared;
 mod silence;
+pub(crate) mod stamp;
 mod target;
 
 pub(crate) use shared::{Handle, Options, Shared};
 
-use crate::answer::OpResult;
 use crate::error::{Error, ErrorKind};
-use crate::limits::FRAME_BYTES_TARGET;
-use crate::packed::{self, Kind, Op};
 use crate::retry::{self, Next};
 use crate::route::{Wanted, Way};
 use crate::v1::failure::Reason;
 use crate::v1::{Consistency, FrameReply};
-use bytes::Bytes;
-use frame::{Done, Frame, ManyResults, Waiter};
-use lane::{Destination, Lane, LaneKind, Size, of_kind};
-use limiter::units;
+use frame::Frame;
+use lane::{Destination, Lane, LaneKind, of_kind};
 use parking_lot::Mutex;
 use pipe::Pipe;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// A node that asks for so long a pause is full, not busy, and still accepts some writes.
@@ -92,87 +89,6 @@ impl Shared {
         made.clone()
     }
 
-    /// Sends one operation with a callback, without waiting. Here and below, the operation must be valid and complete.
-    pub fn submit(&self, lane: &Arc<Lane>, timeout: Duration, op: &Op<'_>, done: Done) {
-        let size = Size::of(op);
-        if !self.limiter.try_take(size.ops, size.units) {
-            let message = "too many operations are in flight in this client; wait with `Group::ready` before you \
-                           submit more";
-            return done(Err(Error::did_not_happen(Reason::Overloaded, message)));
-        }
-        self.push(lane, op.kind, Waiter::Done(done), size, timeout, || std::iter::once(*op));
-    }
-
-    /// Sends one operation and waits for its answer.
-    pub async fn call(&self, lane: &Arc<Lane>, timeout: Duration, op: &Op<'_>) -> Result<OpResult, Error> {
-        let size = Size::of(op);
-        let timeout = self.take_room(size, timeout).await?;
-        let (caller, answer) = oneshot::channel();
-        self.push(lane, op.kind, Waiter::Call(caller), size, timeout, || std::iter::once(*op));
-        answer.await.unwrap_or_else(|_| Err(of_kind(lane.kind, ended())))
-    }
-
-    /// Sends many gets in one frame. `None` if they do not fit.
-    pub async fn call_gets(
-        &self,
-        lane: &Arc<Lane>,
-        timeout: Duration,
-        keys: &[Bytes],
-    ) -> Option<Result<ManyResults, Error>> {
-        let bytes = keys.iter().map(|key| packed::HEADER_BYTES + key.len()).sum();
-        if keys.len() > self.options.frame_ops_max || bytes > FRAME_BYTES_TARGET {
-            return None;
-        }
-        let ops = u32::try_from(keys.len()).ok()?;
-        let size = Size { ops, bytes, units: units(bytes) };
-        let timeout = match self.take_room(size, timeout).await {
-            Ok(timeout) => timeout,
-            Err(error) => return Some(Err(error)),
-        };
-        let (caller, answer) = oneshot::channel();
-        let gets = || keys.iter().map(|key| Op::new(Kind::Get, key, b""));
-        self.push(lane, Kind::Get, Waiter::Many(ops, caller), size, timeout, gets);
-        Some(answer.await.unwrap_or_else(|_| Err(ended().of_read())))
-    }
-
-    /// Waits for room for operations until the deadline. Returns the remaining time.
-    async fn take_room(&self, size: Size, timeout: Duration) -> Result<Duration, Error> {
-        if self.limiter.try_take(size.ops, size.units) {
-            return Ok(timeout);
-        }
-        let deadline = Instant::now() + timeout;
-        let room = self.limiter.take(size.ops, size.units);
-        if tokio::time::timeout_at(deadline, room).await.is_err() {
-            let message = format!(
-                "the client was at its limit of {1} operations or {2} bytes in flight for {0} ms; send less, or raise \
-                 the limits with `ClientBuilder`",
-                timeout.as_millis(),
-                self.options.in_flight_ops_max,
-                self.options.in_flight_bytes_max
-            );
-            return Err(Error::did_not_happen(Reason::Overloaded, message));
-        }
-        Ok(round_up(deadline.saturating_duration_since(Instant::now()), timeout))
-    }
-
-    #[inline]
-    fn push<'a, I: Iterator<Item = Op<'a>>>(
-        &self,
-        lane: &Arc<Lane>,
-        kind: Kind,
-        waiter: Waiter,
-        size: Size,
-        timeout: Duration,
-        ops: impl Fn() -> I,
-    ) {
-        if let Some(destination) = lane.push(kind, waiter, size, timeout, ops) {
-            self.schedule(lane.clone(), destination);
-        }
-        if self.dispatch.ticker_sleeps.load(Ordering::SeqCst) {
-            self.dispatch.ticker.notify_one();
-        }
-    }
-
     /// Queues a lane at its node, or for the search for one.
     pub fn schedule(&self, lane: Arc<Lane>, destination: Destination) {
         match destination {
@@ -186,7 +102,7 @@ impl Shared {
 
     /// Releases the room of a frame, then answers its callers, then lets its lane send more.
     pub fn finish(&self, lane: &Arc<Lane>, frame: Frame, answer: impl FnOnce(LaneKind, Frame)) {
-        self.limiter.give_back(frame.count, frame.units);
+        self.limiter.give_back(frame.room(), frame.units);
         let (is_small, sequence) = (frame.is_small, frame.sequence);
         answer(lane.kind, frame);
         if let Some(destination) = lane.settle(is_small, sequence) {
@@ -203,6 +119,9 @@ impl Shared {
     ) {
         if reply.generation != frame.generation && reply.generation != 0 && frame.sequence.is_some() {
             lane.learn_generation(reply.generation);
+            if let Some(stamp) = frame.stamp().filter(|_| frame.generation != 0) {
+                stamp.doubt();
+            }
         }
         match reply.failure {
             Some(failure) => {
@@ -248,6 +167,13 @@ impl Shared {
                 return self.give_back(lane, first, Duration::ZERO);
             }
             frame = first;
+        }
+        if error.reason() == Reason::QuotaExceeded && error.is_definite() && !frame.is_unknown() {
+            let accepted;
+            (accepted, frame.sequence) = frame.take_not_growing();
+            if let Some(accepted) = accepted {
+                self.give_back(lane, accepted, Duration::ZERO);
+            }
         }
         let next = retry::decide(&error, frame.is_repeatable(lane.kind), frame.attempts + 1);
         let pause = match next {
@@ -454,7 +380,7 @@ pub(crate) fn round_up(left: Duration, timeout: Duration) -> Duration {
     step.saturating_mul(u32::try_from(steps).unwrap_or(u32::MAX)).min(timeout)
 }
 
-fn dropped() -> Error {
+pub(crate) fn dropped() -> Error {
     Error::did_not_happen(Reason::Unspecified, "the client was dropped before the call was sent")
 }
 

@@ -138,6 +138,11 @@ impl Error {
         Error::did_not_happen(Reason::Unspecified, message)
     }
 
+    /// The request was packed by a map of its keyspace that is no longer true.
+    pub(crate) fn wrong_shard() -> Error {
+        Error::did_not_happen(Reason::WrongShard, "the shards of the keyspace have changed")
+    }
+
     /// The failure of a repeated request whose first attempt had the unknown outcome `first`. A definite failure of
     /// the repetition does not determine the outcome of the first attempt.
     pub(crate) fn of_unknown(self, first: &Error) -> Error {
@@ -168,6 +173,8 @@ impl From<Failure> for Error {
         let kind = match reason {
             _ if failure.outcome_unknown => ErrorKind::OutcomeUnknown,
             Reason::InvalidArgument => ErrorKind::InvalidRequest,
+            Reason::CrossPartition => return Error::refused_with(Code::CrossPartition, &failure.message),
+            Reason::AbovePartition => return Error::refused_with(Code::AbovePartition, &failure.message),
             _ => ErrorKind::DidNotHappen,
         };
         let retry_after =
@@ -220,7 +227,13 @@ impl fmt::Display for Error {
             ErrorKind::Refused(_) => return f.write_str(&self.0.message),
             ErrorKind::InvalidRequest => "change the request",
             ErrorKind::DidNotHappen
-                if matches!(self.0.reason, Reason::Forbidden | Reason::Unauthenticated) =>
+                if matches!(
+                    self.0.reason,
+                    Reason::Forbidden
+                        | Reason::Unauthenticated
+                        | Reason::QuotaExceeded
+                        | Reason::KeyspaceNotFound
+                ) =>
             {
                 "it did not happen"
             }
@@ -283,6 +296,15 @@ pub fn explain(code: Code) -> &'static str {
             "no rule allows this caller the operation on this key; `dtkv whoami` shows its rules"
         }
         Code::IndexAhead => "the group has not reached this index; use one that it has returned",
+        Code::CrossPartition => {
+            "the keys are in different partitions, which may be on different nodes; keep a transaction, or a write and its \
+             guard, within one. `dtkv keyspace show` says how many leading segments make a partition"
+        }
+        Code::AbovePartition => {
+            "the key has fewer segments than a partition, so it is a directory that exists while something is below it; \
+             use a longer key. `dtkv keyspace show` has the partition depth"
+        }
+        Code::WrongShard => "another shard has this key; name the keyspace instead of the group of a shard",
         Code::InstallSnapshot | Code::RemoveWatch | Code::RemoveAllWatch | Code::TtlIndexMismatch => {
             "an internal code that clients should never see; please report it"
         }

@@ -1,23 +1,36 @@
-//! Operations on one group.
+//! Operations on a keyspace or a numbered group.
+
+pub(crate) mod map;
+pub(crate) mod resolver;
+mod shards;
+pub(crate) mod unary;
 
 use crate::answer::{
     CasOutcome, Expect, Made, MkdirOptions, New, Node, OpAnswer, OpResult, PutOptions, ReadAnswer,
     RemoveOptions, Removed, Written,
 };
 use crate::check::check;
-use crate::dispatch::frame::ManyResults;
-use crate::dispatch::lane::Lane;
-use crate::dispatch::{Handle, Lanes};
+use crate::dispatch::frame::{ManyResults, Waiter};
+use crate::dispatch::lane::{LaneKind, Size, of_kind};
+use crate::dispatch::{Handle, ended};
 use crate::error::Error;
 use crate::packed::{Kind, Op};
 use crate::token::LockToken;
-use crate::v1::{Code, Consistency};
+use crate::v1::failure::Reason;
+use crate::v1::{self, Code, Consistency};
 use bytes::Bytes;
 use dtkv_contract::check::needs_owner;
+use map::Shard;
+use resolver::{Lookup, Resolver};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-/// One group of a cluster: a tree of keys with its own Raft log.
+/// A tree of keys: a [keyspace](crate::Client::keyspace), or one [numbered group](crate::Client::group).
+///
+/// Within one partition, a keyspace is like a group. Batches, listings, event watches and the calls for owners also span
+/// partitions. Then they are not atomic, and their index has no meaning.
 ///
 /// Cheap to clone; all calls can run concurrently. Dropping a call does not cancel it: the store may still apply it.
 ///
@@ -27,35 +40,99 @@ use std::time::Duration;
 /// - `InvalidKey`, `KeyTooLong`, `InvalidValue`, `ValueTooLong`, `InvalidTtl`: an argument breaks one of the
 ///   [limits](crate::limits).
 /// - `Fenced`: the write is [guarded](Group::guarded), and the lock is no longer held with its token.
+/// - `CrossPartition`: a transaction, or a write and its guard, uses several partitions of a keyspace.
+/// - `AbovePartition`: the key has fewer segments than a partition. Such a directory exists while something is below it.
+///
+/// A keyspace over its quota fails writes that can grow at once, with the reason `QuotaExceeded`.
 ///
 /// [`ErrorKind::DidNotHappen`]: crate::ErrorKind::DidNotHappen
 /// [`ErrorKind::OutcomeUnknown`]: crate::ErrorKind::OutcomeUnknown
 #[derive(Clone)]
 pub struct Group {
     pub(crate) handle: Arc<Handle>,
-    pub(crate) lanes: Arc<Lanes>,
-    pub(crate) id: u32,
+    pub(crate) target: Target,
+    /// See [`Group::in_partition`].
+    pub(crate) partition: Option<Bytes>,
     pub(crate) consistency: Consistency,
     pub(crate) timeout: Duration,
     pub(crate) guard: Option<LockToken>,
 }
 
+#[derive(Clone)]
+pub(crate) enum Target {
+    Group(Shard),
+    Keyspace(Arc<Resolver>),
+}
+
+/// Identifies a [`Group`] without keeping its client open.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Name {
+    Group(u32),
+    Keyspace(Arc<str>),
+}
+
 impl Group {
     pub(crate) fn of(handle: &Arc<Handle>, id: u32) -> Group {
-        let options = &handle.shared().options;
-        Group {
-            lanes: handle.lanes(id),
-            handle: handle.clone(),
-            id,
-            consistency: options.consistency,
-            timeout: options.request_timeout,
-            guard: None,
+        Group::new(handle, Target::Group(Shard { lanes: handle.shared().lanes(id), stamp: None }))
+    }
+
+    pub(crate) fn of_keyspace(handle: &Arc<Handle>, name: &str) -> Group {
+        Group::new(handle, Target::Keyspace(Resolver::of(handle, name)))
+    }
+
+    pub(crate) fn named(handle: &Arc<Handle>, name: &Name) -> Group {
+        match name {
+            Name::Group(id) => Group::of(handle, *id),
+            Name::Keyspace(name) => Group::of_keyspace(handle, name),
         }
     }
 
-    /// Returns the id of the group.
+    fn new(handle: &Arc<Handle>, target: Target) -> Group {
+        let options = &handle.shared().options;
+        let (consistency, timeout) = (options.consistency, options.request_timeout);
+        Group { handle: handle.clone(), target, partition: None, consistency, timeout, guard: None }
+    }
+
+    pub(crate) fn name(&self) -> Name {
+        match &self.target {
+            Target::Group(shard) => Name::Group(shard.id()),
+            Target::Keyspace(resolver) => Name::Keyspace(resolver.name.clone()),
+        }
+    }
+
+    /// The deadline of a call that begins now.
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + self.timeout
+    }
+
+    /// Returns the id of the group; 0 for a keyspace.
     pub fn id(&self) -> u32 {
-        self.id
+        self.shard().map_or(0, Shard::id)
+    }
+
+    fn shard(&self) -> Option<&Shard> {
+        if let Target::Group(shard) = &self.target { Some(shard) } else { None }
+    }
+
+    /// Returns the name of the keyspace; `None` for a numbered group.
+    pub fn keyspace_name(&self) -> Option<&str> {
+        if let Target::Keyspace(resolver) = &self.target { Some(&resolver.name) } else { None }
+    }
+
+    /// Asks a node for the partition depth, shards and quota of the keyspace. `None` for a numbered group.
+    ///
+    /// # Errors
+    /// See [`Client::keyspace`](crate::Client::keyspace).
+    pub async fn keyspace(&self) -> Result<Option<v1::Keyspace>, Error> {
+        let Target::Keyspace(resolver) = &self.target else { return Ok(None) };
+        Ok(Some(resolver.map(Lookup::Recent, self.deadline()).await?.keyspace.clone()))
+    }
+
+    /// Returns the same keyspace, in which [`Group::keep_alive`], [`Group::drop_owner`] and [`Group::owned`] go only to
+    /// the shard that has this key. They cover its partition, and all others on that shard. Other calls do not change.
+    #[must_use]
+    pub fn in_partition(&self, key: impl AsRef<[u8]>) -> Group {
+        Group { partition: Some(Bytes::copy_from_slice(key.as_ref())), ..self.clone() }
     }
 
     /// Returns the same group with another consistency of reads.
@@ -240,10 +317,16 @@ impl Group {
     pub fn submit(&self, op: &Op<'_>, done: impl FnOnce(Result<OpResult, Error>) + Send + 'static) {
         let completed = self.complete(op);
         let op = completed.as_ref().unwrap_or(op);
-        match check(op) {
-            Ok(()) => self.handle.shared().submit(self.lane(op.kind), self.timeout, op, Box::new(done)),
-            Err(error) => done(Err(error)),
+        if let Err(error) = check(op) {
+            return done(Err(error));
         }
+        let size = Size::of(op);
+        if !self.handle.shared().limiter.try_take(size.ops, size.units) {
+            let message = "too many operations are in flight in this client; wait with `Group::ready` before you \
+                           submit more";
+            return done(Err(Error::did_not_happen(Reason::Overloaded, message)));
+        }
+        self.send(op, size, self.timeout, Waiter::Done(Box::new(done)));
     }
 
     /// Waits until another operation can be in flight.
@@ -260,19 +343,44 @@ impl Group {
         let completed = self.complete(op);
         let op = completed.as_ref().unwrap_or(op);
         check(op)?;
-        self.handle.shared().call(self.lane(op.kind), self.timeout, op).await
+        let size = Size::of(op);
+        let timeout = self.handle.shared().take_room(size, self.timeout).await?;
+        let (caller, answer) = oneshot::channel();
+        self.send(op, size, timeout, Waiter::Call(caller));
+        answer.await.unwrap_or_else(|_| Err(of_kind(self.lane_kind(op.kind), ended())))
     }
 
-    /// Sends many gets in one frame. `None` if they do not fit.
-    pub(crate) async fn call_gets(&self, keys: &[Bytes]) -> Option<Result<ManyResults, Error>> {
-        self.handle.shared().call_gets(self.lane(Kind::Get), self.timeout, keys).await
-    }
-
-    fn lane(&self, kind: Kind) -> &Arc<Lane> {
-        match kind.operation().is_read() {
-            true => self.lanes.read(self.consistency),
-            false => self.lanes.write(),
+    /// Sends an operation that is valid and complete, and has its room.
+    fn send(&self, op: &Op<'_>, size: Size, timeout: Duration, waiter: Waiter) {
+        let shard = match &self.target {
+            Target::Group(shard) => Some(shard),
+            Target::Keyspace(resolver) => resolver.current().and_then(|map| map.place(op).ok()?),
+        };
+        if let Some(shard) = shard {
+            self.handle.shared().send(
+                shard.lane(self.lane_kind(op.kind)),
+                shard.terms(timeout),
+                op,
+                size,
+                waiter,
+            );
+        } else if let Some(shards) = self.shards(Instant::now() + timeout) {
+            shards.send(op, waiter);
         }
+    }
+
+    /// Sends many gets in one frame. `None` if they do not fit, or are for a whole keyspace.
+    pub(crate) async fn call_gets(&self, keys: &[Bytes]) -> Option<Result<ManyResults, Error>> {
+        let shard = self.shard()?;
+        self.handle
+            .shared()
+            .call_gets(shard.lanes.read(self.consistency), shard.terms(self.timeout), keys)
+            .await
+    }
+
+    #[inline]
+    fn lane_kind(&self, kind: Kind) -> LaneKind {
+        if kind.operation().is_read() { LaneKind::Read(self.consistency) } else { LaneKind::Write }
     }
 
     /// Adds the group's guard, and the owner if the frame does not name it. `None` if nothing is missing.
@@ -295,6 +403,19 @@ impl Group {
 
 impl std::fmt::Debug for Group {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Group({}, {:?})", self.id, self.consistency)
+        match self.keyspace_name() {
+            Some(name) => write!(f, "Keyspace({name}, {:?})", self.consistency),
+            None => write!(f, "Group({}, {:?})", self.id(), self.consistency),
+        }
+    }
+}
+
+/// Like "keyspace carts" or "group 1".
+impl std::fmt::Display for Group {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.keyspace_name() {
+            Some(name) => write!(f, "keyspace {name}"),
+            None => write!(f, "group {}", self.id()),
+        }
     }
 }

@@ -16,20 +16,23 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), Error> {
 //!     let client = Client::connect(["127.0.0.1:9332"]).await?;
-//!     let group = client.group(1);
-//!     group.mkdir("app").await?;
-//!     group.put("app.port", "8080").await?;
-//!     if let Some(value) = group.get("app.port").await?.and_then(|node| node.value) {
+//!     // Created with `dtkv keyspace create config`.
+//!     let config = client.keyspace("config");
+//!     config.mkdir("app").await?;
+//!     config.put("app.port", "8080").await?;
+//!     if let Some(value) = config.get("app.port").await?.and_then(|node| node.value) {
 //!         println!("app.port is {}", String::from_utf8_lossy(&value));
 //!     }
 //!     Ok(())
 //! }
 //! ```
 //!
-//! A cluster has many groups. Each group is a tree of keys with its own Raft log: `app.port` is the node `port` in the
-//! directory `app`. Operations on one group are ordered; there is no order across groups.
+//! A keyspace is a tree of keys: `app.port` is the node `port` in the directory `app`. It has one or more shards, and
+//! each is a group with its own Raft log. The first segments of a key, its partition, choose the shard. Operations on one
+//! partition are ordered, and transactions and guards stay within one. By default, the whole keyspace is one partition.
+//! [`Client::group`] returns a numbered group instead; both have the type [`Group`].
 //!
-//! One endpoint is enough. The client finds the other nodes and the leader of each group, follows leaders when they
+//! One endpoint is enough. The client finds the other nodes and the leader of each shard, follows leaders when they
 //! change, and reconnects. [`Client`] and [`Group`] are cheap to clone and can be shared between tasks. The client
 //! sends concurrent calls together, so make many calls at once for a high throughput.
 //!
@@ -37,14 +40,14 @@
 //! Every [`Error`] states whether the request can have taken effect:
 //!
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
 //! use dtkv_client::{ErrorKind, v1::Code};
 //!
-//! match group.put("app.port", "8080").await {
+//! match config.put("app.port", "8080").await {
 //!     Ok(written) => println!("written at index {}", written.index),
 //!     Err(error) => match error.kind() {
 //!         // The store refused the operation. Nothing has changed.
-//!         ErrorKind::Refused(Code::ParentDirNotExists) => drop(group.mkdir("app").await?),
+//!         ErrorKind::Refused(Code::ParentDirNotExists) => drop(config.mkdir("app").await?),
 //!         ErrorKind::Refused(code) => println!("refused with {code:?}"),
 //!         // The request breaks a limit or a rule. Change it.
 //!         ErrorKind::InvalidRequest => println!("invalid: {error}"),
@@ -70,12 +73,12 @@
 //! A condition on the update index also detects that the same value was written again:
 //!
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
 //! use dtkv_client::{CasOutcome, Expect, New};
 //!
-//! let node = group.get("app.leader").await?;
+//! let node = config.get("app.leader").await?;
 //! let expect = node.map_or(Expect::Absent, |node| Expect::Index(node.update_index));
-//! match group.compare_and_set("app.leader", expect, New::Value(b"me")).await? {
+//! match config.compare_and_set("app.leader", expect, New::Value(b"me")).await? {
 //!     CasOutcome::Swapped { index } => println!("leader since index {index}"),
 //!     CasOutcome::Mismatch { .. } => println!("another client was faster"),
 //! }
@@ -91,7 +94,7 @@
 //! # async fn example(client: dtkv_client::Client) -> Result<(), dtkv_client::Error> {
 //! use dtkv_client::Consistency;
 //!
-//! let stale = client.group(1).with_consistency(Consistency::Stale);
+//! let stale = client.keyspace("config").with_consistency(Consistency::Stale);
 //! let answer = stale.read("app.port").await?;
 //! println!("state at index {}, at most {:?} ms old", answer.index, answer.lag_ms);
 //! # Ok(())
@@ -100,12 +103,12 @@
 //!
 //! # Listing
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
 //! use dtkv_client::ListOptions;
 //! use futures::TryStreamExt;
 //!
 //! let options = ListOptions { keys_only: true, ..ListOptions::default() };
-//! let mut nodes = group.list_all("app", options);
+//! let mut nodes = config.list_all("app", options);
 //! while let Some(node) = nodes.try_next().await? {
 //!     println!("{}", String::from_utf8_lossy(&node.key));
 //! }
@@ -117,13 +120,13 @@
 //! A node with a TTL belongs to the client that created it, and expires unless the client renews it:
 //!
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
 //! use std::time::Duration;
 //!
 //! let ttl = Duration::from_secs(30);
-//! group.put_temp("node.a", "10.0.0.1", ttl).await?;
-//! // Renews everything that this client owns in the group, until `alive` is dropped.
-//! let alive = group.keep_alive_every(ttl / 3, ttl)?;
+//! config.put_temp("node.a", "10.0.0.1", ttl).await?;
+//! // Renews everything that this client owns in the keyspace, until `alive` is dropped.
+//! let alive = config.keep_alive_every(ttl / 3, ttl)?;
 //! println!("the node may have expired: {}", alive.lost().await);
 //! # Ok(())
 //! # }
@@ -135,14 +138,14 @@
 //! [`AutoRenewalLock`] renews a lock, for leader election.
 //!
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
 //! use std::time::Duration;
 //!
 //! let (hold, wait) = (Duration::from_secs(30), Duration::from_secs(5));
-//! let lock = group.lock("app.lock")?;
+//! let lock = config.lock("app.lock")?;
 //! match lock.try_lock(hold, wait).await? {
 //!     Some(token) => {
-//!         group.guarded(&token).put("app.state", "mine").await?;
+//!         config.guarded(&token).put("app.state", "mine").await?;
 //!         lock.unlock().await?;
 //!     }
 //!     None => println!("another client holds the lock"),
@@ -156,8 +159,8 @@
 //! below a key. If a node or connection fails, both continue on another node.
 //!
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
-//! let mut port = group.watch("app.port");
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! let mut port = config.watch("app.port");
 //! while let Some(value) = port.next().await?.value() {
 //!     println!("listen on {}", String::from_utf8_lossy(value));
 //! }
@@ -167,10 +170,10 @@
 //!
 //! # Transactions
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
 //! use dtkv_client::{Compare, Relation, TxnOp};
 //!
-//! let done = group
+//! let done = config
 //!     .txn()
 //!     .when(Compare::value("account.a", Relation::Equal, "10"))
 //!     .then(TxnOp::put("account.a", "5"))
@@ -188,13 +191,13 @@
 //! operations in flight is limited; [`Group::ready`] waits until there is room.
 //!
 //! ```no_run
-//! # async fn example(group: dtkv_client::Group) {
+//! # async fn example(config: dtkv_client::Group) {
 //! use dtkv_client::packed::{Kind, Op};
 //!
 //! for i in 0..1_000_000 {
-//!     group.ready().await;
+//!     config.ready().await;
 //!     let key = format!("bench.k{i}");
-//!     group.submit(&Op::new(Kind::Put, key.as_bytes(), b"value"), |result| {
+//!     config.submit(&Op::new(Kind::Put, key.as_bytes(), b"value"), |result| {
 //!         if let Err(error) = result {
 //!             eprintln!("{error}");
 //!         }
@@ -241,13 +244,12 @@ mod temp;
 pub mod text;
 mod token;
 mod txn;
-mod unary;
 #[doc(hidden)]
 pub mod url_token;
 mod watch;
 
 #[doc(hidden)]
-pub use dtkv_contract::{cluster_id, metadata};
+pub use dtkv_contract::{cluster_id, keyspace, metadata};
 #[doc(inline)]
 pub use dtkv_contract::{limits, packed, v1};
 

@@ -10,7 +10,8 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 
 impl Group {
-    /// Reads one page of a directory, sorted by segment. The empty key names the root.
+    /// Reads one page of a directory, sorted by segment. The empty key names the root. Above the partitions of a
+    /// keyspace, a node merges the pages of all shards, and the index is 0.
     ///
     /// # Errors
     /// Refused with `NotFound`, or with `ParentNotDir` if the key names a value. See also [`Group`](Group#errors).
@@ -34,8 +35,12 @@ impl Group {
 
 async fn page(group: &Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
     check_key_or_root(&key).map_err(Error::refused)?;
+    group.read_at(&key, |group| read_page(group, key.clone(), options.clone())).await
+}
+
+async fn read_page(group: Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
     let request = v1::ListRequest {
-        group_id: group.id,
+        group_id: group.id(),
         key,
         consistency: group.consistency.into(),
         limit: options.limit,

@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// A lock in a group. Each client has one object for a lock, which is cheap to clone.
+/// A lock in a keyspace or group. Each client has one object for a lock, which is cheap to clone.
 ///
 /// The hold starts before the request is sent, by the clock of this machine. While this object reports the lock as
 /// held, the store agrees, provided that both clocks run at nearly the same rate. Still [guard](Group::guarded) the
@@ -49,15 +49,15 @@ impl Group {
     pub fn lock(&self, key: impl AsRef<[u8]>) -> Result<Lock, Error> {
         let key = Bytes::copy_from_slice(key.as_ref());
         check(&Op::new(Kind::Unlock, &key, b""))?;
-        let Some(line) = Line::take(&self.handle, self.id, &key) else {
+        let Some(line) = Line::take(&self.handle, self.name(), &key) else {
             let name = String::from_utf8_lossy(&key);
             return Err(Error::invalid(format!(
-                "this client already has an object for lock {name} of group {}; clone it, or close it first",
-                self.id
+                "this client already has an object for lock {name} of {self}; clone it, or close it first"
             )));
         };
         let entry = entry_key(&key, &self.handle.shared().options.identity.client_id);
-        let group = Group { guard: None, ..self.clone().with_consistency(Consistency::Linearizable) };
+        let mut group = self.clone().with_consistency(Consistency::Linearizable);
+        group.guard = None;
         let inner = Inner {
             group,
             line,
@@ -242,6 +242,6 @@ impl Lock {
 impl std::fmt::Debug for Lock {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let key = String::from_utf8_lossy(&self.inner.key);
-        write!(f, "Lock({key} of group {}, {:?})", self.inner.group.id(), self.state())
+        write!(f, "Lock({key} of {}, {:?})", self.inner.group, self.state())
     }
 }

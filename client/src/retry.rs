@@ -1,8 +1,8 @@
 //! Decides whether, where and when to repeat a failed request. Pure.
 
 use crate::error::{Error, ErrorKind};
-use crate::v1::NodeAddress;
 use crate::v1::failure::Reason;
+use crate::v1::{Code, NodeAddress};
 use std::time::Duration;
 
 const DELAY_FIRST: Duration = Duration::from_millis(20);
@@ -48,13 +48,33 @@ pub(crate) fn decide(error: &Error, is_repeatable: bool, attempt: u32) -> Next {
         | Reason::InvalidArgument
         | Reason::Internal
         | Reason::Precondition
-        | Reason::GroupDestroyed => Next::Fail,
+        | Reason::GroupDestroyed
+        | Reason::KeyspaceNotFound
+        | Reason::WrongShard
+        | Reason::QuotaExceeded
+        | Reason::CrossPartition
+        | Reason::AbovePartition => Next::Fail,
     }
 }
 
 /// Whether further attempts are useless after all nodes have answered.
 pub(crate) fn is_final(error: &Error) -> bool {
-    matches!(error.reason(), Reason::GroupNotFound | Reason::ClusterMismatch | Reason::Forbidden)
+    matches!(
+        error.reason(),
+        Reason::GroupNotFound | Reason::KeyspaceNotFound | Reason::ClusterMismatch | Reason::Forbidden
+    )
+}
+
+/// Whether a request that is safe to repeat may succeed later.
+pub(crate) fn may_pass(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown) && !is_final(error)
+}
+
+/// Whether a request to a shard may be sent to another group, by a newer map: no copy of it was or will be applied.
+pub(crate) fn is_misdirected(error: &Error) -> bool {
+    let is_elsewhere =
+        matches!(error.reason(), Reason::WrongShard | Reason::GroupNotFound | Reason::GroupDestroyed);
+    error.is_definite() && is_elsewhere || error.code() == Some(Code::WrongShard)
 }
 
 fn redirect(error: &Error, attempt: u32, delay: Duration) -> Next {
@@ -74,7 +94,7 @@ pub(crate) fn delay(attempt: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::v1::{Code, Failure};
+    use crate::v1::Failure;
     use proptest::prelude::*;
 
     fn failure(reason: Reason, outcome_unknown: bool) -> Error {

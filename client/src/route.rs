@@ -8,6 +8,7 @@ pub(crate) use others::is_hung;
 
 use crate::channel::{Address, Channels, call_error, parse_address};
 use crate::error::Error;
+use crate::metadata::{SHARDS, SHARDS_ON};
 use crate::v1::failure::Reason;
 use crate::v1::{GroupStatus, ListGroupsRequest, ListNodesRequest, NodeAddress, NodeStatus, Role};
 use detours::Trouble;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tonic::metadata::MetadataValue;
 
 /// Timeout for one node.
 const ASK_TIMEOUT: Duration = Duration::from_millis(1000);
@@ -34,6 +36,8 @@ pub(crate) struct Topology {
     endpoints: Vec<Address>,
     nodes: BTreeMap<u64, Address>,
     groups: FxHashMap<u32, GroupRoute>,
+    /// The nodes that have answered and not failed since. The first one gets the calls that any node can answer.
+    responsive: Vec<Address>,
 }
 
 struct GroupRoute {
@@ -69,6 +73,9 @@ impl Topology {
     }
 
     fn absorb(&mut self, asked: &Address, nodes: &[NodeStatus], groups: &[GroupStatus]) {
+        if !nodes.is_empty() && !self.responsive.contains(asked) {
+            self.responsive.push(asked.clone());
+        }
         for status in nodes {
             self.absorb_node(status);
         }
@@ -262,6 +269,16 @@ impl Router {
         self.topology.lock().replicas(group)
     }
 
+    /// A node for calls that any node can answer; `None` if one has to be found.
+    pub fn any_node(&self) -> Option<Address> {
+        self.topology.lock().responsive.first().cloned()
+    }
+
+    /// Such a call has failed there, so the other nodes come first.
+    pub fn pass_over(&self, address: &Address) {
+        self.topology.lock().responsive.retain(|other| other != address);
+    }
+
     pub fn knows_group(&self, group: u32) -> bool {
         self.topology.lock().groups.get(&group).is_some_and(|route| !route.replicas.is_empty())
     }
@@ -358,8 +375,9 @@ async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
 async fn ask_node(channels: &Channels, address: &Address) -> Listing {
     let mut admin = channels.admin(address)?;
     let mut same = admin.clone();
-    let answers =
-        tokio::try_join!(admin.list_nodes(ListNodesRequest {}), same.list_groups(ListGroupsRequest {}));
+    let mut with_shards = tonic::Request::new(ListGroupsRequest {});
+    with_shards.metadata_mut().insert(SHARDS, MetadataValue::from_static(SHARDS_ON));
+    let answers = tokio::try_join!(admin.list_nodes(ListNodesRequest {}), same.list_groups(with_shards));
     let is_empty = |answer: &tonic::Response<crate::v1::ListGroupsResponse>| {
         answer.get_ref().groups.is_empty() && !answer.metadata().contains_key(crate::cluster_id::METADATA)
     };

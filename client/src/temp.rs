@@ -6,6 +6,7 @@ pub(crate) mod label;
 use crate::answer::{ListOptions, Made, MkdirOptions, OpAnswer, Owned, Page, PutOptions, Renewed, Written};
 use crate::error::Error;
 use crate::group::Group;
+use crate::group::resolver::Lookup;
 use crate::limits::TTL_MS_MAX;
 use crate::list;
 use crate::packed::{Kind, Op};
@@ -93,7 +94,8 @@ impl Group {
     }
 
     /// Renews everything that this client owns in the group: the TTL of its temporary nodes, and the hold of its locks.
-    /// [`Group::keep_alive_every`] does this periodically.
+    /// [`Group::keep_alive_every`] does this periodically. In a keyspace it is a write to every shard; see
+    /// [`Group::in_partition`].
     ///
     /// # Errors
     /// Refused with `Forbidden` if the client may no longer write some of them, which then expire. See also
@@ -130,8 +132,16 @@ impl Group {
     /// # Errors
     /// See [`Group::get`].
     pub async fn owned(&self, client_id: [u8; 16], options: ListOptions) -> Result<Page, Error> {
+        if let (Some(key), Some(shards)) = (&self.partition, self.shards(self.deadline())) {
+            shards.shard_of(shards.map(Lookup::Cached).await?, key).await?;
+        }
+        let key = self.partition.as_deref().unwrap_or_default();
+        self.read_at(key, |group| group.read_owned(client_id, options.clone())).await
+    }
+
+    async fn read_owned(self, client_id: [u8; 16], options: ListOptions) -> Result<Page, Error> {
         let request = v1::ListOwnedRequest {
-            group_id: self.id,
+            group_id: self.id(),
             client_id: Bytes::copy_from_slice(&client_id),
             consistency: self.consistency.into(),
             limit: options.limit,

@@ -13,6 +13,7 @@ mod relayed;
 mod resync;
 mod search;
 mod task;
+mod wide;
 
 use crate::answer::Node;
 use crate::error::Error;
@@ -121,7 +122,8 @@ pub enum Change {
 /// The current state of a watched key and everything below it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resync {
-    /// All changes after this index follow as events. `nodes` can already include some of them.
+    /// All changes after this index follow as events. `nodes` can already include some of them. It is 0 across the
+    /// partitions of a keyspace.
     pub index: u64,
     /// The node and everything below it. Other nodes do not exist.
     pub nodes: Vec<Node>,
@@ -149,9 +151,19 @@ pub struct EventWatch(Subscription<EventInbox>);
 pub struct EventWatchBuilder {
     group: Group,
     key: Bytes,
-    from: Option<u64>,
+    start: Start,
     keys_only: bool,
     kinds: Vec<EventKind>,
+}
+
+/// Where an event watch begins.
+#[derive(Clone, Debug)]
+pub(crate) enum Start {
+    Now,
+    Index(u64),
+    Cursor(Bytes),
+    /// With the current state.
+    State,
 }
 
 impl Group {
@@ -185,7 +197,7 @@ impl Group {
         let inbox = watcher.state_inbox(options.known_index);
         match check_key_or_root(&key) {
             Ok(()) => {
-                let spec = Spec { group: self.id, key, keys_only: options.keys_only, kinds: Vec::new() };
+                let spec = Spec::new(self, key, options.keys_only, Vec::new());
                 watcher.watch_state(spec, inbox.clone());
             }
             Err(code) => inbox.fail(Error::refused(code)),
@@ -193,7 +205,8 @@ impl Group {
         StateWatch(Subscription::new(self.clone(), inbox))
     }
 
-    /// Watches every change at or below a key, in order. The empty key names the root.
+    /// Watches every change at or below a key, in order. The empty key names the root. Across the partitions of a
+    /// keyspace, every change arrives once, and those of one partition in order.
     ///
     /// ```no_run
     /// # async fn example(group: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
@@ -210,7 +223,7 @@ impl Group {
     /// ```
     pub fn watch_events(&self, key: impl AsRef<[u8]>) -> EventWatchBuilder {
         let key = Bytes::copy_from_slice(key.as_ref());
-        EventWatchBuilder { group: self.clone(), key, from: None, keys_only: false, kinds: Vec::new() }
+        EventWatchBuilder { group: self.clone(), key, start: Start::Now, keys_only: false, kinds: Vec::new() }
     }
 
     fn watcher(&self) -> Arc<Watcher> {
@@ -220,9 +233,23 @@ impl Group {
 
 impl EventWatchBuilder {
     /// Starts with the changes of this index: at most the last index of the group plus one; 0 means all changes. By
-    /// default, the watch starts with the changes after its registration on a node.
+    /// default, the watch starts with the changes after its registration on a node. Across the partitions of a keyspace
+    /// there is no common index: use [`EventWatchBuilder::after`].
     pub fn from(mut self, index: u64) -> EventWatchBuilder {
-        self.from = Some(index.max(1));
+        self.start = Start::Index(index.max(1));
+        self
+    }
+
+    /// Continues a watch across partitions after its [`EventWatch::cursor`]. Key and kinds must be the same.
+    pub fn after(mut self, cursor: impl Into<Bytes>) -> EventWatchBuilder {
+        self.start = Start::Cursor(cursor.into());
+        self
+    }
+
+    /// Lists and then watches, without a gap: the first change is a [`Change::Resynced`] with the current state. This
+    /// replaces an index or a cursor to start from.
+    pub fn with_state(mut self) -> EventWatchBuilder {
+        self.start = Start::State;
         self
     }
 
@@ -242,13 +269,17 @@ impl EventWatchBuilder {
     pub fn start(self) -> EventWatch {
         let watcher = self.group.watcher();
         let inbox = watcher.event_inbox();
-        match check_key_or_root(&self.key) {
-            Ok(()) => {
-                let (group, key, keys_only) = (self.group.id, self.key, self.keys_only);
-                let kinds = self.kinds.into_iter().map(|kind| v1::EventKind::from(kind) as i32).collect();
-                watcher.watch_events(Spec { group, key, keys_only, kinds }, self.from, inbox.clone());
+        let kinds = self.kinds.into_iter().map(|kind| v1::EventKind::from(kind) as i32).collect();
+        let spec = Spec::new(&self.group, self.key, self.keys_only, kinds);
+        match (check_key_or_root(&spec.key), self.start) {
+            (Err(code), _) => inbox.fail(Error::refused(code)),
+            (_, Start::Cursor(cursor)) if cursor.is_empty() || !spec.is_of_keyspace() => {
+                inbox.fail(Error::invalid(format!("this is not the cursor of a watch on {}", self.group)));
             }
-            Err(code) => inbox.fail(Error::refused(code)),
+            (_, start) if spec.is_of_keyspace() => {
+                wide::start(self.group.clone(), spec, start, inbox.clone())
+            }
+            (_, start) => watcher.watch_events(spec, start, inbox.clone()),
         }
         EventWatch(Subscription::new(self.group, inbox))
     }
@@ -260,9 +291,10 @@ impl StateWatch {
     /// # Errors
     /// The watch recovers from failures of nodes and connections. It ends after an error that does not pass by itself:
     /// - `Refused` with `InvalidKey` or `KeyTooLong`.
+    /// - `Refused` with `AbovePartition`: only events can be watched above the partitions of a keyspace.
     /// - `Refused` with `IndexAhead`: the group has not reached [`StateWatchOptions::known_index`], which probably
     ///   belongs to another group.
-    /// - `DidNotHappen` with the reason `GroupNotFound` or `ClusterMismatch`.
+    /// - `DidNotHappen` with the reason `KeyspaceNotFound`, `GroupNotFound` or `ClusterMismatch`.
     pub async fn next(&mut self) -> Result<State, Error> {
         poll_fn(|context| self.0.inbox.poll(context)).await
     }
@@ -292,12 +324,13 @@ impl EventWatch {
     /// - `Refused` with `InvalidKey` or `KeyTooLong`.
     /// - `Refused` with `IndexAhead`: the group has not reached [`EventWatchBuilder::from`], which probably belongs to
     ///   another group.
-    /// - `DidNotHappen` with the reason `GroupNotFound` or `ClusterMismatch`.
+    /// - `DidNotHappen` with the reason `KeyspaceNotFound`, `GroupNotFound` or `ClusterMismatch`.
     pub async fn next(&mut self) -> Result<Change, Error> {
         poll_fn(|context| self.0.inbox.poll(context)).await
     }
 
-    /// Waits until a node has registered the watch. Returns an index; the watch reports every change after it.
+    /// Waits until a node has registered the watch. Returns an index; the watch reports every change after it. Across
+    /// partitions it is 0.
     ///
     /// # Errors
     /// See [`EventWatch::next`].
@@ -306,9 +339,19 @@ impl EventWatch {
     }
 
     /// Returns the index with which another watch can continue after the last change that this one returned; pass it to
-    /// [`EventWatchBuilder::from`]. Changes with this index can be repeated. `None` before the first change.
+    /// [`EventWatchBuilder::from`]. Changes with this index can be repeated. `None` before the first change, and across
+    /// partitions.
     pub fn resume_index(&self) -> Option<u64> {
         self.0.inbox.resume_index()
+    }
+
+    /// Returns the position of a watch across partitions, after the last change that it returned. Save it with your
+    /// results, and pass it to [`EventWatchBuilder::after`]: no change is then repeated or skipped.
+    ///
+    /// `None` until the watch has [begun](EventWatch::begun) and returned the state that it was to start with. Within one
+    /// partition or group, use [`EventWatch::resume_index`].
+    pub fn cursor(&self) -> Option<Bytes> {
+        self.0.inbox.cursor()
     }
 
     /// Returns the group of the key.

@@ -13,6 +13,7 @@
 pub mod administration;
 pub mod connecting;
 pub mod keys;
+pub mod keyspaces;
 pub mod locks;
 pub mod rates;
 pub mod temporary;

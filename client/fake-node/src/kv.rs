@@ -3,7 +3,7 @@
 use crate::node::Service;
 use crate::watch::serve_watches;
 use crate::{Rpc, sessions, status};
-use dtkv_contract::metadata::{FORWARD, FORWARD_ON};
+use dtkv_contract::metadata::{FORWARD, FORWARD_ON, SHARD_STAMP};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::kv_server::Kv;
 use dtkv_contract::v1::*;
@@ -23,13 +23,14 @@ impl Service {
         self.admit(group).await?;
         let (mut packed, mut codes) = (Vec::new(), Vec::new());
         op.pack(&mut packed);
-        let index = self.0.world.apply(group, false, &packed, &mut codes);
+        let index = self.0.world.apply(group, 0, false, &packed, &mut codes).map_err(status)?;
         Ok(Response::new(WriteResponse { code: i32::from(codes[0]), index, ..Default::default() }))
     }
 
     async fn write_batch(
         &self,
         group: u32,
+        stamp: u64,
         session: Option<&Session>,
         ops: &[Op<'_>],
     ) -> Rpc<BatchWriteResponse> {
@@ -37,7 +38,7 @@ impl Service {
         self.0.unary_batches.fetch_add(1, Ordering::SeqCst);
         let (mut packed, mut codes) = (sessions::scope_of(session, ops.len()), Vec::new());
         ops.iter().for_each(|op| op.pack(&mut packed));
-        let index = self.0.world.apply(group, false, &packed, &mut codes);
+        let index = self.0.world.apply(group, stamp, false, &packed, &mut codes).map_err(status)?;
         if self.0.lost_answers.load(Ordering::SeqCst) > 0 {
             self.0.lost_answers.fetch_sub(1, Ordering::SeqCst);
             return Err(Status::unavailable("scripted loss of the answer"));
@@ -51,6 +52,10 @@ impl Service {
         }
         Ok(Response::new(response))
     }
+}
+
+fn stamp_of<T>(request: &Request<T>) -> u64 {
+    request.metadata().get(SHARD_STAMP).map_or(0, |stamp| stamp.to_str().unwrap().parse().unwrap())
 }
 
 fn code_of(node: Option<&Node>) -> i32 {
@@ -96,16 +101,16 @@ impl Kv for Service {
     }
 
     async fn batch_put(&self, request: Request<BatchPutRequest>) -> Rpc<BatchWriteResponse> {
-        let batch = request.into_inner();
+        let (stamp, batch) = (stamp_of(&request), request.into_inner());
         let puts = batch.items.iter().map(|item| Op::new(Kind::Put, &item.key, &item.value));
         let ops: Vec<Op<'_>> = puts.map(|op| Op { create_parents: batch.create_parents, ..op }).collect();
-        self.write_batch(batch.group_id, batch.session.as_ref(), &ops).await
+        self.write_batch(batch.group_id, stamp, batch.session.as_ref(), &ops).await
     }
 
     async fn batch_remove(&self, request: Request<BatchRemoveRequest>) -> Rpc<BatchWriteResponse> {
-        let batch = request.into_inner();
+        let (stamp, batch) = (stamp_of(&request), request.into_inner());
         let ops: Vec<Op<'_>> = batch.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")).collect();
-        self.write_batch(batch.group_id, batch.session.as_ref(), &ops).await
+        self.write_batch(batch.group_id, stamp, batch.session.as_ref(), &ops).await
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Rpc<GetResponse> {
@@ -127,6 +132,7 @@ impl Kv for Service {
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Rpc<ListResponse> {
+        self.0.world.check_stamp(request.get_ref().group_id, stamp_of(&request)).map_err(status)?;
         let list = request.into_inner();
         self.admit(list.group_id).await?;
         let asked = if list.limit == 0 { usize::MAX } else { list.limit as usize };
@@ -142,7 +148,13 @@ impl Kv for Service {
             nodes.iter_mut().for_each(|node| node.value = None);
         }
         let continuation = nodes.last().filter(|_| more).map(|node| node.key.clone()).unwrap_or_default();
-        Ok(Response::new(ListResponse { code: code.into(), index, nodes, continuation, lag_ms: None }))
+        Ok(Response::new(ListResponse {
+            code: code.into(),
+            index,
+            nodes,
+            continuation,
+            ..Default::default()
+        }))
     }
 
     async fn list_owned(&self, request: Request<ListOwnedRequest>) -> Rpc<ListResponse> {

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "only tests use this crate")]
 
 mod admin;
+mod keyspaces;
 mod kv;
 mod node;
 mod owners;
@@ -40,5 +41,11 @@ type Rpc<T> = Result<Response<T>, Status>;
 
 fn status(failure: Failure) -> Status {
     let bytes = failure.encode_to_vec();
-    Status::with_details(tonic::Code::Unavailable, failure.message, bytes.into())
+    // With UNAVAILABLE, which has the same number, it would look like the status of a proxy.
+    let code = if failure.reason() == Reason::KeyspaceNotFound {
+        tonic::Code::NotFound
+    } else {
+        tonic::Code::Unavailable
+    };
+    Status::with_details(code, failure.message, bytes.into())
 }

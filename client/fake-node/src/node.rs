@@ -47,6 +47,7 @@ type Script = Arc<dyn Fn(&Frame) -> Act + Send + Sync>;
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub group: u32,
+    pub stamp: u64,
     pub count: u32,
     pub bytes: usize,
     pub read: bool,
@@ -298,7 +299,10 @@ impl Node {
         if self.world.sessions.lock().is_of_another(frame.generation) {
             results = vec![Code::SessionExpired as u8; frame.count as usize];
         } else {
-            reply.index = self.world.apply(frame.group_id, frame.read, &frame.ops, &mut results);
+            match self.world.apply(frame.group_id, frame.shard_stamp, frame.read, &frame.ops, &mut results) {
+                Ok(index) => reply.index = index,
+                Err(failure) => reply.failure = Some(failure),
+            }
         }
         if results.first() == Some(&(Code::SessionExpired as u8)) {
             reply.lowest_sequence = self.world.sessions.lock().lowest_sequence(frame.group_id, &frame.ops);
@@ -312,7 +316,15 @@ impl Node {
         let (group, count, read) = (frame.group_id, frame.count, frame.read);
         let (bytes, timeout_ms) = (frame.ops.len(), frame.timeout_ms);
         let scope = packed::ops(&frame.ops).next().and_then(|op| Scope::read(&op.unwrap()));
-        self.seen.lock().push(Seen { group, count, bytes, read, timeout_ms, scope });
+        self.seen.lock().push(Seen {
+            group,
+            stamp: frame.shard_stamp,
+            count,
+            bytes,
+            read,
+            timeout_ms,
+            scope,
+        });
         let pending = self.pending.fetch_add(count as usize, Ordering::SeqCst) + count as usize;
         self.pending_max.fetch_max(pending, Ordering::SeqCst);
     }

@@ -78,7 +78,9 @@ impl Owners {
                     .pack(results);
             }
             Kind::UpdateTtl => results.push(self.update_ttl(&key, client.unwrap(), ttl.unwrap()) as u8),
-            Kind::KeepAlive => pack_count_result(Code::Success, self.keep_alive(client.unwrap()), results),
+            Kind::KeepAlive => {
+                pack_count_result(Code::Success, self.keep_alive(group, client.unwrap()), results)
+            }
             Kind::DropOwner => pack_count_result(Code::Success, self.drop_owner(client.unwrap()), results),
             Kind::TryLock if op.key.starts_with(b"absent.") => {
                 pack_token_result(Code::ParentDirNotExists, 0, results);
@@ -154,13 +156,22 @@ impl Owners {
         }
     }
 
-    fn keep_alive(&mut self, client: ClientId) -> u32 {
+    fn keep_alive(&mut self, group: u32, client: ClientId) -> u32 {
         let mut count = 0;
-        for temp in self.temps.values_mut().filter(|temp| temp.owner == client) {
+        for temp in self
+            .temps
+            .iter_mut()
+            .filter_map(|(key, it)| (key.0 == group).then_some(it))
+            .filter(|temp| temp.owner == client)
+        {
             temp.until = Instant::now() + temp.ttl;
             count += 1;
         }
-        let holders = self.locks.values_mut().filter_map(VecDeque::front_mut);
+        let holders = self
+            .locks
+            .iter_mut()
+            .filter_map(|(key, it)| (key.0 == group).then_some(it))
+            .filter_map(VecDeque::front_mut);
         for held in holders.filter(|contender| contender.client == client) {
             held.until = Instant::now() + held.hold;
             count += 1;

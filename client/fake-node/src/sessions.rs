@@ -10,7 +10,7 @@ pub enum Verdict {
     Expired,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Client {
     acknowledged_below: u64,
     answers: BTreeMap<u64, (u64, Vec<u8>)>,
@@ -61,6 +61,11 @@ impl Sessions {
     pub fn record(&mut self, group: u32, scope: &Scope, index: u64, results: &[u8]) {
         let client = self.clients.entry((group, scope.client_id)).or_default();
         client.answers.insert(scope.sequence, (index, results.to_vec()));
+    }
+
+    pub(crate) fn copy(&mut self, from: u32, to: u32) {
+        let own = self.clients.clone().into_iter().filter(|((group, _), _)| *group == from);
+        self.clients.extend(own.map(|((_, id), client)| ((to, id), client)));
     }
 
     /// Removes all sessions, as if there were too many.

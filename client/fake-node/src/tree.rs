@@ -16,7 +16,7 @@ struct Entry {
     update_index: u64,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Tree {
     pub index: u64,
     entries: BTreeMap<Vec<u8>, Entry>,

@@ -189,6 +189,17 @@ impl Stream {
                     .pack(&[watch.create.watch_id], &mut packed);
             }
         }
+        self.watches.retain(|Watch { create, .. }| {
+            let Err(failure) = self.node.world.check_stamp(create.group_id, create.shard_stamp) else {
+                return true;
+            };
+            response.ended.push(WatchEnded {
+                watch_ids: vec![create.watch_id],
+                failure: Some(failure),
+                ..Default::default()
+            });
+            false
+        });
         response.bytes = packed.len() as u32;
         response.deliveries = packed.into();
         let lag_ms = if script == WatchScript::Lagging { 60_000 } else { 0 };

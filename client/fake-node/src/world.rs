@@ -7,7 +7,7 @@ use crate::tree::Tree;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::{Txn, TxnResult};
 use dtkv_contract::packed::{self, Kind, Op};
-use dtkv_contract::v1::{Code, NodeAddress};
+use dtkv_contract::v1::{Code, Failure, Keyspace, NodeAddress};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,6 +31,9 @@ pub struct World {
     pub leaders: Mutex<BTreeMap<u32, u64>>,
     /// Leaders in the listings of nodes, if they differ from `leaders`.
     pub rumours: Mutex<BTreeMap<u32, u64>>,
+    pub keyspaces: Mutex<Vec<Keyspace>>,
+    /// Number of calls of `GetKeyspace`.
+    pub lookups: AtomicU64,
     pub sessions: Mutex<Sessions>,
     pub owners: Mutex<Owners>,
     /// How often each key was put.
@@ -86,7 +89,18 @@ impl World {
     }
 
     /// Applies packed operations, writes as one entry, and returns the index. A scope in front numbers them.
-    pub(crate) fn apply(&self, group: u32, is_read: bool, ops: &[u8], results: &mut Vec<u8>) -> u64 {
+    pub(crate) fn apply(
+        &self,
+        group: u32,
+        stamp: u64,
+        is_read: bool,
+        ops: &[u8],
+        results: &mut Vec<u8>,
+    ) -> Result<u64, Failure> {
+        if is_read {
+            self.check_stamp(group, stamp)?;
+        }
+        let has_split = self.has_split(group, stamp)?;
         self.with_tree(group, |tree| {
             let mut rest = packed::ops(ops);
             let scope = rest.next().and_then(|op| Scope::read(&op.unwrap()));
@@ -98,15 +112,21 @@ impl World {
                     Verdict::Fresh => {}
                     Verdict::Repeated(index, again) => {
                         results.extend_from_slice(&again);
-                        return index;
+                        return Ok(index);
                     }
                     Verdict::Expired => {
                         let refuse =
                             |op: Op<'_>| packed::pack_refusal(op.kind, Code::SessionExpired, results);
                         packed::ops(ops).flatten().for_each(refuse);
-                        return tree.index;
+                        return Ok(tree.index);
                     }
                 }
+            }
+            if has_split {
+                packed::ops(ops)
+                    .flatten()
+                    .for_each(|op| packed::pack_refusal(op.kind, Code::WrongShard, results));
+                return Ok(tree.index);
             }
             tree.index += u64::from(!is_read);
             for op in packed::ops(ops) {
@@ -117,7 +137,7 @@ impl World {
             if let Some(scope) = &scope {
                 self.sessions.lock().record(group, scope, tree.index, results);
             }
-            tree.index
+            Ok(tree.index)
         })
     }
 }

@@ -2,14 +2,17 @@
 
 use crate::answer::{Node, OpAnswer, OpResult};
 use crate::dispatch::lane::{LaneKind, of_kind};
+use crate::dispatch::stamp::Stamp;
 use crate::error::Error;
 use crate::packed::scope::Scope;
 use crate::packed::{self, Kind, Malformed, Op, PackedResult, Results};
+use crate::retry;
 use crate::v1::failure::Reason;
 use crate::v1::{Code, FrameReply};
 use bytes::Bytes;
 use dtkv_contract::cost::grows;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -32,6 +35,8 @@ pub(crate) struct ManyResults {
 pub(crate) enum Waiter {
     Call(oneshot::Sender<Result<OpResult, Error>>),
     Done(Done),
+    /// One shard's part of an operation on a keyspace. That operation has the room, and deals with another map.
+    Part(oneshot::Sender<Result<OpResult, Error>>),
     /// Receiver of the answers to this number of gets.
     Many(u32, oneshot::Sender<Result<ManyResults, Error>>),
 }
@@ -39,16 +44,23 @@ pub(crate) enum Waiter {
 impl Waiter {
     fn ops(&self) -> u32 {
         match self {
-            Waiter::Call(_) | Waiter::Done(_) => 1,
+            Waiter::Call(_) | Waiter::Done(_) | Waiter::Part(_) => 1,
             Waiter::Many(count, _) => *count,
         }
     }
 
     pub fn fail(self, error: Error) {
-        match self {
-            Waiter::Call(caller) => drop(caller.send(Err(error))),
-            Waiter::Many(_, caller) => drop(caller.send(Err(error))),
-            Waiter::Done(done) => run(done, Err(error)),
+        self.finish(Err(error));
+    }
+
+    /// Hands over the result of a single operation, or a failure.
+    #[inline]
+    pub fn finish(self, result: Result<OpResult, Error>) {
+        match (self, result) {
+            (Waiter::Call(caller) | Waiter::Part(caller), result) => drop(caller.send(result)),
+            (Waiter::Done(done), result) => run(done, result),
+            (Waiter::Many(_, caller), Err(error)) => drop(caller.send(Err(error))),
+            (Waiter::Many(..), Ok(_)) => {}
         }
     }
 }
@@ -93,6 +105,7 @@ pub(crate) struct Frame {
     last_failure: Option<Error>,
     /// The first unknown outcome, after which every attempt is a retry.
     unknown: Option<Error>,
+    stamp: Option<(Arc<Stamp>, LaneKind)>,
 }
 
 /// The contents of a new frame.
@@ -103,6 +116,7 @@ pub(crate) struct Contents {
     pub units: usize,
     pub timeout: Duration,
     pub deadline: Instant,
+    pub stamp: Option<(Arc<Stamp>, LaneKind)>,
 }
 
 impl Frame {
@@ -120,8 +134,25 @@ impl Frame {
             generation: 0,
             entries: contents.entries,
             last_failure: None,
+            stamp: contents.stamp,
             unknown: None,
         }
+    }
+
+    pub fn stamp(&self) -> Option<&Stamp> {
+        self.stamp.as_ref().map(|(stamp, _)| &**stamp)
+    }
+
+    /// Whether the frame can leave its group, because the map has changed. After an unknown outcome it stays: only this
+    /// group knows whether it was applied.
+    pub fn is_misdirected(&self) -> bool {
+        self.stamp().is_some_and(Stamp::is_outdated) && !self.is_unknown()
+    }
+
+    /// Share of the client's limit of operations in flight.
+    pub fn room(&self) -> u32 {
+        let parts = self.entries.iter().filter(|entry| matches!(entry.waiter, Waiter::Part(_)));
+        self.count - if self.stamp.is_some() { parts.count() as u32 } else { 0 }
     }
 
     /// The packed operations, as last sent.
@@ -177,18 +208,19 @@ impl Frame {
     }
 
     /// Sends each caller its answer.
-    pub fn answer(self, kind: LaneKind, reply: &FrameReply) {
+    pub fn answer(mut self, kind: LaneKind, reply: &FrameReply) {
         let mut results = packed::results(&reply.results);
-        let mut entries = self.entries.into_iter();
+        let (mut entries, mut at) = (std::mem::take(&mut self.entries).into_iter(), 0);
         while let Some(entry) = entries.next() {
-            if let Err((waiter, malformed)) = answer_entry(entry, reply, &mut results, self.unknown.as_ref())
-            {
+            let count = entry.waiter.ops();
+            if let Err((waiter, malformed)) = answer_entry(&self, at, entry, reply, &mut results) {
                 let message = format!("the node's answer cannot be read: {malformed}; please report it");
                 let error = of_kind(kind, Error::outcome_unknown(Reason::Internal, message));
                 waiter.fail(error.clone());
                 entries.for_each(|entry| entry.waiter.fail(error.clone()));
                 return;
             }
+            at += count;
         }
     }
 
@@ -219,6 +251,7 @@ impl Frame {
             generation: 0,
             entries,
             last_failure: self.last_failure.clone(),
+            stamp: self.stamp.clone(),
             unknown: None,
         };
         self.ops = Ops::Sent(bytes.slice(..at));
@@ -229,6 +262,15 @@ impl Frame {
     /// A full node refuses a frame of writes as a whole. Takes out those that it is most likely to accept, unless all are
     /// alike. The frame must not have been applied; it loses its number, which is returned.
     pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
+        self.take_least(need)
+    }
+
+    /// Like [`Frame::take_urgent`], for the writes that a keyspace accepts over its quota.
+    pub fn take_not_growing(&mut self) -> (Option<Frame>, Option<u64>) {
+        self.take_least(|op| grows(op).into())
+    }
+
+    fn take_least(&mut self, need: fn(&Op<'_>) -> u8) -> (Option<Frame>, Option<u64>) {
         let sequence = self.unnumber();
         let bytes = self.ops();
         let (scope, mut rest) = bytes.split_at(if sequence.is_some() { Scope::PACKED_BYTES } else { 0 });
@@ -247,23 +289,50 @@ impl Frame {
         let (count, units) = (entries.len() as u32, self.units * ops.len() / bytes.len());
         (self.ops, self.entries) = (Ops::Packed(kept_ops), kept);
         (self.count, self.units) = (self.count - count, self.units - units);
-        let contents =
-            Contents { ops, entries, count, units, timeout: self.timeout, deadline: self.deadline };
+        let contents = Contents {
+            ops,
+            entries,
+            count,
+            units,
+            timeout: self.timeout,
+            deadline: self.deadline,
+            stamp: self.stamp.clone(),
+        };
         (
             Some(Frame { last_failure: self.last_failure.clone(), ..Frame::new(contents, self.place) }),
             sequence,
         )
     }
 
-    /// Sends every caller the same failure.
-    pub fn fail(self, error: &Error) {
+    /// Sends every caller the same failure, unless the operations belong to another shard.
+    pub fn fail(mut self, error: &Error) {
         let error = match &self.unknown {
             Some(unknown) => error.clone().of_unknown(unknown),
             None => error.clone(),
         };
-        for entry in self.entries {
-            entry.waiter.fail(error.clone());
+        let waiters = std::mem::take(&mut self.entries).into_iter().map(|entry| entry.waiter);
+        if self.stamp.is_none() || !retry::is_misdirected(&error) || self.deadline <= Instant::now() {
+            return waiters.for_each(|waiter| waiter.fail(error.clone()));
         }
+        let (ops, mut at) = (self.ops(), 0);
+        for waiter in waiters {
+            let count = waiter.ops();
+            self.repack(&ops, at, waiter, &error);
+            at += count;
+        }
+    }
+
+    /// Returns the operation at this position to its keyspace. Callers that have chosen the shard get the error.
+    fn repack(&self, ops: &[u8], at: u32, waiter: Waiter, error: &Error) {
+        // Before the first attempt, the scope is blank.
+        let has_scope = ops.first().is_some_and(|kind| [0, Kind::Scope as u8].contains(kind));
+        let ops = &ops[if has_scope { Scope::PACKED_BYTES } else { 0 }..];
+        if let (Some((stamp, kind)), Waiter::Call(_) | Waiter::Done(_)) = (&self.stamp, &waiter)
+            && let (Some(keeper), Some(Ok(op))) = (stamp.keeper.upgrade(), packed::ops(ops).nth(at as usize))
+        {
+            return keeper.repack(stamp, &op, waiter, *kind, self.deadline);
+        }
+        waiter.fail(error.clone());
     }
 
     /// Records a failed attempt.
@@ -272,11 +341,14 @@ impl Frame {
         if !failure.is_definite() {
             self.unknown.get_or_insert_with(|| failure.clone());
         }
-        self.last_failure = Some(failure);
+        self.note_obstacle(&failure);
     }
 
     /// Records why the frame cannot be sent at present.
     pub fn note_obstacle(&mut self, failure: &Error) {
+        if let Some(stamp) = self.stamp() {
+            stamp.note(failure);
+        }
         self.last_failure = Some(failure.clone());
     }
 
@@ -284,6 +356,7 @@ impl Frame {
     pub fn expired_unsent(&self) -> Error {
         let waited = self.timeout.as_millis();
         match &self.last_failure {
+            _ if self.is_misdirected() => Error::wrong_shard(),
             Some(failure) => Error::did_not_happen(failure.reason(), failure.message())
                 .context(format!("gave up after {waited} ms")),
             None => Error::did_not_happen(
@@ -307,10 +380,11 @@ fn need(op: &Op<'_>) -> u8 {
 }
 
 fn answer_entry(
+    frame: &Frame,
+    at: u32,
     entry: Entry,
     reply: &FrameReply,
     results: &mut Results<'_>,
-    unknown: Option<&Error>,
 ) -> Result<(), (Waiter, Malformed)> {
     if let Waiter::Many(count, caller) = entry.waiter {
         let answers: Result<Vec<_>, _> =
@@ -330,15 +404,15 @@ fn answer_entry(
     if answer.code() == Code::SessionExpired {
         // The node refused this operation, but not the whole frame.
         let error = Error::session_expired();
-        entry.waiter.fail(unknown.map_or(error.clone(), |first| error.of_unknown(first)));
+        entry.waiter.fail(frame.unknown.as_ref().map_or(error.clone(), |first| error.of_unknown(first)));
         return Ok(());
     }
-    let result = OpResult { index: reply.index, lag_ms: reply.lag_ms, answer };
-    match entry.waiter {
-        Waiter::Call(caller) => drop(caller.send(Ok(result))),
-        Waiter::Done(done) => run(done, Ok(result)),
-        Waiter::Many(..) => {}
+    if answer.code() == Code::WrongShard && frame.stamp.is_some() {
+        // Final for all copies, because the shard looks for a remembered answer first.
+        frame.repack(&frame.ops(), at, entry.waiter, &Error::wrong_shard());
+        return Ok(());
     }
+    entry.waiter.finish(Ok(OpResult { index: reply.index, lag_ms: reply.lag_ms, answer }));
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use crate::dispatch::frame::{Contents, Entry, Frame, Waiter};
 use crate::dispatch::limiter::units;
 use crate::dispatch::numbering::{Identity, Numbering};
 use crate::dispatch::pipe::Pipe;
+use crate::dispatch::stamp::Stamp;
 use crate::error::Error;
 use crate::limits::FRAME_BYTES_TARGET;
 use crate::packed::scope::Scope;
@@ -97,6 +98,14 @@ struct State {
     last_entries: usize,
 }
 
+/// What the operations of one frame have in common.
+#[derive(Clone, Copy)]
+pub(crate) struct Terms<'a> {
+    pub timeout: Duration,
+    /// `None` for a group that is called by its id.
+    pub stamp: Option<&'a Arc<Stamp>>,
+}
+
 /// Options of all lanes.
 #[derive(Clone, Copy)]
 pub(crate) struct LaneOptions {
@@ -130,15 +139,15 @@ impl Lane {
         kind: Kind,
         waiter: Waiter,
         size: Size,
-        timeout: Duration,
+        terms: Terms<'_>,
         ops: impl Fn() -> I,
     ) -> Option<Destination> {
         let mut state = self.state.lock();
-        state.make_room(&size, timeout, self.frame_ops_max);
+        state.make_room(&size, terms, self.frame_ops_max);
         if !self.kind.is_read() && !state.company.join(&ops) {
             state.close_frame();
         }
-        let open = state.opened(timeout);
+        let open = state.opened(self.kind, terms);
         ops().for_each(|op| op.pack(&mut open.ops));
         open.entries.push(Entry { kind, waiter });
         open.count += size.ops;
@@ -224,6 +233,11 @@ impl Lane {
         Some((sequence, numbering.acknowledged_below()))
     }
 
+    /// See [`Numbering::raise`].
+    pub fn raise_numbers(&self, lowest: u64) -> u64 {
+        self.state.lock().numbering.as_mut().map_or(0, |numbering| numbering.raise(lowest))
+    }
+
     /// Records the generation of the group in an answer. New numbers belong to it.
     pub fn learn_generation(&self, generation: u64) {
         self.state.lock().generation = generation;
@@ -264,7 +278,7 @@ impl Lane {
         self.schedule(&mut state)
     }
 
-    /// Ends a pause that is over, and returns the unsent frames whose deadline has passed.
+    /// Ends a pause that is over, and returns the unsent frames whose deadline has passed or whose shard is gone.
     pub fn tick(&self, now: Instant) -> (Vec<Frame>, Option<Destination>) {
         let mut state = self.state.lock();
         if state.open.as_ref().is_some_and(|open| is_stale(open, now)) {
@@ -355,22 +369,24 @@ impl State {
     }
 
     fn take_expired(&mut self, now: Instant) -> Vec<Frame> {
-        if self.closed.iter().all(|frame| frame.deadline > now) {
+        let is_over = |frame: &Frame| frame.deadline <= now || frame.is_misdirected();
+        if !self.closed.iter().any(is_over) {
             return Vec::new();
         }
         let all = std::mem::take(&mut self.closed);
-        let (expired, kept): (VecDeque<_>, _) = all.into_iter().partition(|frame| frame.deadline <= now);
+        let (expired, kept): (VecDeque<_>, _) = all.into_iter().partition(is_over);
         self.closed = kept;
         expired.into()
     }
 
-    /// Closes the open frame if the next operations do not fit or have another timeout.
+    /// Closes the open frame if the next operations do not fit or have other terms.
     #[inline]
-    fn make_room(&mut self, size: &Size, timeout: Duration, frame_ops_max: u32) {
+    fn make_room(&mut self, size: &Size, terms: Terms<'_>, frame_ops_max: u32) {
         let fits = self.open.as_ref().is_none_or(|open| {
             open.count + size.ops <= frame_ops_max
                 && open.ops.len() + size.bytes <= FRAME_BYTES_TARGET
-                && open.timeout == timeout
+                && open.timeout == terms.timeout
+                && open.stamp.as_ref().map(|(stamp, _)| Arc::as_ptr(stamp)) == terms.stamp.map(Arc::as_ptr)
         });
         if !fits {
             self.close_open();
@@ -378,7 +394,7 @@ impl State {
     }
 
     #[inline]
-    fn opened(&mut self, timeout: Duration) -> &mut Contents {
+    fn opened(&mut self, kind: LaneKind, Terms { timeout, stamp }: Terms<'_>) -> &mut Contents {
         let (last_bytes, last_entries) = (self.last_bytes, self.last_entries);
         let is_numbered = self.numbering.is_some();
         self.open.get_or_insert_with(|| {
@@ -393,6 +409,7 @@ impl State {
                 units: 0,
                 timeout,
                 deadline: Instant::now() + timeout,
+                stamp: stamp.map(|stamp| (stamp.clone(), kind)),
             }
         })
     }

@@ -84,6 +84,12 @@ impl Numbering {
         sequence
     }
 
+    /// Takes no number below `lowest` from now on. Returns the next one.
+    pub fn raise(&mut self, lowest: u64) -> u64 {
+        self.next = self.next.max(lowest);
+        self.next
+    }
+
     /// All lower numbers are settled.
     pub fn acknowledged_below(&self) -> u64 {
         self.used.front().map_or(self.next, |(sequence, _)| *sequence)

@@ -451,6 +451,7 @@ impl Outgoing {
             read: lane.kind.is_read(),
             timeout_ms: timeout_ms(frame.deadline, now),
             generation: frame.generation,
+            shard_stamp: frame.stamp().map_or(0, |stamp| stamp.value),
         };
         match self.pipe.keep(self.stream, lane, frame, more, now) {
             Ok(id) => {

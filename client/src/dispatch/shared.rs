@@ -1,9 +1,9 @@
 //! The state that all parts of a client share.
 
+use super::Dispatch;
 use super::lane::LaneOptions;
 use super::limiter::Limiter;
 use super::numbering::Identity;
-use super::{Dispatch, Lanes};
 use crate::channel::{Address, Channels, Reach};
 use crate::cluster_id;
 use crate::connection::ClusterId;
@@ -84,10 +84,6 @@ impl Handle {
 
     pub fn shared(&self) -> &Arc<Shared> {
         &self.shared
-    }
-
-    pub fn lanes(&self, group: u32) -> Arc<Lanes> {
-        self.shared.lanes(group)
     }
 
     /// A value that a higher layer keeps for the whole client, one for each type. Created on first use, and dropped

@@ -5,7 +5,7 @@
 //! either, they take a detour.
 
 use super::Shared;
-use super::lane::Lane;
+use super::lane::{Lane, of_kind};
 use super::pipe::{Pipe, SILENCE_MAX};
 use crate::channel::Address;
 use crate::error::Error;
@@ -92,7 +92,7 @@ impl Shared {
         for mut frame in frames {
             let message =
                 format!("{} did not answer before {} took over", pipe.way.address, next.way.address);
-            frame.note(Error::outcome_unknown(Reason::Timeout, message));
+            frame.note(of_kind(lane.kind, Error::outcome_unknown(Reason::Timeout, message)));
             self.give_back(lane, frame, Duration::ZERO);
         }
         if was_queued {

@@ -1,15 +1,98 @@
 //! Chooses the node for a unary request, and the next step after a failure.
 
 use super::Shared;
+use super::pipe::SILENCE_MAX;
+use crate::channel::Address;
 use crate::error::{Error, ErrorKind};
 use crate::retry::{self, Next};
-use crate::route::{Discovery, Wanted, Way};
+use crate::route::{Discovery, Wanted, Way, is_hung};
 use crate::v1::NodeAddress;
 use crate::v1::failure::Reason;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// A node that is cut off from the others waits for them until the timeout. Each further attempt gets so much more time.
+const ANY_NODE_ATTEMPT: Duration = Duration::from_secs(2);
+
 impl Shared {
+    /// Sends a read that any node can answer to one node after the other, until the deadline. `call` gets the timeout of
+    /// its attempt.
+    pub async fn ask_any_node<T, F>(
+        &self,
+        deadline: Instant,
+        call: impl Fn(Way, Duration) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let until = deadline.min(Instant::now() + ANY_NODE_ATTEMPT * attempt);
+            let error = match self.ask_one_node(until, &call).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error.of_read(),
+            };
+            let pause = error.retry_after().unwrap_or_default().max(retry::delay(attempt));
+            if retry::decide(&error, true, attempt) == Next::Fail || Instant::now() + pause >= deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// One attempt of [`Shared::ask_any_node`].
+    pub async fn ask_one_node<T, F>(
+        &self,
+        until: Instant,
+        call: impl Fn(Way, Duration) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let address = self.find_any_node(until).await?;
+        let begun = Instant::now();
+        let hung = async {
+            tokio::time::sleep(SILENCE_MAX).await;
+            while !is_hung(&self.channels, &address).await {
+                tokio::time::sleep(SILENCE_MAX).await;
+            }
+        };
+        let way = Way { address: address.clone(), is_relayed: true };
+        let outcome = tokio::select! {
+            biased;
+            outcome = call(way, until.saturating_duration_since(begun)) => outcome,
+            _ = tokio::time::timeout_at(until, hung) => {
+                let message = format!("{address} did not answer within {} ms", begun.elapsed().as_millis());
+                Err(Error::did_not_happen(Reason::Timeout, message))
+            }
+        };
+        if outcome.as_ref().is_err_and(|error| retry::decide(error, true, 1) != Next::Fail) {
+            self.router.pass_over(&address);
+        }
+        // Only a discovery shows that all addresses lead to another cluster.
+        outcome.map_err(|error| match error.reason() {
+            Reason::ClusterMismatch => Error::did_not_happen(Reason::Unspecified, error.message()),
+            _ => error,
+        })
+    }
+
+    async fn find_any_node(&self, until: Instant) -> Result<Address, Error> {
+        if let Some(address) = self.router.any_node() {
+            return Ok(address);
+        }
+        let discovery = tokio::time::timeout_at(until, self.router.discover(&self.channels, &[])).await;
+        let discovery = discovery.unwrap_or_else(|_| Discovery::late());
+        self.router.any_node().ok_or_else(|| {
+            let message = match discovery.answered {
+                0 => format!("no node answers: {}", discovery.failure_text()),
+                _ => "the nodes that answer have not joined a cluster yet".to_owned(),
+            };
+            let refusal = discovery.mismatch().or_else(|| discovery.refusal());
+            refusal.unwrap_or_else(|| Error::did_not_happen(Reason::GroupNotReady, message))
+        })
+    }
+
     /// Updates the route after a failure. Returns how long to wait before the next attempt; `None` if there must be
     /// none.
     pub fn after_failure(

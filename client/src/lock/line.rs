@@ -4,8 +4,8 @@
 use crate::answer::OpAnswer;
 use crate::dispatch::{Handle, Shared};
 use crate::dispatch::{ended, round_up};
-use crate::error::{Error, ErrorKind};
-use crate::group::Group;
+use crate::error::Error;
+use crate::group::{Group, Name};
 use crate::packed::{Kind, Op};
 use crate::retry;
 use crate::v1::Code;
@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 64;
 
 /// The lines of a client, by group and lock.
 #[derive(Default)]
-struct Lines(Mutex<FxHashMap<(u32, Bytes), Weak<Line>>>);
+struct Lines(Mutex<FxHashMap<(Name, Bytes), Weak<Line>>>);
 
 /// A request for a lock.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +74,7 @@ impl Request {
 pub(crate) struct Line {
     shared: Arc<Shared>,
     lines: Arc<Lines>,
-    group: u32,
+    group: Name,
     key: Bytes,
     /// A [`Lock`](super::Lock) exists.
     is_taken: AtomicBool,
@@ -102,16 +102,16 @@ impl Ticket {
 
 impl Line {
     /// Takes the line for a new object; `None` if there already is one.
-    pub(super) fn take(handle: &Handle, group: u32, key: &Bytes) -> Option<Arc<Line>> {
+    pub(super) fn take(handle: &Handle, group: Name, key: &Bytes) -> Option<Arc<Line>> {
         let all = handle.part(Lines::default);
         let line = {
             let mut lines = all.0.lock();
-            let known = lines.get(&(group, key.clone())).and_then(Weak::upgrade);
+            let known = lines.get(&(group.clone(), key.clone())).and_then(Weak::upgrade);
             known.unwrap_or_else(|| {
                 let line = Arc::new(Line {
                     shared: handle.shared().clone(),
                     lines: all.clone(),
-                    group,
+                    group: group.clone(),
                     key: key.clone(),
                     is_taken: AtomicBool::new(false),
                     has_entry: AtomicBool::new(false),
@@ -202,10 +202,10 @@ impl Line {
         ticket.turn().await;
         for attempt in 1.. {
             let Some(handle) = client.upgrade() else { return };
-            let answer = self.send(&Group::of(&handle, self.group), request).await;
+            let answer = self.send(&Group::named(&handle, &self.group), request).await;
             drop(handle);
             match answer {
-                Err(error) if is_worth_a_retry(&error) => {
+                Err(error) if retry::may_pass(&error) => {
                     tracing::debug!(%error, "cannot release a lock; trying again");
                 }
                 _ => return,
@@ -215,15 +215,10 @@ impl Line {
     }
 }
 
-fn is_worth_a_retry(error: &Error) -> bool {
-    let may_pass = matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown);
-    may_pass && !retry::is_final(error)
-}
-
 impl Drop for Line {
     fn drop(&mut self) {
         let mut lines = self.lines.0.lock();
-        let id = (self.group, self.key.clone());
+        let id = (self.group.clone(), self.key.clone());
         // There may already be a new line for the same lock.
         if lines.get(&id).is_some_and(|line| line.strong_count() == 0) {
             lines.remove(&id);

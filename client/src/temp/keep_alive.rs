@@ -69,7 +69,9 @@ impl Group {
             )));
         }
         let (sender, status) = watch::channel(KeepAliveStatus::default());
-        let group = self.clone().with_timeout(self.timeout.min(shortest_ttl));
+        // A shard that does not answer must not delay the next renewal on the others until their nodes expire.
+        let longest = if self.keyspace_name().is_some() { shortest_ttl / 2 } else { shortest_ttl };
+        let group = self.clone().with_timeout(self.timeout.min(longest));
         let runtime = self.handle.shared().runtime.clone();
         let renewals = Renewals { group, period, ttl: shortest_ttl, began: Instant::now(), status: sender };
         let task = runtime.spawn(async move {

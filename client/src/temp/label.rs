@@ -41,7 +41,7 @@ impl Group {
                 return Ok(labels);
             }
             let request =
-                v1::BatchGetRequest { group_id: self.id, keys, consistency: self.consistency.into() };
+                v1::BatchGetRequest { group_id: self.id(), keys, consistency: self.consistency.into() };
             let page = self.unary_read(move |mut kv, attempt| {
                 let request = attempt.wrap(request.clone());
                 async move { kv.batch_get_page(request).await }

@@ -2,15 +2,19 @@
 
 use super::cursor::Cursor;
 use super::task::Command;
+use super::wide::{Mark, Marks};
 use super::{Change, State};
 use crate::error::Error;
 use crate::group::Group;
+use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
+use tokio_util::sync::CancellationToken;
 
 /// Maximum number of changes in the buffer of one watch.
 const CHANGES_MAX: usize = 4096;
@@ -23,6 +27,9 @@ pub(crate) trait Inbox {
     type Item;
 
     fn id(&self) -> u64;
+
+    /// The caller has dropped the watch.
+    fn close(&self) {}
 
     /// Takes the next item.
     fn poll(&self, context: &Context<'_>) -> Poll<Result<Self::Item, Error>>;
@@ -53,6 +60,7 @@ impl<I: Inbox> Subscription<I> {
 
 impl<I: Inbox> Drop for Subscription<I> {
     fn drop(&mut self) {
+        self.inbox.close();
         self.group.watcher().forget(self.inbox.id());
     }
 }
@@ -128,6 +136,9 @@ pub(crate) struct EventInbox {
     queue: Mutex<Queue>,
     waker: AtomicWaker,
     commands: UnboundedSender<Command>,
+    pub closed: CancellationToken,
+    /// For a watch across partitions: the caller has made room.
+    room: Notify,
 }
 
 #[derive(Default)]
@@ -141,6 +152,14 @@ struct Queue {
     /// The watch joined a registration at this index and ignores earlier changes.
     joined_at: u64,
     error: Option<Error>,
+    /// Only for a watch across partitions.
+    marks: Option<Box<Marks>>,
+}
+
+impl Queue {
+    fn has_room(&self) -> bool {
+        self.changes.len() <= CHANGES_MAX / 2 && self.bytes <= BYTES_MAX / 2
+    }
 }
 
 fn bytes(change: &Change) -> usize {
@@ -152,7 +171,35 @@ fn bytes(change: &Change) -> usize {
 
 impl EventInbox {
     pub fn new(id: u64, commands: UnboundedSender<Command>) -> EventInbox {
-        EventInbox { id, queue: Mutex::default(), waker: AtomicWaker::new(), commands }
+        EventInbox {
+            id,
+            queue: Mutex::default(),
+            waker: AtomicWaker::new(),
+            commands,
+            closed: CancellationToken::new(),
+            room: Notify::new(),
+        }
+    }
+
+    /// Appends the changes of one response across partitions, which `mark` follows.
+    pub fn put_all(&self, changes: Vec<Change>, mark: Mark) {
+        let mut queue = self.queue.lock();
+        queue.marks.get_or_insert_default().push(changes.len(), mark);
+        queue.bytes += changes.iter().map(bytes).sum::<usize>();
+        queue.changes.extend(changes);
+        drop(queue);
+        self.begun(0);
+    }
+
+    /// Waits until there is room for another such response.
+    pub async fn room(&self) {
+        while !self.queue.lock().has_room() {
+            self.room.notified().await;
+        }
+    }
+
+    pub fn cursor(&self) -> Option<Bytes> {
+        self.queue.lock().marks.as_ref()?.cursor()
     }
 
     /// Appends a change. False if there is no room: the watch then pauses and resumes from `cursor`.
@@ -214,6 +261,10 @@ impl EventInbox {
 impl Inbox for EventInbox {
     type Item = Change;
 
+    fn close(&self) {
+        self.closed.cancel();
+    }
+
     fn id(&self) -> u64 {
         self.id
     }
@@ -224,13 +275,18 @@ impl Inbox for EventInbox {
         let next = queue.changes.pop_front();
         if let Some(change) = &next {
             queue.bytes -= bytes(change);
-            queue.last_taken = Some(match change {
-                Change::Event(event) => event.index,
-                Change::Resynced(resync) => resync.index + 1,
-            });
+            match (&mut queue.marks, change) {
+                (Some(marks), _) => marks.take(change),
+                (None, Change::Event(event)) => queue.last_taken = Some(event.index),
+                (None, Change::Resynced(resync)) => queue.last_taken = Some(resync.index + 1),
+            }
         }
-        let has_room = queue.changes.len() <= CHANGES_MAX / 2 && queue.bytes <= BYTES_MAX / 2;
-        if has_room && let Some(cursor) = queue.cut.take() {
+        if queue.marks.is_some() && queue.has_room() {
+            self.room.notify_one();
+        }
+        if queue.has_room()
+            && let Some(cursor) = queue.cut.take()
+        {
             // The task may have ended with the client.
             let _ = self.commands.send(Command::Resume { inbox: self.id, cursor });
         }

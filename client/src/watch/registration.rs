@@ -6,20 +6,54 @@ use super::search::Search;
 use super::{Change, Event, EventKind, Presence, State};
 use crate::channel::Address;
 use crate::error::Error;
+use crate::group::{Group, Name};
 use crate::packed::delivery::{Delivery, DeliveryKind};
 use crate::v1;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The key to watch, with options.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub(crate) struct Spec {
+    pub name: Name,
+    /// In a keyspace, the shard that has the key; 0 until it is known.
     pub group: u32,
+    pub stamp: u64,
     pub key: Bytes,
     pub keys_only: bool,
     /// Numbers of the kinds; empty for all.
     pub kinds: Vec<i32>,
+}
+
+impl Spec {
+    pub fn new(group: &Group, key: Bytes, keys_only: bool, kinds: Vec<i32>) -> Spec {
+        Spec { name: group.name(), group: group.id(), stamp: 0, key, keys_only, kinds }
+    }
+
+    pub fn is_of_keyspace(&self) -> bool {
+        matches!(self.name, Name::Keyspace(_))
+    }
+
+    /// A watch stays the same when its key moves to another shard.
+    fn identity(&self) -> (&Name, &Bytes, bool, &[i32]) {
+        (&self.name, &self.key, self.keys_only, &self.kinds)
+    }
+}
+
+impl PartialEq for Spec {
+    fn eq(&self, other: &Spec) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Eq for Spec {}
+
+impl Hash for Spec {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.identity().hash(state);
+    }
 }
 
 /// Where a watch is registered.
@@ -29,7 +63,7 @@ pub(super) enum Location {
     Nowhere,
     /// The registration was sent to this node. `is_created` once the node has confirmed it.
     At { address: Address, stream: u64, watch_id: u32, is_created: bool },
-    /// Nowhere; the client reads the current state, because events are missing.
+    /// Nowhere; the client reads the current state, because events are missing, or looks for the shard.
     Resyncing,
 }
 
@@ -112,6 +146,7 @@ impl Registration {
             keys_only: self.spec.keys_only,
             kinds: self.spec.kinds.clone(),
             generation: self.generation,
+            shard_stamp: self.spec.stamp,
         }
     }
 

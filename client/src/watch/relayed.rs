@@ -4,13 +4,14 @@
 //! `Watch`; everything else treats it like any other.
 
 use crate::error::Error;
+use crate::group::unary::Kv;
+use crate::metadata::SHARD_STAMP;
 use crate::packed::delivery::{Delivery, DeliveryKind};
 use crate::route::Way;
-use crate::unary::Kv;
 use crate::v1::{self, EventKind, WatchCreate, WatchMode, WatchResponse};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use tonic::Status;
+use tonic::{Request, Status};
 
 /// Opens the stream for one watch. An error ends only this watch.
 pub(super) fn open(
@@ -24,13 +25,15 @@ pub(super) fn open(
         Ok::<_, Status>(if create.mode() == WatchMode::WatchState {
             let keys = vec![v1::WatchedKey { key: create.key, index }];
             let request = v1::WatchStateRequest { group_id, keys, keys_only, generation };
-            let responses = kv.watch_state(way.request(request)).await?.into_inner();
+            let responses =
+                kv.watch_state(stamped(way.request(request), create.shard_stamp)).await?.into_inner();
             responses.map_ok(move |response| watch.states(&response)).boxed()
         } else {
             let cursor = index.map(|index| v1::WatchCursor { index, skip: 0, generation });
             let (keys, kinds) = (vec![create.key], create.kinds);
             let request = v1::WatchEventsRequest { group_id, keys, cursor, keys_only, kinds };
-            let responses = kv.watch_events(way.request(request)).await?.into_inner();
+            let responses =
+                kv.watch_events(stamped(way.request(request), create.shard_stamp)).await?.into_inner();
             responses.map_ok(move |response| watch.events(&response)).boxed()
         })
     };
@@ -38,6 +41,13 @@ pub(super) fn open(
         .try_flatten()
         .map(move |next| next.or_else(|status| Ok(failed(watch_id, &status))))
         .boxed()
+}
+
+fn stamped<T>(mut request: Request<T>, stamp: u64) -> Request<T> {
+    if stamp != 0 {
+        request.metadata_mut().insert(SHARD_STAMP, stamp.into());
+    }
+    request
 }
 
 fn failed(watch_id: u32, status: &Status) -> WatchResponse {

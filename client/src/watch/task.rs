@@ -3,15 +3,18 @@
 mod history;
 mod homes;
 mod returns;
+mod shards;
 
-use super::Change;
 use super::cursor::Cursor;
 use super::inbox::{EventInbox, StateInbox};
 use super::links::{Accepted, Incoming, Links};
 use super::registration::{Audience, Delivered, Location, Registration, Spec};
+use super::{Change, Start};
 use crate::channel::Address;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
+use crate::group::map::Shard;
+use crate::group::resolver::Lookup;
 use crate::packed::delivery::deliveries;
 use crate::route::Discovery;
 use crate::v1::failure::Reason;
@@ -45,7 +48,7 @@ pub(crate) enum Command {
     },
     Events {
         spec: Spec,
-        from: Option<u64>,
+        start: Start,
         inbox: Arc<EventInbox>,
     },
     /// A paused inbox has room again.
@@ -90,8 +93,8 @@ impl Watcher {
         let _ = self.commands.send(Command::State { spec, inbox });
     }
 
-    pub fn watch_events(&self, spec: Spec, from: Option<u64>, inbox: Arc<EventInbox>) {
-        let _ = self.commands.send(Command::Events { spec, from, inbox });
+    pub fn watch_events(&self, spec: Spec, start: Start, inbox: Arc<EventInbox>) {
+        let _ = self.commands.send(Command::Events { spec, start, inbox });
     }
 
     pub fn forget(&self, inbox: u64) {
@@ -109,6 +112,7 @@ impl Drop for Watcher {
 enum Job {
     Accepted(Accepted),
     Discovered(u32, Discovery),
+    Located(u64, Result<Shard, Error>),
     Resynced(u64, Result<(u64, Change), Error>),
     /// The replicas of a node, if it has answered.
     Visited(Address, Option<Vec<GroupStatus>>),
@@ -186,7 +190,7 @@ impl Task {
     fn command(&mut self, command: Command) {
         match command {
             Command::State { spec, inbox } => self.add_state(spec, inbox),
-            Command::Events { spec, from, inbox } => self.add_events(spec, from, inbox),
+            Command::Events { spec, start, inbox } => self.add_events(spec, start, inbox),
             Command::Resume { inbox, cursor } => {
                 if let Some((inbox, spec, generation)) = self.cut.remove(&inbox) {
                     let ids = [inbox.id];
@@ -219,14 +223,21 @@ impl Task {
         }
         let audience = Audience::State { known, last: None, inboxes: [(id, inbox)].into() };
         let registration = self.add(spec.clone(), audience, &[id]);
+        if spec.is_of_keyspace() {
+            self.locate(registration, Lookup::Cached);
+        }
         if known.is_none() {
             self.shared_states.insert(spec, registration);
         }
     }
 
-    fn add_events(&mut self, spec: Spec, from: Option<u64>, inbox: Arc<EventInbox>) {
-        let id = inbox.id;
-        if let (None, Some(known)) = (from, self.shared_events.get(&spec))
+    fn add_events(&mut self, spec: Spec, start: Start, inbox: Arc<EventInbox>) {
+        // It was dropped while its keyspace was looked up.
+        if inbox.closed.is_cancelled() {
+            return;
+        }
+        let (id, from) = (inbox.id, if let Start::Index(index) = start { Some(index) } else { None });
+        if let (Start::Now, Some(known)) = (&start, self.shared_events.get(&spec))
             && let Some(registration) = self.registrations.get_mut(known)
             && matches!(registration.location, Location::At { is_created: true, .. })
             && let Audience::Events { cursor, inboxes } = &mut registration.audience
@@ -238,8 +249,10 @@ impl Task {
         }
         let audience = Audience::Events { cursor: Cursor::new(from), inboxes: [(id, inbox)].into() };
         let registration = self.add(spec.clone(), audience, &[id]);
-        if from.is_none() {
-            self.shared_events.insert(spec, registration);
+        match start {
+            Start::Now => drop(self.shared_events.insert(spec, registration)),
+            Start::State => self.resync(registration, Duration::ZERO),
+            Start::Index(_) | Start::Cursor(_) => {}
         }
     }
 
@@ -284,13 +297,7 @@ impl Task {
         if shared.get(spec) == Some(&id) {
             shared.remove(spec);
         }
-        if let Some(home) = self.homes.get_mut(&spec.group) {
-            home.registrations.remove(&id);
-            home.waiting.remove(&id);
-            if home.registrations.is_empty() {
-                self.homes.remove(&spec.group);
-            }
-        }
+        self.leave_home(id, spec.group);
         if self.registrations.is_empty() {
             self.links.clear();
         }
@@ -330,6 +337,7 @@ impl Task {
                 self.link_lost(&address, stream, &error);
             }
             Job::Discovered(group, discovery) => self.discovered(group, &discovery),
+            Job::Located(id, found) => self.located(id, found),
             Job::Resynced(id, outcome) => self.resynced(id, outcome),
             Job::Visited(address, replicas) => self.visited(&address, replicas),
         }
@@ -432,6 +440,7 @@ impl Task {
         let failure = ended.failure.unwrap_or_default();
         let error = match code {
             Code::IndexAhead => Error::refused_with(code, &failure.message),
+            Code::WrongShard | Code::AbovePartition => Error::refused(code),
             _ => Error::from(failure),
         };
         for watch_id in ended.watch_ids {
@@ -441,11 +450,15 @@ impl Task {
             }
             let Some(registration) = self.registrations.get(&id) else { continue };
             groups.insert(registration.spec.group);
+            let is_of_keyspace = registration.spec.is_of_keyspace();
             self.set_location(id, Location::Nowhere);
             match (code, error.reason()) {
                 (Code::Compacted, _) => self.history_is_gone(id, address),
-                (Code::IndexAhead, _)
-                | (_, Reason::InvalidArgument | Reason::Internal | Reason::Forbidden) => {
+                (Code::WrongShard, _) | (_, Reason::WrongShard) if is_of_keyspace => {
+                    self.locate(id, Lookup::Fresh)
+                }
+                _ if error.code().is_some() => self.fail(id, &error),
+                (_, Reason::WrongShard | Reason::InvalidArgument | Reason::Internal | Reason::Forbidden) => {
                     self.fail(id, &error)
                 }
                 _ => self.displace(id, address, error.retry_after().unwrap_or_default()),

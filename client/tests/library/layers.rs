@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Lowest layer first.
 const LAYERS: Layers<'static> = Layers(&[
-    &["cluster_id", "limits", "metadata", "packed", "v1"],
+    &["cluster_id", "keyspace", "limits", "metadata", "packed", "v1"],
     &["answer", "error", "input", "placement", "text", "token", "url_token"],
     &["check", "credentials", "retry"],
     &["connection"],
@@ -13,7 +13,6 @@ const LAYERS: Layers<'static> = Layers(&[
     &["route"],
     &["dispatch"],
     &["group"],
-    &["unary"],
     &["batch", "list"],
     &["admin", "temp", "watch"],
     &["lock", "txn"],

@@ -6,6 +6,7 @@ mod calls;
 mod clusters;
 mod detours;
 mod faults;
+mod keyspaces;
 mod layers;
 mod load;
 mod locks;

@@ -16,7 +16,7 @@ async fn start(nodes: u64) -> (Arc<World>, Vec<FakeNode>, Client) {
 }
 
 /// Does `first` with the first frame of writes and serves all others.
-fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
+pub fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
     let calls = AtomicUsize::new(0);
     node.script(
         move |frame| {
@@ -29,7 +29,7 @@ fn scopes(node: &FakeNode) -> Vec<Scope> {
     node.seen().into_iter().filter_map(|seen| seen.scope).collect()
 }
 
-fn puts(world: &World, key: &str) -> usize {
+pub fn puts(world: &World, key: &str) -> usize {
     world.puts.lock().get(key.as_bytes()).copied().unwrap_or(0)
 }
 

@@ -34,7 +34,7 @@ impl Task {
         };
         let Some(handle) = self.handle.upgrade() else { return };
         self.set_location(id, Location::Resyncing);
-        let group = Group::of(&handle, spec.group);
+        let group = Group::named(&handle, &spec.name);
         drop(handle);
         self.jobs.push(Box::pin(async move {
             tokio::time::sleep(pause).await;

@@ -3,6 +3,7 @@
 
 use super::{Job, Location, Task};
 use crate::channel::Address;
+use crate::group::resolver::Lookup;
 use crate::retry;
 use crate::route::{Discovery, Way};
 use crate::watch::order::Order;
@@ -124,9 +125,14 @@ impl Task {
         home.attempt += 1;
         home.retry_at = Some(Instant::now() + retry::delay(home.attempt));
         let error = self.shared.no_route(group, discovery);
-        if retry::is_final(&error) {
-            let all: Vec<u64> = home.registrations.iter().copied().collect();
-            all.into_iter().for_each(|id| self.fail(id, &error));
+        for id in home.registrations.iter().copied().collect::<Vec<u64>>() {
+            let Some(registration) = self.registrations.get(&id) else { continue };
+            match (registration.spec.is_of_keyspace(), &registration.location) {
+                // The shard may be gone, and the key on another one.
+                (true, Location::Nowhere) => self.locate(id, Lookup::Recent),
+                (false, _) if retry::is_final(&error) => self.fail(id, &error),
+                _ => {}
+            }
         }
     }
 

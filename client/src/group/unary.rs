@@ -1,17 +1,22 @@
-//! Unary calls, sent to the leader or to any replica, and repeated after failures.
+//! Unary calls, sent to the leader or to any replica, and repeated after failures. Any node reads a whole keyspace.
 
+use super::Group;
 use crate::channel::{Address, call_error};
 use crate::connection::Connection;
+use crate::dispatch::lane::Lane;
+use crate::dispatch::stamp::Stamp;
 use crate::error::Error;
-use crate::group::Group;
+use crate::metadata::{KEYSPACE, SHARD_STAMP};
 use crate::retry;
 use crate::route::{Wanted, Way};
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use crate::v1::{self, Code, Consistency};
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status};
 
 /// A relay waits for a leader until the timeout of the call, although another relay may reach one.
@@ -25,6 +30,8 @@ pub(crate) type Kv = KvClient<Connection>;
 pub(crate) struct Attempt {
     way: Way,
     left: Duration,
+    /// The name of the keyspace, or the stamp of the shard.
+    metadata: Option<(&'static str, AsciiMetadataValue)>,
     /// Writes: the client, and the number if writes are numbered.
     pub session: Option<v1::Session>,
 }
@@ -34,6 +41,9 @@ impl Attempt {
     pub fn wrap<T>(&self, message: T) -> Request<T> {
         let mut request = self.way.request(message);
         request.set_timeout(self.left);
+        if let Some((name, value)) = self.metadata.clone() {
+            request.metadata_mut().insert(name, value);
+        }
         request
     }
 }
@@ -59,6 +69,7 @@ impl WriteAnswer for v1::BatchWriteResponse {
 /// The number of a unary write. Dropping it releases the number.
 struct Number<'a> {
     group: &'a Group,
+    lane: Arc<Lane>,
     /// `None` if writes are not numbered.
     numbers: Option<(u64, u64)>,
     /// Generation of the group for which the number was taken; 0 if unknown.
@@ -67,8 +78,8 @@ struct Number<'a> {
 
 impl<'a> Number<'a> {
     fn take(group: &'a Group) -> Number<'a> {
-        let lane = group.lanes.write();
-        Number { group, generation: lane.generation(), numbers: lane.take_number() }
+        let lane = group.handle.shared().lanes(group.id()).write().clone();
+        Number { group, generation: lane.generation(), numbers: lane.take_number(), lane }
     }
 
     fn session(&self, retry: bool) -> v1::Session {
@@ -80,7 +91,7 @@ impl<'a> Number<'a> {
 
     /// The store refused the number.
     fn refused(&mut self, lowest: Option<u64>) {
-        let lane = self.group.lanes.write();
+        let lane = &self.lane;
         let destination = self.numbers.take().and_then(|(sequence, _)| lane.refuse_number(sequence, lowest));
         if let Some(destination) = destination {
             self.group.handle.shared().schedule(lane.clone(), destination);
@@ -89,7 +100,7 @@ impl<'a> Number<'a> {
 
     /// Takes another number in place of a refused one.
     fn renew(&mut self) {
-        self.numbers = self.group.lanes.write().take_number();
+        self.numbers = self.lane.take_number();
         // The group may have been created again. Answers to unary calls do not contain its generation.
         self.generation = 0;
     }
@@ -98,7 +109,7 @@ impl<'a> Number<'a> {
 impl Drop for Number<'_> {
     fn drop(&mut self) {
         let Some((sequence, _)) = self.numbers else { return };
-        let lane = self.group.lanes.write();
+        let lane = &self.lane;
         if let Some(destination) = lane.settle(false, Some(sequence)) {
             self.group.handle.shared().schedule(lane.clone(), destination);
         }
@@ -106,6 +117,17 @@ impl Drop for Number<'_> {
 }
 
 impl Group {
+    /// The metadata that names the keyspace; `None` for a group.
+    pub(crate) fn keyspace_metadata(&self) -> Result<Option<(&'static str, AsciiMetadataValue)>, Error> {
+        let Some(name) = self.keyspace_name() else { return Ok(None) };
+        crate::keyspace::check_name(name).map_err(Error::invalid)?;
+        Ok(name.parse().ok().map(|name| (KEYSPACE, name)))
+    }
+
+    fn stamp(&self) -> Option<&Stamp> {
+        self.shard()?.stamp.as_deref()
+    }
+
     /// Sends a unary read until it succeeds, fails permanently, or the deadline passes.
     pub(crate) async fn unary_read<T, F, C>(&self, call: C) -> Result<T, Error>
     where
@@ -114,6 +136,15 @@ impl Group {
     {
         let any_replica = self.consistency == Consistency::Stale;
         let deadline = Instant::now() + self.timeout;
+        if let metadata @ Some(_) = &self.keyspace_metadata()? {
+            let (shared, call) = (self.handle.shared(), &call);
+            let ask = |way: Way, left| async move {
+                let attempt = Attempt { way: way.clone(), left, metadata: metadata.clone(), session: None };
+                let response = call(shared.channels.kv(&way.address)?, attempt).await;
+                response.map(Response::into_inner).map_err(|status| call_error(&way.address, &status))
+            };
+            return Box::pin(shared.ask_any_node(deadline, ask)).await;
+        }
         let mut attempt = 0;
         loop {
             let error = match self.attempt(any_replica, deadline, None, &call).await? {
@@ -125,7 +156,7 @@ impl Group {
         }
     }
 
-    /// Sends a unary write in the same way. A numbered write is applied only once, even if it is repeated.
+    /// Sends a unary write to one group in the same way. A numbered write is applied only once, even if it is repeated.
     pub(crate) async fn unary_write<T, F, C>(&self, call: C) -> Result<T, Error>
     where
         T: WriteAnswer,
@@ -178,16 +209,26 @@ impl Group {
     {
         let shared = self.handle.shared();
         let wanted = Wanted::of(any_replica);
-        let way = shared.find_way(self.id, wanted, deadline).await?;
+        let way = shared.find_way(self.id(), wanted, deadline);
+        // After an unknown outcome, only this group knows whether the write was applied.
+        let way = match self.stamp().filter(|_| session.as_ref().is_none_or(|session| !session.retry)) {
+            Some(stamp) => tokio::select! {
+                biased;
+                () = stamp.outdated() => return Err(Error::wrong_shard()),
+                way = way => way?,
+            },
+            None => way.await?,
+        };
         let begun = Instant::now();
         let (address, kv) = (&way.address, shared.channels.kv(&way.address)?);
         let is_repeatable = session.as_ref().is_none_or(|session| session.sequence > 0);
         let left_max = if way.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
         let left = deadline.saturating_duration_since(begun).min(left_max);
-        let attempt = Attempt { way: way.clone(), left, session };
+        let metadata = self.stamp().map(|stamp| (SHARD_STAMP, stamp.value.into()));
+        let attempt = Attempt { way: way.clone(), left, metadata, session };
         let outcome = tokio::select! {
             outcome = tokio::time::timeout_at(deadline, call(kv, attempt)) => outcome.ok(),
-            () = shared.served_elsewhere(self.id, wanted, address), if is_repeatable => None,
+            () = shared.served_elsewhere(self.id(), wanted, address), if is_repeatable => None,
         };
         let error = match outcome {
             Some(Ok(response)) => return Ok(Ok(response.into_inner())),
@@ -206,8 +247,11 @@ impl Group {
         deadline: Instant,
     ) -> Result<(), Error> {
         let Tried { way, error } = tried;
+        if let Some(stamp) = self.stamp() {
+            stamp.note(&error);
+        }
         let pause = match &way {
-            Some(way) => self.handle.shared().after_failure(self.id, way, &error, is_repeatable, attempt),
+            Some(way) => self.handle.shared().after_failure(self.id(), way, &error, is_repeatable, attempt),
             None => Some(retry::delay(attempt)),
         };
         match pause {

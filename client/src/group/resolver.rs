@@ -1,0 +1,306 @@
+//! Resolves the name of a keyspace to its map, and replaces the map when the keyspace changes.
+
+use super::Group;
+use super::map::{Map, Shard};
+use crate::channel::call_error;
+use crate::dispatch::frame::Waiter;
+use crate::dispatch::lane::LaneKind;
+use crate::dispatch::stamp::{MapKeeper, Stamp};
+use crate::dispatch::{Handle, Shared, dropped, ended};
+use crate::error::Error;
+use crate::keyspace::check_name;
+use crate::packed::Op;
+use crate::retry;
+use crate::route::Way;
+use crate::v1::failure::Reason;
+use crate::v1::keyspace::Kind;
+use crate::v1::{GetKeyspaceRequest, Keyspace};
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use std::mem::take;
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+
+const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+/// Doubts cause at most one lookup in this time.
+const DOUBT_INTERVAL: Duration = Duration::from_secs(1);
+/// A shard can change before the catalog does. Calls that it has refused then try again at this pace.
+const UNCHANGED_PAUSE: Duration = Duration::from_millis(50);
+/// Resolution of the deadlines of waiting calls.
+const TICK: Duration = Duration::from_millis(10);
+
+/// How recent a map must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lookup {
+    /// The one that the client has.
+    Cached,
+    /// From a node's copy of the catalog.
+    Recent,
+    /// From the catalog, if it can be read.
+    Fresh,
+}
+
+type Then = Box<dyn FnOnce(Result<Arc<Map>, Error>) + Send>;
+
+#[derive(Default)]
+struct Resolvers(Mutex<FxHashMap<Arc<str>, Arc<Resolver>>>);
+
+/// A client has one for each name.
+pub(crate) struct Resolver {
+    pub name: Arc<str>,
+    this: Weak<Resolver>,
+    shared: Arc<Shared>,
+    client: Weak<Handle>,
+    maps: Maps,
+    /// The version of the map that calls use. While it is 0, they wait in order.
+    current: AtomicUsize,
+    state: Mutex<State>,
+}
+
+/// The maps by their version, from 1. Like lanes they are never removed, so calls borrow one without a lock or a count.
+#[derive(Default)]
+struct Maps([OnceLock<Box<[Slot]>>; 32]);
+
+type Slot = OnceLock<Arc<Map>>;
+
+impl Maps {
+    #[inline]
+    fn slot(&self, version: usize) -> Option<&Slot> {
+        let row = version.checked_ilog2()?;
+        self.0.get(row as usize)?.get_or_init(|| vec![Slot::new(); 1 << row].into()).get(version - (1 << row))
+    }
+
+    #[inline]
+    fn get(&self, version: usize) -> Option<&Arc<Map>> {
+        self.slot(version)?.get()
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// The highest version.
+    latest: usize,
+    /// Calls with their deadlines, which no lookup has taken yet.
+    waiting: Vec<(Instant, Then)>,
+    wants_fresh: bool,
+    is_running: bool,
+    doubted_at: Option<Instant>,
+}
+
+impl Resolver {
+    pub fn of(handle: &Arc<Handle>, name: &str) -> Arc<Resolver> {
+        let all = handle.part(Resolvers::default);
+        let mut all = all.0.lock();
+        if let Some(known) = all.get(name) {
+            return known.clone();
+        }
+        let made = Arc::new_cyclic(|this| Resolver {
+            name: name.into(),
+            this: this.clone(),
+            shared: handle.shared().clone(),
+            client: Arc::downgrade(handle),
+            maps: Maps::default(),
+            current: AtomicUsize::new(0),
+            state: Mutex::default(),
+        });
+        all.insert(made.name.clone(), made.clone());
+        made
+    }
+
+    #[inline]
+    pub fn current(&self) -> Option<&Arc<Map>> {
+        self.maps.get(self.current.load(Ordering::Acquire))
+    }
+
+    /// Calls `then` with the map, in the order of the calls.
+    pub fn with_map(&self, lookup: Lookup, deadline: Instant, then: Then) {
+        let mut state = self.state.lock();
+        if let (Lookup::Cached, Some(map)) = (lookup, self.current()) {
+            drop(state);
+            return then(Ok(map.clone()));
+        }
+        state.waiting.push((deadline, then));
+        state.wants_fresh |= lookup == Lookup::Fresh;
+        self.start(&mut state);
+    }
+
+    pub async fn map(&self, lookup: Lookup, deadline: Instant) -> Result<Arc<Map>, Error> {
+        if let (Lookup::Cached, Some(map)) = (lookup, self.current()) {
+            return Ok(map.clone());
+        }
+        let (caller, answer) = oneshot::channel();
+        self.with_map(lookup, deadline, Box::new(|map| drop(caller.send(map))));
+        answer.await.unwrap_or_else(|_| Err(ended().of_read()))
+    }
+
+    /// The map for another attempt, after a shard of `tried` has refused a request with `cause`.
+    pub async fn after(&self, tried: &Arc<Map>, cause: &Error, deadline: Instant) -> Result<Arc<Map>, Error> {
+        let is_replaced = self.current().is_some_and(|map| !Arc::ptr_eq(map, tried));
+        match self.map(if is_replaced { Lookup::Cached } else { Lookup::Fresh }, deadline).await {
+            _ if deadline <= Instant::now() => Err(Error::did_not_happen(cause.reason(), cause.message())
+                .context(format!("keyspace {} is not as its catalog describes it", self.name))),
+            map => map,
+        }
+    }
+
+    fn start(&self, state: &mut State) {
+        if let Some(this) = self.this.upgrade().filter(|_| !state.is_running) {
+            state.is_running = true;
+            self.shared.runtime.spawn(async move { this.run().await });
+        }
+    }
+
+    /// Looks the name up until no call waits.
+    async fn run(&self) {
+        let (mut asking, mut attempt) = (Vec::new(), 0);
+        let mut failure = Error::did_not_happen(Reason::Timeout, "no node has answered in time");
+        loop {
+            // Only these calls get an error of this lookup. The keyspace may be created before later ones begin.
+            asking.append(&mut self.state.lock().waiting);
+            let mut lookup = pin!(self.look_up(attempt));
+            let found = loop {
+                match timeout(TICK, &mut lookup).await {
+                    Ok(found) => break found,
+                    Err(_) => self.expire(&mut asking, &failure),
+                }
+            };
+            match found {
+                Ok(keyspace) => {
+                    attempt = 0;
+                    self.publish(self.install(keyspace), take(&mut asking));
+                }
+                Err(error) if retry::may_pass(&error) => (attempt, failure) = (attempt + 1, error),
+                Err(error) => {
+                    if error.reason() == Reason::KeyspaceNotFound {
+                        let known = self.maps.get(self.current.swap(0, Ordering::AcqRel));
+                        known
+                            .into_iter()
+                            .flat_map(|map| &map.shards)
+                            .flat_map(|shard| &shard.stamp)
+                            .for_each(|stamp| stamp.outdate());
+                    }
+                    asking.drain(..).for_each(|(_, then)| then(Err(error.clone())));
+                }
+            }
+            let mut state = self.state.lock();
+            if asking.is_empty() && state.waiting.is_empty() {
+                state.is_running = false;
+                return;
+            }
+        }
+    }
+
+    fn expire(&self, asking: &mut Vec<(Instant, Then)>, failure: &Error) {
+        let now = Instant::now();
+        let later: Vec<_> =
+            self.state.lock().waiting.extract_if(.., |(deadline, _)| *deadline <= now).collect();
+        for (_, then) in asking.extract_if(.., |(deadline, _)| *deadline <= now).chain(later) {
+            then(Err(failure.context(format!("cannot look up keyspace {}", self.name))));
+        }
+    }
+
+    async fn look_up(&self, attempt: u32) -> Result<Keyspace, Error> {
+        check_name(&self.name).map_err(Error::invalid)?;
+        if attempt > 0 {
+            sleep(retry::delay(attempt)).await;
+        }
+        // After a failure a node's copy must do, because the catalog may have no quorum.
+        let fresh = take(&mut self.state.lock().wants_fresh) && attempt == 0;
+        let until = Instant::now() + ATTEMPT_MAX;
+        let found = self.shared.ask_one_node(until, |way, left| self.ask(way, left, fresh)).await?;
+        if !found.is_valid() || found.name != *self.name || found.kind != i32::from(Kind::Tree) {
+            let name = &self.name;
+            return Err(Error::invalid(format!(
+                "this client does not know the kind or shape of keyspace {name}; update it"
+            )));
+        }
+        if fresh && self.current().is_some_and(|map| map.keyspace == found) {
+            sleep(UNCHANGED_PAUSE).await;
+        }
+        Ok(found)
+    }
+
+    async fn ask(&self, way: Way, left: Duration, fresh: bool) -> Result<Keyspace, Error> {
+        let mut request = way.request(GetKeyspaceRequest { name: self.name.to_string(), fresh });
+        request.set_timeout(left);
+        match self.shared.channels.admin(&way.address)?.get_keyspace(request).await {
+            Ok(response) => Ok(response.into_inner()),
+            Err(status) if status.code() == tonic::Code::Unimplemented => Err(Error::did_not_happen(
+                Reason::KeyspaceNotFound,
+                format!(
+                    "{} has no keyspaces; upgrade all nodes to 0.22.0 or later, or name a group",
+                    way.address
+                ),
+            )),
+            Err(status) => Err(call_error(&way.address, &status).of_read()),
+        }
+    }
+
+    /// Returns the version of the map for this entry of the catalog.
+    fn install(&self, keyspace: Keyspace) -> usize {
+        let (latest, current) = (self.state.lock().latest, self.current());
+        if current.is_some_and(|map| map.keyspace == keyspace) {
+            return latest;
+        }
+        let earlier = self.maps.get(latest).into_iter().flat_map(|map| &map.shards);
+        let unused = earlier.map(|shard| shard.lanes.write().raise_numbers(0)).max().unwrap_or(0);
+        let mut old: Vec<&Shard> = current.into_iter().flat_map(|map| &map.shards).collect();
+        let shard = |number| {
+            let (id, stamp) = (keyspace.group_id(number), keyspace.stamp(number));
+            if let Some(at) = old.iter().position(|old| (old.id(), old.stamp_value()) == (id, stamp)) {
+                return old.swap_remove(at).clone();
+            }
+            let lanes = self.shared.lanes(id);
+            // A new shard may have a copy of the sessions of an old one, and would take a lower number for a retry.
+            lanes.write().raise_numbers(unused);
+            Shard { lanes, stamp: Some(Arc::new(Stamp::new(stamp, self.this.clone()))) }
+        };
+        let shards = (0..keyspace.shards).map(shard).collect();
+        if let Some(slot) = self.maps.slot(latest + 1) {
+            slot.get_or_init(|| Arc::new(Map { keyspace, shards }));
+        }
+        self.state.lock().latest = latest + 1;
+        if current.is_some() {
+            self.current.store(latest + 1, Ordering::Release);
+        }
+        old.iter().flat_map(|shard| &shard.stamp).for_each(|stamp| stamp.outdate());
+        latest + 1
+    }
+
+    /// Serves the waiting calls. A first map becomes current only after all of them, so that no call overtakes them.
+    fn publish(&self, version: usize, mut calls: Vec<(Instant, Then)>) {
+        loop {
+            for (_, then) in calls {
+                then(self.maps.get(version).cloned().ok_or_else(Error::wrong_shard));
+            }
+            let mut state = self.state.lock();
+            if state.waiting.is_empty() || self.current().is_some() {
+                return self.current.store(version, Ordering::Release);
+            }
+            calls = take(&mut state.waiting);
+        }
+    }
+}
+
+impl MapKeeper for Resolver {
+    fn doubt(&self) {
+        let mut state = self.state.lock();
+        if state.doubted_at.is_none_or(|at| at.elapsed() >= DOUBT_INTERVAL) {
+            state.doubted_at = Some(Instant::now());
+            self.start(&mut state);
+        }
+    }
+
+    fn repack(&self, stamp: &Stamp, op: &Op<'_>, waiter: Waiter, kind: LaneKind, deadline: Instant) {
+        let Some(handle) = self.client.upgrade() else { return waiter.fail(dropped()) };
+        let lookup = if stamp.is_outdated() { Lookup::Cached } else { Lookup::Fresh };
+        let group = Group::of_keyspace(&handle, &self.name).with_consistency(kind.consistency());
+        if let Some(shards) = group.shards(deadline) {
+            shards.send_again(op, waiter, lookup);
+        }
+    }
+}
