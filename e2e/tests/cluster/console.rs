@@ -3,6 +3,7 @@
 
 use super::http::proxy::Nginx;
 use anyhow::{Context, Result, bail, ensure};
+use dtkv_client::admin::{ClusterInit, NewKeyspace};
 use dtkv_credentials::Files;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::process::Stdio;
@@ -16,6 +17,7 @@ mode = "enforce"
 allow = [
     { who = ["token:shop"], groups = [1], prefix = "shop", verbs = ["read"] },
     { who = ["token:shop"], groups = [1], prefix = "shop.cart", verbs = ["read", "write"] },
+    { who = ["token:alice"], keyspaces = ["carts"], prefix = "cart.alice", verbs = ["read", "write"] },
     { who = ["token:admin"], prefix = "", verbs = ["read", "write"] },
     { who = ["token:admin"], verbs = ["operate"] },
 ]
@@ -44,6 +46,20 @@ async fn it_scrolls_and_searches_a_million_keys() -> Result<()> {
 }
 
 #[tokio::test]
+async fn it_works_with_only_keyspaces() -> Result<()> {
+    let options = ClusterOptions::new(1, 0).in_plaintext();
+    let cluster = Cluster::start("console-keyspaces", "it has no numbered group", options).await?;
+    let admin = cluster.client().admin();
+    admin.cluster_init(ClusterInit::new(0, 1), |_| {}).await?;
+    for keyspace in [carts(), NewKeyspace::new("config").replicas(1).quota_bytes(64 << 10)] {
+        admin.keyspace_create(&keyspace).await?;
+    }
+    let mut script = script("keyspaces", "http", &cluster, 1);
+    script.env("DTKV_TEST_KEYSPACE", "carts");
+    run(script, cluster).await
+}
+
+#[tokio::test]
 async fn it_keeps_working_when_nodes_are_killed() -> Result<()> {
     let cluster = Cluster::start("console-faults", "the test kills nodes", ClusterOptions::new(3, 1)).await?;
     let follower = cluster.follower(1).await?;
@@ -54,7 +70,9 @@ async fn it_keeps_working_when_nodes_are_killed() -> Result<()> {
 async fn it_offers_only_what_a_token_allows() -> Result<()> {
     let options = ClusterOptions::new(1, 2).with_rules();
     let cluster = Cluster::start("console-rights", "the test sets rules", options).await?;
-    let tokens = [cluster.keys().token("shop")?, cluster.keys().token("admin")?].join("\n");
+    let tokens =
+        [cluster.keys().token("shop")?, cluster.keys().token("admin")?, cluster.keys().token("alice")?]
+            .join("\n");
     cluster.set_rules(&format!("{RULES}[tokens]\n{tokens}")).await?;
     let group = cluster.client().group(1);
     for directory in ["shop", "bank"] {
@@ -63,8 +81,12 @@ async fn it_offers_only_what_a_token_allows() -> Result<()> {
     for key in ["shop.name", "shop.cart", "bank.name"] {
         group.put(key, "original").await?;
     }
+    cluster.client().admin().keyspace_create(&carts()).await?;
+    cluster.client().keyspace("carts").put("cart.alice", "original").await?;
     let mut script = script("rights", "https", &cluster, 1);
-    for (variable, name) in [("DTKV_TOKEN", "shop"), ("DTKV_ADMIN_TOKEN", "admin")] {
+    for (variable, name) in
+        [("DTKV_TOKEN", "shop"), ("DTKV_ADMIN_TOKEN", "admin"), ("DTKV_ALICE_TOKEN", "alice")]
+    {
         script.env(variable, Files::read(&cluster.keys().path(name))?.token.context("no token")?);
     }
     run(script, cluster).await
@@ -82,6 +104,10 @@ async fn it_and_event_sources_work_behind_nginx() -> Result<()> {
     run(script, cluster).await
 }
 
+fn carts() -> NewKeyspace {
+    NewKeyspace::new("carts").partition_depth(2).shards(4).replicas(1)
+}
+
 async fn run_on_shared_cluster(name: &str) -> Result<()> {
     let cluster = Cluster::share(&format!("console-{name}"), 1).await?;
     let follower = cluster.follower(cluster.group()).await?;
@@ -95,7 +121,7 @@ fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
         .arg("--test-reporter=spec")
         .arg(format!("{SCRIPTS}/{name}.js"))
         .env("DTKV_ORIGIN", format!("{scheme}://{}", cluster.node(node).client_address()))
-        .env("DTKV_GROUP", cluster.group().to_string());
+        .env("DTKV_GROUP", cluster.groups().first().unwrap_or(&0).to_string());
     command
 }
 

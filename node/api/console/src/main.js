@@ -45,7 +45,7 @@ function render() {
   header.show(route, accepted);
   if (!caller) return;
   // A page lives as long as these stay the same, so that it keeps its scroll position and focus.
-  const id = JSON.stringify([route.page, route.group, accepted ?? hasCode(caller, "FOREIGN_ORIGIN")]);
+  const id = JSON.stringify([route.page, route.space, accepted ?? hasCode(caller, "FOREIGN_ORIGIN")]);
   if (shown?.id !== id) {
     shown = { id, page: createPage(route, caller, nextPage()) };
     main.replaceChildren(shown.page.element);

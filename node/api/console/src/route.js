@@ -1,31 +1,34 @@
-// The address of each view: #/PAGE/GROUP/KEY?OPTION=VALUE.
+// The address of each view: #/PAGE/SPACE/KEY?OPTION=VALUE. A space is like @carts for a keyspace, or 7 for a group.
 
 /** @import { Key } from "./lib/key.js" */
+/** @import { Space } from "./lib/space.js" */
 import { decodeKey, encodeKey } from "./lib/key.js";
+import { uniqueName } from "./lib/space.js";
 
 /**
  * @typedef {object} Route
  * @property {string} page
- * @property {number} [group]
+ * @property {Space} [space]
  * @property {Key} [key]
  * @property {Key} [search] A part of a key or, among locks, of an owner.
  * @property {Key} [below] The directory of the search.
  * @property {string} [view] The format of the value.
  * @property {string} [groups] The range in the picture of the cluster, like "201-400".
+ * @property {string} [shards] The same for the picture of shards, by the group ids of the first and the last one.
  * @property {string} [node] The node in the charts.
  *
  * @typedef {{ element: HTMLElement, show: (route: Route) => void }} Page
  */
 
-const OPTIONS = /** @type {const} */ (["search", "below", "view", "groups", "node"]);
+const OPTIONS = /** @type {const} */ (["search", "below", "view", "groups", "shards", "node"]);
 
 /** @param {string} hash */
 export function parseRoute(hash) {
-  const [, page = "cluster", group, key, query = ""] =
-    /^#\/([\w-]+)(?:\/(\d+))?(?:\/([^?]*))?(?:\?(.*))?$/.exec(hash) ?? [];
+  const [, page = "cluster", space, key, query = ""] =
+    /^#\/([\w-]+)(?:\/(\d+|@[a-z0-9][a-z0-9.-]*))?(?:\/([^?]*))?(?:\?(.*))?$/.exec(hash) ?? [];
   /** @type {Route} */
   const route = { page };
-  if (group) route.group = Number(group);
+  if (space) route.space = space.startsWith("@") ? space.slice(1) : Number(space);
   if (key) route.key = decodeKey(key);
   for (const name of OPTIONS) {
     const pair = query.split("&").find((pair) => pair.startsWith(`${name}=`));
@@ -36,7 +39,9 @@ export function parseRoute(hash) {
 
 /** @param {Route} route */
 export function href(route) {
-  const path = [route.page, route.group, encodeKey(route.key ?? "")].filter(Boolean).join("/");
+  const path = [route.page, route.space && uniqueName(route.space), encodeKey(route.key ?? "")]
+    .filter(Boolean)
+    .join("/");
   const query = OPTIONS.flatMap((name) => (route[name] ? `${name}=${encodeKey(route[name])}` : [])).join("&");
   return `#/${path}${query && `?${query}`}`;
 }

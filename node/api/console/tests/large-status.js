@@ -1,6 +1,6 @@
 // A generated status, because 30 nodes with 5,000 groups do not fit on a test machine.
 
-/** @import { Group, Status } from "../src/api/types.js" */
+/** @import { Group, Keyspace, Status } from "../src/api/types.js" */
 import { range } from "../src/lib/numbers.js";
 
 /** Only the replica of g4321 on n3 lags. @returns {Status} */
@@ -14,9 +14,27 @@ export function largeStatus() {
   };
 }
 
+/** 1,000 keyspaces, whose ids fall as their names rise. Only shard 37 of team-700 lags. @returns {Status} */
+export function manyKeyspaces() {
+  return { ...largeStatus(), groups: [], catalog: group(1e9), keyspaces: range(0, 1000).map(keyspace) };
+}
+
+/** @param {number} at @returns {Keyspace} */
+function keyspace(at) {
+  return {
+    name: `team-${String(at).padStart(3, "0")}`,
+    state: "ready",
+    health: at === 700 ? "degraded" : "ok",
+    partition_depth: 1,
+    used_bytes: at << 20,
+    quota_bytes: 1 << 30,
+    shards: range(0, at === 700 ? 64 : 4).map((shard) => group(1e9 + 1000 * (1000 - at) + shard)),
+  };
+}
+
 /** @param {number} id @returns {Group} */
 function group(id) {
-  const lags = id === 4321;
+  const lags = id === 4321 || id === 1_000_300_037;
   const node = (/** @type {number} */ step) => 1 + ((id + step) % 30);
   return {
     id,

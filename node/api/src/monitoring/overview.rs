@@ -1,6 +1,7 @@
 //! The whole cluster as one node sees it. It collects a report from every node, and has `dtkv_client` judge them.
 
 mod groups;
+mod keyspaces;
 #[cfg(test)]
 mod tests;
 
@@ -9,12 +10,14 @@ use crate::service::Service;
 use bytes::Bytes;
 use dtkv_client::admin::BackupsView;
 use dtkv_client::admin::health::{self, FindingKind, NodeReport, Reports};
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use groups::GroupStatus;
+use keyspaces::KeyspaceStatus;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -57,6 +60,12 @@ pub struct Status {
     /// The worst first.
     problems: Vec<Finding>,
     nodes: Vec<NodeStatus>,
+    /// Sorted by name.
+    keyspaces: Vec<KeyspaceStatus>,
+    /// The group that lists the keyspaces; absent if no node reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    catalog: Option<GroupStatus>,
+    /// Only the numbered groups.
     groups: Vec<GroupStatus>,
     backups: Backups,
 }
@@ -84,6 +93,7 @@ struct Finding {
     advice: String,
     /// For links: first the node that calls, then those that it cannot reach.
     nodes: Vec<u64>,
+    /// Also the group ids of shards and of the catalog.
     groups: Vec<u32>,
 }
 
@@ -186,18 +196,31 @@ impl Service {
     async fn cluster_status(&self) -> Status {
         let (nodes, time_ms) = (self.nodes(), clock::wall_ms());
         let (reports, temporary) = self.collect_reports(&nodes).await;
-        let reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
+        let mut reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
+        let catalog = self.0.store.catalog();
+        // Before its first copy, a node would take all shards for leftovers.
+        if catalog.exists() {
+            let keyspaces = catalog.all().map(|entry| v1::Keyspace::clone(entry)).collect();
+            reports = reports.with_keyspaces(v1::ListKeyspacesResponse {
+                keyspaces,
+                hidden: 0,
+                last_number: catalog.last_number,
+            });
+        }
         let health = health::assess(&reports);
         let node = |(address, report)| NodeStatus::new(self.as_reached(address), report);
         let BackupsView { newest_at_ms, restored_at_ms, text, .. } =
             BackupsView::new(reports.nodes.values().filter_map(NodeReport::identity), time_ms);
+        let (groups, mut shards) = groups::all(&reports, &health, &temporary);
         Status {
             backups: Backups { newest_at_ms, restored_at_ms, text },
             cluster_id: self.0.store.cluster_id().to_string(),
             node_id: self.0.store.node_id().0,
             time_ms,
             nodes: nodes.into_iter().zip(reports.nodes.values()).map(node).collect(),
-            groups: groups::all(&reports, &health, &temporary),
+            catalog: shards.remove(&CATALOG_GROUP),
+            keyspaces: keyspaces::all(&reports, &health, shards),
+            groups,
             problems: health.findings.into_iter().map(Finding::from).collect(),
         }
     }

@@ -1,8 +1,12 @@
 //! The status page: the state of this node at a glance, as JSON and as HTML.
 
+mod keyspaces;
+
 use crate::monitoring::group_gauges;
 use dtkv_client::text::integrity;
-use dtkv_contract::v1::{GroupStatus, IdentityResponse, NodeStatus, Role};
+use dtkv_contract::keyspace::CATALOG_GROUP;
+use dtkv_contract::v1::{GroupStatus, IdentityResponse, Keyspace, NodeStatus, Role};
+use keyspaces::KeyspaceRow;
 use serde::Serialize;
 
 const TEMPLATE: &str = include_str!("page.html");
@@ -23,6 +27,10 @@ pub struct Page {
     /// Warnings for the operator.
     notices: Vec<String>,
     nodes: Vec<NodeRow>,
+    keyspaces: Vec<KeyspaceRow>,
+    /// The replicas of shards and of the catalog.
+    shards: Vec<GroupRow>,
+    /// The replicas of numbered groups.
     groups: Vec<GroupRow>,
 }
 
@@ -39,6 +47,8 @@ struct NodeRow {
 #[derive(Debug, Serialize)]
 struct GroupRow {
     group_id: u32,
+    /// Like `g7`, `carts/3` or `catalog`.
+    name: String,
     role: &'static str,
     /// 0: not known.
     leader_id: u64,
@@ -72,6 +82,7 @@ impl Page {
         identity: &IdentityResponse,
         nodes: &[NodeStatus],
         groups: &[GroupStatus],
+        keyspaces: &[&Keyspace],
         is_ready: bool,
         notices: Vec<String>,
     ) -> Page {
@@ -88,7 +99,9 @@ impl Page {
             states_set_aside: identity.states_set_aside,
             notices,
             nodes: nodes.iter().map(node_row).collect(),
-            groups: groups.iter().map(group_row).collect(),
+            keyspaces: keyspaces::rows(keyspaces, groups),
+            shards: groups.iter().filter(|group| group.of_keyspaces).map(group_row).collect(),
+            groups: groups.iter().filter(|group| !group.of_keyspaces).map(group_row).collect(),
         }
     }
 
@@ -98,8 +111,13 @@ impl Page {
             .replace("{{title}}", &format!("n{}", self.node_id))
             .replace("{{head}}", &self.head())
             .replace("{{nodes}}", &self.nodes.iter().map(NodeRow::html).collect::<String>())
+            .replace("{{keyspaces}}", &self.keyspaces.iter().map(KeyspaceRow::html).collect::<String>())
             .replace("{{groups_summary}}", &self.groups_summary())
-            .replace("{{groups}}", &self.groups.iter().map(GroupRow::html).collect::<String>())
+            .replace("{{groups}}", &self.replicas().map(GroupRow::html).collect::<String>())
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = &GroupRow> {
+        self.shards.iter().chain(&self.groups)
     }
 
     fn head(&self) -> String {
@@ -130,9 +148,9 @@ impl Page {
     }
 
     fn integrity_notices(&self) -> impl Iterator<Item = String> {
-        let found = self.groups.iter().filter(|group| group.is_in_doubt()).map(|group| {
-            let GroupRow { group_id, integrity, integrity_detail, .. } = group;
-            format!("g{group_id} is {integrity}: {integrity_detail}; dtkv status shows what to do")
+        let found = self.replicas().filter(|group| group.is_in_doubt()).map(|group| {
+            let GroupRow { name, integrity, integrity_detail, .. } = group;
+            format!("{name} is {integrity}: {integrity_detail}; dtkv status shows what to do")
         });
         let set_aside = (self.states_set_aside > 0).then(|| {
             format!(
@@ -144,9 +162,9 @@ impl Page {
     }
 
     fn groups_summary(&self) -> String {
-        let count = |filter: fn(&&GroupRow) -> bool| self.groups.iter().filter(filter).count();
+        let count = |filter: fn(&&GroupRow) -> bool| self.replicas().filter(filter).count();
         let (leaders, not_ready) = (count(|group| group.role == "leader"), count(|group| !group.is_ready));
-        let mut text = format!("{} on this node, {leaders} led by it", self.groups.len());
+        let mut text = format!("{} on this node, {leaders} led by it", self.replicas().count());
         if not_ready > 0 {
             text = format!("{text}, {}", badge("bad", &format!("{not_ready} not ready")));
         }
@@ -182,6 +200,11 @@ fn group_row(status: &GroupStatus) -> GroupRow {
     };
     GroupRow {
         group_id: status.group_id,
+        name: match &status.shard {
+            Some(shard) => format!("{}/{}", shard.keyspace, shard.number),
+            None if status.of_keyspaces && status.group_id == CATALOG_GROUP => "catalog".to_owned(),
+            None => format!("g{}", status.group_id),
+        },
         role,
         leader_id: status.leader_id,
         term: status.term,
@@ -231,7 +254,7 @@ impl GroupRow {
             (failure, _, _) => badge("bad", failure),
         };
         row(&[
-            format!("g{}", self.group_id),
+            escape(&self.name),
             state,
             badge(if self.role == "leader" { "leader" } else { "dim" }, self.role),
             leader,
@@ -343,7 +366,7 @@ mod tests {
             ..Default::default()
         };
         let broken = GroupStatus { group_id: 8, failure: "no log".to_owned(), ..Default::default() };
-        Page::new(&identity, &[own, lost], &[group, broken], true, vec!["beware".to_owned()])
+        Page::new(&identity, &[own, lost], &[group, broken], &[], true, vec!["beware".to_owned()])
     }
 
     #[test]
@@ -375,10 +398,32 @@ mod tests {
         let identity = IdentityResponse { states_set_aside: 2, ..Default::default() };
         let mut group = GroupStatus { group_id: 7, integrity_detail: "1 < 2".into(), ..Default::default() };
         group.set_integrity(dtkv_contract::v1::Integrity::Damaged);
-        let html = Page::new(&identity, &[], &[group], true, Vec::new()).html();
+        let html = Page::new(&identity, &[], &[group], &[], true, Vec::new()).html();
         for part in ["g7 is damaged: 1 &lt; 2", "bad\">damaged<", "states set aside: 2"] {
             assert!(html.contains(part), "no {part:?} in\n{html}");
         }
+    }
+
+    #[test]
+    fn shards_have_names_and_are_not_among_the_groups() {
+        let mut carts =
+            Keyspace { name: "carts".into(), number: 1, shards: 2, quota_bytes: 100, ..Default::default() };
+        carts.set_state(dtkv_contract::v1::keyspace::State::Ready);
+        let replica = |group_id, shard| GroupStatus {
+            group_id,
+            shard,
+            of_keyspaces: true,
+            used_bytes: 95,
+            ..Default::default()
+        };
+        let replicas = [replica(CATALOG_GROUP, None), replica(carts.group_id(1), Some(carts.shard(1)))];
+        let page = Page::new(&IdentityResponse::default(), &[], &replicas, &[&carts], true, Vec::new());
+        let html = page.html();
+        for part in [">catalog<", ">carts/1<", ">1 of 2<", ">at least 95 B<", ">nearly full<", "2 not ready"]
+        {
+            assert!(html.contains(part), "no {part:?} in\n{html}");
+        }
+        assert!(page.groups.is_empty());
     }
 
     #[test]

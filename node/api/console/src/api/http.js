@@ -24,7 +24,7 @@ export class ApiError extends Error {
     super(detail);
     this.code = code;
     this.isUnreachable = status === 0;
-    this.isTransient = status === 0 || status === 429 || status >= 500;
+    this.isTransient = status === 0 || status === 429 || (status >= 500 && code !== "QUOTA_EXCEEDED");
     this.lacksQuorum = ["GROUP_NOT_READY", "NOT_LEADER", "TIMEOUT"].includes(code);
     this.mayHaveHappened = outcome === "unknown";
   }

@@ -1,18 +1,21 @@
-// Calls on the keys of one group.
+// Calls on the keys of one keyspace or group.
 
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Key } from "../lib/key.js" */
-/** @import { Caller, KeyNode, KeyPage } from "./types.js" */
+/** @import { Caller, KeyNode, KeyPage, Keyspace } from "./types.js" */
+/** @import { Space } from "../lib/space.js" */
 import { fromBinary, fromText } from "../lib/bytes.js";
 import { checkKey, encodeKey, keyOfText, parentOf } from "../lib/key.js";
 import { actingFor, mayAccess, prefixes, readableRoots } from "../lib/rights.js";
+import { kindOf, partitionOf, spacesOf } from "../lib/space.js";
 import { clusterTime, refreshStatus, statusListeners } from "./cluster.js";
 import { ApiError, hasCode, request, write } from "./http.js";
 import { watch } from "./watch.js";
 
 /**
  * A node of the tree, with its exact key. `expiresAt` is a time of `Date.now()`.
- * @typedef {KeyNode & { key: Key, expiresAt?: number }} Entry
+ * A directory above the partitions `isImplicit`: it has children, but neither a count of them nor indexes.
+ * @typedef {KeyNode & { key: Key, expiresAt?: number, isImplicit: boolean }} Entry
  * @typedef {Entry & KeyPage & { children: Entry[], isStale: boolean }} Listing
  * @typedef {Record<string, Key | number | boolean | undefined>} Query
  *   `next` takes the token of a page.
@@ -23,34 +26,72 @@ import { watch } from "./watch.js";
 /** After this time, old data is more useful than none. */
 const FRESH_TIMEOUT = "2s";
 
-/** @type {Set<number>} The groups that cannot confirm a read, according to the last status or a failure since. */
+/** @type {Set<Space>} The spaces that cannot confirm every read, according to the last status or a failure since. */
 let unavailable = new Set();
-statusListeners.add(({ groups }) => {
-  unavailable = new Set(groups.filter(({ state }) => state === "unavailable").map(({ id }) => id));
+/** @type {Map<Space, Keyspace>} */
+let keyspaces = new Map();
+statusListeners.add((status) => {
+  unavailable = new Set(spacesOf(status).flatMap(({ id, state }) => (state === "unavailable" ? id : [])));
+  keyspaces = new Map(status.keyspaces?.map((keyspace) => [keyspace.name, keyspace]));
 });
 
 export class Store {
-  /** @type {Staleness | undefined} Set if the last read was a stale one. */
-  staleness;
+  /** @type {Map<Key, Staleness>} The scopes whose last read was a stale one. */
+  #stale = new Map();
   onRead = () => {};
 
-  /** @param {number} group @param {Caller} caller */
-  constructor(group, caller) {
+  /** @param {Space} space @param {Caller} caller */
+  constructor(space, caller) {
     const { rights } = caller;
-    this.group = group;
+    this.space = space;
     this.caller = caller;
-    this.roots = readableRoots(rights, group);
-    this.writable = prefixes(rights, "write", group);
+    this.roots = readableRoots(rights, space);
+    this.writable = prefixes(rights, "write", space);
+  }
+
+  /** As the last status describes it. Nothing for a group. */
+  get keyspace() {
+    return keyspaces.get(this.space);
+  }
+
+  get depth() {
+    return this.keyspace?.partition_depth ?? 0;
+  }
+
+  get isSharded() {
+    return (this.keyspace?.shards.length ?? 1) > 1;
+  }
+
+  /** That of the oldest data, if the last read of any part was a stale one. */
+  get staleness() {
+    return [...this.#stale.values()].sort((a, b) => (a.since ?? 0) - (b.since ?? 0))[0];
+  }
+
+  /** Whether a key is above the partitions. @param {Key} key */
+  isAbove(key) {
+    return partitionOf(key, this.depth) === undefined;
+  }
+
+  /** The partition of a key, or "" if reading it needs the whole space. @param {Key} key */
+  #scopeOf(key) {
+    return (this.isSharded && partitionOf(key, this.depth)) || "";
   }
 
   /** @param {"read" | "write"} verb @param {Key} key */
   may(verb, key) {
-    return mayAccess(this.caller.rights, verb, this.group, key);
+    return mayAccess(this.caller.rights, verb, this.space, key);
   }
 
   /** Whether a write can succeed now. @param {Key} key @param {string} [owner] */
   canChange(key, owner) {
-    return !this.staleness && key !== "" && this.may("write", key) && Boolean(!owner || actingFor(this.caller, owner));
+    const isCurrent = !this.#stale.has(this.#scopeOf(key));
+    return (
+      isCurrent &&
+      key !== "" &&
+      !this.isAbove(key) &&
+      this.may("write", key) &&
+      Boolean(!owner || actingFor(this.caller, owner))
+    );
   }
 
   /**
@@ -68,28 +109,32 @@ export class Store {
       const entry = await this.read(key, { keys_only: true, limit: 1 }, signal);
       if (entry?.kind !== "dir" && entry?.kind !== "lock") return entry;
     }
-    const listing = await this.#readBest(key, query, signal, known?.isStale ? undefined : known);
+    const listing = await this.#readBest(key, query, signal, known?.isStale || known?.isImplicit ? undefined : known);
     this.onRead();
     return listing;
   }
 
   /** @param {Key} key @param {Query} query @param {AbortSignal} [signal] @param {Listing | null} [known] */
   async #readBest(key, query, signal, known) {
-    if (!unavailable.has(this.group)) {
+    const scope = this.#scopeOf(key);
+    // The shard of a partition may work while another one does not.
+    if (scope || !unavailable.has(this.space)) {
       try {
         const listing = await this.#get(key, { ...query, timeout: FRESH_TIMEOUT }, signal, known);
-        this.staleness = undefined;
+        if (unavailable.has(this.space)) this.#stale.delete(scope);
+        else this.#stale.clear();
         return listing;
       } catch (error) {
         if (!(error instanceof ApiError && error.lacksQuorum)) throw error;
-        unavailable.add(this.group);
+        unavailable.add(this.space);
       }
     }
-    // The status shows when the group is back.
+    // The status shows when the space is back.
     refreshStatus();
     const listing = await this.#get(key, { ...query, consistency: "stale" }, signal);
-    if (listing) this.staleness = listing.lag_ms === undefined ? {} : { since: clusterTime() - listing.lag_ms };
-    this.staleness ??= {};
+    if (listing || !this.#stale.has(scope)) {
+      this.#stale.set(scope, listing?.lag_ms === undefined ? {} : { since: clusterTime() - listing.lag_ms });
+    }
     return listing;
   }
 
@@ -110,7 +155,7 @@ export class Store {
     /** @type {KeyPage} */
     let page = {};
     do {
-      const query = { keys_only: true, next: page.next, consistency: unavailable.has(this.group) && "stale" };
+      const query = { keys_only: true, next: page.next, consistency: unavailable.has(this.space) && "stale" };
       page = /** @type {KeyPage} */ (await request(this.#path(owner, query, "owners"), { signal }));
       yield* (page.nodes ?? []).map((node) => toEntry(node, Boolean(query.consistency)));
     } while (page.next);
@@ -178,7 +223,7 @@ export class Store {
       .map(([name, value]) => (value === true ? name : `${name}=${encodeKey(String(value))}`))
       .concat(next ? `after=${next}` : [])
       .join("&");
-    return `groups/${this.group}/${collection}/${encodeKey(key)}${parameters && `?${parameters}`}`;
+    return `${kindOf(this.space)}s/${this.space}/${collection}/${encodeKey(key)}${parameters && `?${parameters}`}`;
   }
 }
 
@@ -199,5 +244,6 @@ function toEntry(node, isStale) {
   const key = node.key_base64 ? atob(node.key_base64) : keyOfText(node.key);
   // Time without a quorum does not count against a TTL, so a countdown would be wrong.
   const left = isStale ? undefined : node.ttl_remaining_ms;
-  return { ...node, key, expiresAt: left === undefined ? undefined : Date.now() + left };
+  const isImplicit = node.kind === "dir" && node.child_count === undefined;
+  return { ...node, key, isImplicit, expiresAt: left === undefined ? undefined : Date.now() + left };
 }

@@ -23,7 +23,7 @@
  */
 
 /**
- * @typedef {{ prefix: string, groups?: number[], read: boolean, write: boolean }} Right
+ * @typedef {{ prefix: string, groups?: number[], keyspaces?: string[], read: boolean, write: boolean }} Right
  *
  * @typedef {object} Caller
  * @property {string} identity
@@ -41,6 +41,8 @@
  * @property {number} time_ms
  * @property {Problem[]} problems
  * @property {ClusterNode[]} nodes
+ * @property {Keyspace[]} [keyspaces]
+ * @property {Group} [catalog]
  * @property {Group[]} groups
  *
  * @typedef {{ severity: "error" | "warning", text: string, advice: string }} Problem
@@ -58,6 +60,17 @@
  * @property {number} [disk_free_bytes]
  * @property {number} [memory_bytes]
  * @property {number} [memory_limit_bytes]
+ */
+
+/**
+ * @typedef {object} Keyspace
+ * @property {string} name
+ * @property {"creating" | "ready" | "destroying"} state
+ * @property {Group["state"]} health
+ * @property {number} partition_depth
+ * @property {number} used_bytes
+ * @property {number} [quota_bytes]
+ * @property {Group[]} shards
  */
 
 /**

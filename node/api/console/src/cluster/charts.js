@@ -2,6 +2,7 @@
 
 /** @import { ClusterNode, History, Metric, Sample } from "../api/types.js" */
 /** @import { Chart, Line } from "./chart.js" */
+/** @import { Shard } from "./columns.js" */
 import { readHistory } from "../api/cluster.js";
 import { dateTime, latency, number, size } from "../lib/format.js";
 import { clamp } from "../lib/numbers.js";
@@ -11,6 +12,7 @@ import { h, patch } from "../ui/dom.js";
 import { card, muted } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
 import { drawChart } from "./chart.js";
+import { shardName } from "./columns.js";
 import { busiestGroups, rateOfGroup, SPAN_MS, sampleAt } from "./series.js";
 
 /** The style sheet has as many colours. */
@@ -25,12 +27,15 @@ const rate = (value) => `${number(value)}/s`;
 /** @param {Metric | "failures_per_second"} metric @param {string} [name] @returns {Line} */
 const line = (metric, name) => ({ read: (sample) => sample[metric], name, style: name });
 
-/** @param {number} group @param {number} at @returns {Line} */
-const groupLine = (group, at) => ({
-  read: (sample) => rateOfGroup(sample, group),
-  name: `g${group}`,
-  style: `series-${at}`,
-});
+/** @param {number} group @param {number} at @param {Shard[]} shards @returns {Line} */
+function groupLine(group, at, shards) {
+  const shard = shards.find(({ id }) => id === group);
+  return {
+    read: (sample) => rateOfGroup(sample, group),
+    name: shard ? shardName(shard) : `g${group}`,
+    style: `series-${at}`,
+  };
+}
 
 /** @param {Sample} [sample] */
 function mainReason(sample) {
@@ -38,8 +43,8 @@ function mainReason(sample) {
   return first && `${second ? "mostly " : ""}${first.reason.replaceAll("_", " ")}`;
 }
 
-/** @param {boolean} isOneNode @param {History} history @param {Sample} [sample] @returns {Chart[]} */
-const charts = (isOneNode, history, sample) => [
+/** @param {boolean} isOneNode @param {Line[]} busiest @param {Sample} [sample] @returns {Chart[]} */
+const charts = (isOneNode, busiest, sample) => [
   { title: "Writes", format: rate, lines: [line("writes_per_second")] },
   { title: "Write latency", format: latency, lines: [line("write_p50_ms", "p50"), line("write_p99_ms", "p99")] },
   { title: isOneNode ? "Free disk" : "Free disk, lowest node", format: size, lines: [line("disk_free_bytes")] },
@@ -56,7 +61,7 @@ const charts = (isOneNode, history, sample) => [
   {
     title: "Busiest groups",
     format: rate,
-    lines: busiestGroups(history, GROUPS_SHOWN).map(groupLine),
+    lines: busiest,
     style: "busiest",
   },
 ];
@@ -76,6 +81,8 @@ export class Charts {
   #cursor;
   /** @type {string | undefined} Empty for the whole cluster. */
   #node;
+  /** @type {Shard[]} */
+  #shards = [];
   #nextPoll;
   element = card("Last 15 minutes", [this.#time, this.#select], this.#notice.element, this.#grid);
 
@@ -89,8 +96,9 @@ export class Charts {
     for (const type of ["pointerleave", "blur"]) this.#grid.addEventListener(type, () => this.#draw(undefined));
   }
 
-  /** @param {ClusterNode[]} nodes */
-  show(nodes, node = "") {
+  /** @param {ClusterNode[]} nodes @param {Shard[]} shards */
+  show(nodes, shards, node = "") {
+    this.#shards = shards;
     patch(
       this.#select,
       h("option", { value: "" }, "All nodes"),
@@ -129,12 +137,11 @@ export class Charts {
   #draw(cursor) {
     this.#cursor = cursor;
     const sample = sampleAt(this.#history, cursor);
+    const busiest = busiestGroups(this.#history, GROUPS_SHOWN).map((group, at) => groupLine(group, at, this.#shards));
     patch(this.#time, cursor !== undefined && sample && dateTime(sample.time_ms));
     patch(
       this.#grid,
-      charts(Boolean(this.#node), this.#history, sample).map((chart) =>
-        drawChart(chart, this.#history, sample, cursor),
-      ),
+      charts(Boolean(this.#node), busiest, sample).map((chart) => drawChart(chart, this.#history, sample, cursor)),
     );
   }
 }

@@ -1,11 +1,15 @@
-// Folds any number of groups into the columns that fit the screen, without hiding a problem.
+// Folds any number of groups or shards into the columns that fit the screen, without hiding a problem.
 
-/** @import { Group, Replica } from "../api/types.js" */
+/** @import { Group, Replica, Status } from "../api/types.js" */
 import { range, roundUp } from "../lib/numbers.js";
 
 /**
  * @typedef {typeof MARKS[number]} Mark
+ * @typedef {Group & { keyspace: string, number?: number }} Shard The catalog counts as one, without a number.
  * @typedef {object} Column
+ * @property {string} name
+ * @property {string | number} label
+ * @property {string} [keyspace] Set if its label is the number of a shard.
  * @property {number} first
  * @property {number} last
  * @property {Group["state"]} state That of its worst group.
@@ -23,9 +27,10 @@ export const MARKS = /** @type {const} */ ([
   "disputed",
   "damaged",
 ]);
-const URGENCY = { ok: 0, degraded: 1, unavailable: 2 };
+export const COLUMNS_MIN = 5;
+export const URGENCY = { ok: 0, degraded: 1, unavailable: 2 };
 
-/** @param {Group[]} groups */
+/** @template {Group} G @param {G[]} groups */
 export const worstFirst = (groups) => groups.toSorted((a, b) => URGENCY[b.state] - URGENCY[a.state]);
 
 /** Returns all groups if the range, like "201-400", contains none. @param {Group[]} groups */
@@ -35,13 +40,81 @@ export function groupsInRange(groups, text = "") {
   return chosen.length > 0 ? chosen : groups;
 }
 
-/** @param {Group[]} groups @param {number} columnsMax */
-export function toColumns(groups, columnsMax) {
-  const each = roundUp(Math.ceil(groups.length / columnsMax));
-  return range(0, Math.ceil(groups.length / each)).map((at) => toColumn(groups.slice(at * each, (at + 1) * each)));
+/** The shards of the keyspaces that are ready, and then the catalog. @param {Status} status @returns {Shard[]} */
+export function shardsOf({ keyspaces = [], catalog }) {
+  const shards = keyspaces
+    .filter(({ state }) => state === "ready")
+    .flatMap(({ name, shards }) => shards.map((shard, number) => ({ ...shard, keyspace: name, number })));
+  return catalog ? [...shards, { ...catalog, keyspace: "Catalog" }] : shards;
 }
 
-/** @param {Group[]} groups @returns {Column} */
+/** @param {Shard} shard */
+export const shardName = ({ keyspace, number }) => (number === undefined ? keyspace : `${keyspace}/${number}`);
+
+/** Shards are not in the order of their ids. Returns all if an end of the range is gone. @param {Shard[]} shards */
+export function shardsInRange(shards, text = "") {
+  const [first, last] = ends(text.split("-").map((end) => shards.findIndex(({ id }) => id === Number(end))));
+  return first >= 0 && last >= first ? shards.slice(first, last + 1) : shards;
+}
+
+/** @param {Group[]} groups @param {number} columnsMax @returns {Column[]} */
+export function toColumns(groups, columnsMax) {
+  return fold(groups, columnsMax).map((part) => {
+    const column = toColumn(part);
+    return {
+      ...column,
+      label: column.first,
+      name: rangeName(
+        "Group",
+        part.map(({ id }) => id),
+      ),
+    };
+  });
+}
+
+/**
+ * A column has shards of one keyspace, or whole keyspaces.
+ * @param {Shard[]} shards
+ * @param {number} columnsMax
+ * @returns {Column[]}
+ */
+export function toShardColumns(shards, columnsMax) {
+  const keyspaces = byKeyspace(shards);
+  if (shards.length <= columnsMax || keyspaces.length === 1) {
+    return fold(shards, columnsMax).map((part) => {
+      const [{ keyspace, number }] = ends(part);
+      const numbers = part.map(({ number }) => number);
+      const name = number === undefined ? keyspace : `${rangeName("Shard", numbers)} of ${keyspace}`;
+      return { ...toColumn(part), keyspace, label: number ?? "–", name };
+    });
+  }
+  // Names are wider than numbers.
+  return fold(keyspaces, Math.max(COLUMNS_MIN, Math.ceil(columnsMax / 2))).map((part) => {
+    const names = part.flat().map(({ keyspace }) => keyspace);
+    return { ...toColumn(part.flat()), label: ends(names)[0], name: [...new Set(ends(names))].join(" to ") };
+  });
+}
+
+/** The runs of neighbours with the same keyspace. @template {{ keyspace?: string }} T @param {T[]} items */
+export function byKeyspace(items) {
+  const starts = range(0, items.length).filter((at) => items[at]?.keyspace !== items[at - 1]?.keyspace);
+  return starts.map((start, at) => items.slice(start, starts[at + 1]));
+}
+
+/** @template T @param {T[]} items @param {number} partsMax */
+function fold(items, partsMax) {
+  const each = roundUp(Math.ceil(items.length / partsMax));
+  return range(0, Math.ceil(items.length / each)).map((at) => items.slice(at * each, (at + 1) * each));
+}
+
+/** @template T @param {T[]} items At least one. */
+const ends = (items) => /** @type {[T, T]} */ ([items[0], items.at(-1)]);
+
+/** @param {string} noun @param {unknown[]} numbers */
+const rangeName = (noun, numbers) =>
+  numbers.length === 1 ? `${noun} ${numbers[0]}` : `${noun}s ${ends(numbers).join(" to ")}`;
+
+/** @param {Group[]} groups @returns {Omit<Column, "name" | "label">} */
 function toColumn(groups) {
   /** @type {Column["replicas"]} */
   const replicas = new Map();
@@ -49,8 +122,8 @@ function toColumn(groups) {
     if (!replicas.has(replica.node)) replicas.set(replica.node, []);
     replicas.get(replica.node)?.push(replica);
   }
-  const ids = groups.map(({ id }) => id);
-  return { first: Math.min(...ids), last: Math.max(...ids), state: worstFirst(groups)[0]?.state ?? "ok", replicas };
+  const [first, last] = ends(groups.map(({ id }) => id));
+  return { first, last, state: worstFirst(groups)[0]?.state ?? "ok", replicas };
 }
 
 /** @param {Replica} replica @returns {Mark} */

@@ -10,7 +10,7 @@ import { muted } from "../ui/layout.js";
 const HEALTHY = /** @type {const} */ ({
   severity: "ok",
   text: "The cluster is healthy.",
-  advice: "All nodes respond, and every group has a leader.",
+  advice: "All nodes respond, and every shard and group has a leader.",
 });
 
 /** @param {Status} status */
@@ -26,11 +26,17 @@ export function health({ problems }) {
 }
 
 /** @param {Status} status */
-export function totals({ nodes, groups, backups }) {
-  const keys = sum(groups, (group) => group.keys);
-  const data = keys > 0 ? [plural(keys, "key"), size(sum(groups, (group) => group.bytes))] : [];
-  const parts = [plural(nodes.length, "node"), plural(groups.length, "group"), ...data];
-  return muted([...parts, ...(backups ? [backups.text] : [])].join(" · "));
+export function totals({ nodes, keyspaces = [], groups, backups }) {
+  const all = [...keyspaces.flatMap(({ shards }) => shards), ...groups];
+  const keys = sum(all, (group) => group.keys);
+  const parts = [
+    plural(nodes.length, "node"),
+    (keyspaces.length > 0 || groups.length === 0) && plural(keyspaces.length, "keyspace"),
+    groups.length > 0 && plural(groups.length, "group"),
+    ...(keys > 0 ? [plural(keys, "key"), size(sum(all, (group) => group.bytes))] : []),
+    backups?.text,
+  ];
+  return muted(parts.filter(Boolean).join(" · "));
 }
 
 /** @param {ClusterNode["state"] | Group["state"]} state */

@@ -1,4 +1,4 @@
-// The picture of the cluster: a row for each node, and a column for each group or range of groups.
+// The pictures of the cluster: a row for each node, and a column for each shard or group, or for a range of them.
 
 /** @import { ClusterNode, Group } from "../api/types.js" */
 /** @import { Route } from "../route.js" */
@@ -8,7 +8,7 @@ import { href } from "../route.js";
 import { h } from "../ui/dom.js";
 import { icon, labelled } from "../ui/icons.js";
 import { card } from "../ui/layout.js";
-import { MARKS, tally, toColumns } from "./columns.js";
+import { byKeyspace, COLUMNS_MIN, MARKS, tally } from "./columns.js";
 import { severityOf } from "./health.js";
 
 const NAMES_WIDTH = 100;
@@ -16,20 +16,33 @@ const COLUMN_WIDTH_MIN = 42;
 /** So few groups need no ranges, even on a phone. */
 const FEW_GROUPS = 10;
 const FOLDED =
-  "Each column is a range of groups; select its number to zoom in. " +
+  "Each column is a range; select its head to zoom in. " +
   "A cell counts the node's leaders in that range, or its replicas with a problem. ";
 
-/** @param {ClusterNode[]} nodes @param {Group[]} groups @param {Route} route @param {number} width */
-export function placement(nodes, groups, route, width) {
-  const fitting = Math.max(5, Math.floor((width - NAMES_WIDTH) / COLUMN_WIDTH_MIN));
+/**
+ * @template {Group} G
+ * @param {"shards" | "groups"} kind
+ * @param {G[]} groups
+ * @param {(groups: G[], columnsMax: number) => Column[]} toColumns
+ * @param {{ nodes: ClusterNode[], route: Route, width: number }} view
+ */
+export function placement(kind, groups, toColumns, { nodes, route, width }) {
+  if (groups.length === 0) return undefined;
+  const fitting = Math.max(COLUMNS_MIN, Math.floor((width - NAMES_WIDTH) / COLUMN_WIDTH_MIN));
   const columns = toColumns(groups, groups.length <= FEW_GROUPS ? FEW_GROUPS : fitting);
   const isFolded = columns.length < groups.length;
-  const head = h(
-    "tr",
-    {},
-    h("th", { scope: "col" }, "Group"),
-    columns.map((column) => columnHead(column, route)),
-  );
+  const zoom = (/** @type {Column[]} */ part) => href({ ...route, [kind]: `${part[0]?.first}-${part.at(-1)?.last}` });
+  const names = byKeyspace(columns).map((part) => keyspaceHead(part, zoom(part)));
+  const corner = h("th", { scope: "col" }, kind === "groups" ? "Group" : "Shard");
+  const head = [
+    names.length > 0 && h("tr", {}, h("td"), names),
+    h(
+      "tr",
+      {},
+      corner,
+      columns.map((column) => columnHead(column, zoom([column]))),
+    ),
+  ];
   const rows = nodes.map((node) =>
     h(
       "tr",
@@ -38,31 +51,34 @@ export function placement(nodes, groups, route, width) {
       columns.map((column) => cell(node, column, isFolded)),
     ),
   );
-  const zoomOut = h("a", { href: href({ ...route, groups: undefined }) }, "Show all groups");
+  const zoomOut = h("a", { href: href({ ...route, [kind]: undefined }) }, `Show all ${kind}`);
   return card(
-    "Nodes and groups",
+    `Nodes and ${kind}`,
     h(
       "div",
       { class: "bar legend" },
       MARKS.map((mark) => labelled(mark, mark)),
     ),
-    h("p", { class: "caption" }, isFolded && FOLDED, route.groups && zoomOut),
+    h("p", { class: "caption" }, isFolded && FOLDED, route[kind] && zoomOut),
     h("table", { class: isFolded ? "placement folded" : "placement" }, h("thead", {}, head), h("tbody", {}, rows)),
   );
 }
 
-/** @param {Column} column */
-const nameOf = ({ first, last }) => (first === last ? `Group ${first}` : `Groups ${first} to ${last}`);
+/** @param {Column[]} columns Those of one keyspace. @param {string} zoom */
+function keyspaceHead(columns, zoom) {
+  const title = columns[0]?.keyspace;
+  const link = h("a", { href: zoom, title }, h("span", { class: "clipped" }, title));
+  return h("th", { class: "keyspace", scope: "col", colspan: columns.length }, link);
+}
 
-/** @param {Column} column @param {Route} route */
-function columnHead(column, route) {
-  const { first, last, state } = column;
-  const title = `${nameOf(column)}: ${state}`;
-  const link = { href: href({ ...route, groups: `${first}-${last}` }), title, "aria-label": title };
+/** @param {Column} column @param {string} zoom */
+function columnHead({ name, label, state }, zoom) {
+  const title = `${name}: ${state}`;
+  const link = { href: zoom, title, "aria-label": title };
   return h(
     "th",
     { scope: "col" },
-    h("a", link, state !== "ok" && icon(severityOf(state)), h("span", { class: "clipped" }, first)),
+    h("a", link, state !== "ok" && icon(severityOf(state)), h("span", { class: "clipped" }, label)),
   );
 }
 
@@ -81,6 +97,6 @@ function cell(node, column, isFolded) {
   if (!counts[0]) return h("td");
   const { mark, count } = counts[0];
   const summary = isFolded ? counts.map(({ mark, count }) => `${mark}: ${number(count)}`).join(", ") : mark;
-  const attributes = { class: mark, title: `${nameOf(column)} on n${node.id}\n${summary}` };
+  const attributes = { class: mark, title: `${column.name} on n${node.id}\n${summary}` };
   return h("td", attributes, icon(mark, mark), isFolded && mark !== "follower" && count);
 }

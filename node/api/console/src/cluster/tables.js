@@ -1,17 +1,25 @@
-// The numbers of each node and group.
+// The numbers of each node, keyspace, shard and group.
 
-/** @import { Caller, ClusterNode, Group, Replica, Status } from "../api/types.js" */
+/** @import { Caller, ClusterNode, Group, Keyspace, Replica, Status } from "../api/types.js" */
 /** @import { Column } from "../ui/layout.js" */
+/** @import { Space } from "../lib/space.js" */
+/** @import { Content } from "../ui/dom.js" */
 import { duration, number, optional, plural, size } from "../lib/format.js";
+import { sum } from "../lib/numbers.js";
 import { readableRoots } from "../lib/rights.js";
-import { href } from "../route.js";
+import { shortName, usageOf } from "../lib/space.js";
+import { currentRoute, href } from "../route.js";
 import { h } from "../ui/dom.js";
 import { labelled } from "../ui/icons.js";
 import { card, muted, table } from "../ui/layout.js";
-import { markOf, worstFirst } from "./columns.js";
+import { markOf, URGENCY, worstFirst } from "./columns.js";
 import { severityOf } from "./health.js";
 
 const GROUPS_MAX = 25;
+const KEYSPACES_MAX = 10;
+/** As in the findings of the nodes. */
+const NEARLY_FULL = 0.8;
+const ZOOM = "Zoom into the picture for the others.";
 
 /** @type {Column<ClusterNode | Group>} */
 const STATE = { title: "State", cell: ({ state }) => labelled(severityOf(state), state) };
@@ -42,30 +50,81 @@ function memory({ memory_bytes, memory_limit_bytes: limit }) {
   return [optional(memory_bytes, size), limit ? h("span", { class: "muted wide" }, ` of ${size(limit)}`) : ""];
 }
 
-/** @param {Group[]} groups @param {Caller} caller */
-export function groupTable(groups, caller) {
-  /** @type {Column<Group>[]} */
+/** @param {Keyspace[]} keyspaces @param {Caller} caller */
+export function keyspaceTable(keyspaces, caller) {
+  /** @type {Column<Keyspace>[]} */
   const columns = [
-    { title: "Group", cell: (group) => groupLink(group.id, caller) },
+    {
+      title: "Keyspace",
+      style: "space",
+      cell: ({ name, state }) => (state === "ready" ? keysLink(name, caller) : name),
+    },
+    { title: "State", cell: keyspaceState },
+    { title: "Partition depth", style: "number wide", cell: (keyspace) => keyspace.partition_depth },
+    { title: "Shards", style: "number", cell: shardsLink },
+    { title: "Keys", style: "number wide", cell: ({ shards }) => number(sum(shards, (shard) => shard.keys)) },
+    { title: "Usage", style: "number", cell: usage },
+  ];
+  const sorted = keyspaces.toSorted((a, b) => URGENCY[b.health] - URGENCY[a.health] || fullness(b) - fullness(a));
+  const note = `${KEYSPACES_MAX} of ${number(keyspaces.length)}, problems and the fullest first. ${ZOOM}`;
+  const isCut = keyspaces.length > KEYSPACES_MAX;
+  return card("Keyspaces", isCut && muted(note), table(columns, isCut ? sorted.slice(0, KEYSPACES_MAX) : keyspaces));
+}
+
+/** @param {Keyspace} keyspace */
+const fullness = ({ used_bytes, quota_bytes = Infinity }) => used_bytes / quota_bytes;
+
+/** @param {Keyspace} keyspace */
+function keyspaceState(keyspace) {
+  const { state, health } = keyspace;
+  if (state !== "ready") return labelled("temporary", state);
+  if (health !== "ok" || fullness(keyspace) < NEARLY_FULL) return labelled(severityOf(health), health);
+  return fullness(keyspace) < 1 ? labelled("warning", "nearly full") : labelled("error", "full");
+}
+
+/** @param {Keyspace} keyspace */
+function shardsLink({ state, shards }) {
+  const route = { ...currentRoute(), shards: `${shards[0]?.id}-${shards.at(-1)?.id}` };
+  return state === "ready" ? h("a", { href: href(route) }, shards.length) : shards.length;
+}
+
+/** @param {Keyspace} keyspace */
+function usage(keyspace) {
+  // Browsers colour the bar by these marks.
+  const meter = {
+    value: fullness(keyspace),
+    low: NEARLY_FULL,
+    high: 0.999,
+    optimum: 0,
+    class: keyspace.quota_bytes ? "wide" : "wide unlimited",
+    "aria-hidden": "true",
+  };
+  return [usageOf(keyspace), h("meter", meter)];
+}
+
+/** @template {Group} G @param {"Shard" | "Group"} title @param {G[]} groups @param {(group: G) => Content} name */
+export function groupTable(title, groups, name) {
+  /** @type {Column<G>[]} */
+  const columns = [
+    { title, style: "space", cell: name },
     STATE,
     { title: "Leader", cell: (group) => optional(group.leader, (id) => `n${id}`) },
     { title: "Replicas", cell: (group) => group.replicas.map(describeReplica).join(", ") },
     { title: "Keys", style: "number", cell: (group) => optional(group.keys, number) },
     { title: "Size", style: "number wide", cell: (group) => optional(group.bytes, size) },
   ];
-  const note = `${GROUPS_MAX} of ${number(groups.length)}, problems first. Zoom into the picture for the others.`;
+  const note = `${GROUPS_MAX} of ${number(groups.length)}, problems first. ${ZOOM}`;
   return card(
-    "Groups",
+    `${title}s`,
     groups.length > GROUPS_MAX && muted(note),
     table(columns, worstFirst(groups).slice(0, GROUPS_MAX)),
   );
 }
 
-/** @param {number} group @param {Caller} caller */
-function groupLink(group, { rights }) {
-  return readableRoots(rights, group).length > 0
-    ? h("a", { href: href({ page: "keys", group }) }, `g${group}`)
-    : `g${group}`;
+/** @param {Space} space @param {Caller} caller */
+export function keysLink(space, { rights }) {
+  const name = shortName(space);
+  return readableRoots(rights, space).length > 0 ? h("a", { href: href({ page: "keys", space }) }, name) : name;
 }
 
 /** @param {Replica} replica */

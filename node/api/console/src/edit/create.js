@@ -2,11 +2,13 @@
 
 /** @import { Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { Space } from "../lib/space.js" */
 import { hasCode } from "../api/http.js";
 import { slashHint } from "../keys/slashes.js";
 import { fromHex, fromText } from "../lib/bytes.js";
 import { jsonFault } from "../lib/json.js";
 import { keyFault, keyOfText, parseKey, showKey } from "../lib/key.js";
+import { partitionRule } from "../lib/space.js";
 import { go } from "../route.js";
 import { ask, createDialog } from "../ui/dialog.js";
 import { field, form, h, patch, textArea, textInput } from "../ui/dom.js";
@@ -14,15 +16,15 @@ import { banner, Notice } from "../ui/notice.js";
 
 const KINDS = { text: "Text value", hex: "Binary value, as hex", dir: "Directory" };
 
-/** @type {Map<number, ReturnType<typeof createFields>>} By group: the fields of a dialog that closed with its page. */
+/** @type {Map<Space, ReturnType<typeof createFields>>} By space: the fields of a dialog that closed with its page. */
 const interrupted = new Map();
 addEventListener("beforeunload", (event) => interrupted.size > 0 && event.preventDefault());
 
 /** @param {Store} store @param {Key} directory @param {AbortSignal} signal */
 export function askToCreate(store, directory, signal) {
   const inputs =
-    interrupted.get(store.group) ?? createFields(store.may("write", directory) ? directory : store.writable[0]);
-  interrupted.delete(store.group);
+    interrupted.get(store.space) ?? createFields(store.may("write", directory) ? directory : store.writable[0]);
+  interrupted.delete(store.space);
   const { fields, name, advice, kind, value, ttl } = inputs;
   const hasText = () => [name, value, ttl].some((input) => input.value !== input.defaultValue);
   const dialog = createDialog("New key", signal, { hasText });
@@ -32,8 +34,10 @@ export function askToCreate(store, directory, signal) {
   function check() {
     const key = parseKey(name.value.trim());
     const fault = key && faultOf(store, key.replace(/\.$/, ""));
-    confirm.disabled = Boolean(fault) || !key || key.endsWith(".");
-    patch(advice, fault ? banner("warning", fault) : slashHint(key));
+    const isAbove = store.isAbove(key);
+    confirm.disabled = Boolean(fault) || isAbove || !key || key.endsWith(".");
+    const rule = `${partitionRule(store.depth)} A key needs at least that many.`;
+    patch(advice, fault ? banner("warning", fault) : slashHint(key) || (isAbove && h("p", { class: "tip" }, rule)));
   }
 
   /** @returns {Promise<boolean> | boolean} */
@@ -55,7 +59,7 @@ export function askToCreate(store, directory, signal) {
     try {
       if (kind.value === "dir") await dialog.waitFor(store.makeDirectory(key, query));
       else await dialog.waitFor(store.put(key, encode(value.value), 0, query));
-      if (!dialog.signal.aborted) go({ page: "keys", group: store.group, key });
+      if (!dialog.signal.aborted) go({ page: "keys", space: store.space, key });
       dialog.close();
     } catch (error) {
       notice.failWrite(hasCode(error, "CAS_MISMATCH") ? "This key already exists." : error);
@@ -63,7 +67,7 @@ export function askToCreate(store, directory, signal) {
   }
 
   name.addEventListener("input", check, { signal: dialog.signal });
-  signal.addEventListener("abort", () => hasText() && interrupted.set(store.group, inputs), { signal: dialog.signal });
+  signal.addEventListener("abort", () => hasText() && interrupted.set(store.space, inputs), { signal: dialog.signal });
   check();
   dialog.open(form(create, fields, notice.element, dialog.buttons(confirm)));
   name.setSelectionRange(name.value.length, name.value.length);

@@ -4,12 +4,13 @@
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Editable } from "../lib/editable.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { Space } from "../lib/space.js" */
 import { bytesOf } from "../api/store.js";
 import { editable } from "../lib/editable.js";
 
 /**
  * @typedef {{ index: number, bytes: Bytes }} Version A key that does not exist has the index 0.
- * @typedef {{ group: number, key: Key, basis: Version, original: Editable, text: string }} Draft
+ * @typedef {{ space: Space, key: Key, basis: Version, original: Editable, text: string }} Draft
  */
 
 /** @type {Set<Draft>} */
@@ -24,15 +25,15 @@ export const versionOf = (entry) => ({
 /** Writing a temporary value would also renew it, which is up to its owner. @param {Entry} entry */
 export const isEditable = ({ kind, owner }) => kind === "value" && !owner;
 
-/** @param {number} group @param {Entry} entry */
-export function startDraft(group, entry) {
+/** @param {Space} space @param {Entry} entry */
+export function startDraft(space, entry) {
   const basis = versionOf(entry);
   const original = editable(basis.bytes);
-  drafts.add({ group, key: entry.key, basis, original, text: original.text });
+  drafts.add({ space, key: entry.key, basis, original, text: original.text });
 }
 
-/** @param {number} group @param {Key} key */
-export const findDraft = (group, key) => [...drafts].find((draft) => draft.group === group && draft.key === key);
+/** @param {Space} space @param {Key} key */
+export const findDraft = (space, key) => [...drafts].find((draft) => draft.space === space && draft.key === key);
 
 /** @param {Draft} draft */
 export const dropDraft = (draft) => drafts.delete(draft);

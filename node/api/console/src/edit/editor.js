@@ -141,13 +141,13 @@ export class Editor {
 
   /** @param {Bytes} bytes @param {Version} over */
   async #write(bytes, over) {
-    const { group, key } = this.#draft;
+    const { space, key } = this.#draft;
     this.#hasTriedToSave = true;
     this.#isSaving = true;
     this.#updateButtons();
     this.#notice.clear();
     const index = await this.#store.put(key, bytes, over.index, { parents: !over.index });
-    if (over.index) rememberSave({ group, key, index, replaced: over.bytes });
+    if (over.index) rememberSave({ space, key, index, replaced: over.bytes });
     await this.#onClose(true);
   }
 

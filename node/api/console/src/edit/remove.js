@@ -2,6 +2,7 @@
 
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { Space } from "../lib/space.js" */
 import { hasCode } from "../api/http.js";
 import { number, plural } from "../lib/format.js";
 import { parentOf, showKey } from "../lib/key.js";
@@ -35,7 +36,7 @@ export function askToRemove(store, key, signal) {
     }
     const found = await findOwned(store, key, dialog.signal);
     owned = found.owned;
-    if (found.obstacle) patch(summary, refusal(store.group, key, found.obstacle));
+    if (found.obstacle) patch(summary, refusal(store.space, key, found.obstacle));
     else patch(summary, counted ? consequences(key, below, owned) : "This key no longer exists.");
     confirm.disabled = !counted || Boolean(found.obstacle);
     confirm.hidden = confirm.disabled;
@@ -47,7 +48,7 @@ export function askToRemove(store, key, signal) {
     try {
       await dialog.waitFor(store.remove(counted, owned?.owner));
       const parent = store.may("read", parentOf(key)) ? parentOf(key) : "";
-      if (!dialog.signal.aborted) go({ page: "keys", group: store.group, key: parent });
+      if (!dialog.signal.aborted) go({ page: "keys", space: store.space, key: parent });
       dialog.close();
     } catch (error) {
       if (!["CAS_MISMATCH", "NOT_OWNER", "IS_LOCK_NODE"].some((code) => hasCode(error, code)))
@@ -83,9 +84,9 @@ async function findOwned(store, key, signal) {
   return { owned };
 }
 
-/** @param {number} group @param {Key} key @param {string} obstacle */
-function refusal(group, key, obstacle) {
-  const link = h("a", { href: href({ page: "locks", group, search: `${key}.` }) }, "Show the owners");
+/** @param {Space} space @param {Key} key @param {string} obstacle */
+function refusal(space, key, obstacle) {
+  const link = h("a", { href: href({ page: "locks", space, search: `${key}.` }) }, "Show the owners");
   return ["You cannot remove ", h("code", {}, showKey(key)), ` while it contains ${obstacle}. `, link];
 }
 

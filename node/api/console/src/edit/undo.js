@@ -3,11 +3,12 @@
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { Space } from "../lib/space.js" */
 import { bytesOf } from "../api/store.js";
 import { ask } from "../ui/dialog.js";
 import { diffCard } from "./diff-view.js";
 
-/** @typedef {{ group: number, key: Key, index: number, replaced: Bytes }} Save */
+/** @typedef {{ space: Space, key: Key, index: number, replaced: Bytes }} Save */
 
 const SAVES_MAX = 20;
 
@@ -16,16 +17,16 @@ let saves = [];
 
 /** @param {Save} save */
 export function rememberSave(save) {
-  saves = [...saves.filter(({ group, key }) => group !== save.group || key !== save.key), save].slice(-SAVES_MAX);
+  saves = [...saves.filter(({ space, key }) => space !== save.space || key !== save.key), save].slice(-SAVES_MAX);
 }
 
-/** The save that has written this version. @param {number} group @param {Entry} entry */
-export const findSave = (group, { key, update_index }) =>
-  saves.find((save) => save.group === group && save.key === key && save.index === update_index);
+/** The save that has written this version. @param {Space} space @param {Entry} entry */
+export const findSave = (space, { key, update_index }) =>
+  saves.find((save) => save.space === space && save.key === key && save.index === update_index);
 
 /** Returns whether the value was restored. @param {Store} store @param {Entry} entry @param {AbortSignal} signal */
 export async function askToUndo(store, entry, signal) {
-  const save = findSave(store.group, entry);
+  const save = findSave(store.space, entry);
   if (!save) return false;
   const content = diffCard("Back to the previous value", entry.key, bytesOf(entry), save.replaced);
   if (!(await ask({ title: "Undo your last save?", content, yes: "Undo" }, signal))) return false;

@@ -6,9 +6,10 @@
 import { clamp, sum } from "../lib/numbers.js";
 
 /**
- * @typedef {Pick<Listing, "key" | "kind" | "child_count" | "owner">} Item
- * @typedef {{ start: number, items: Item[], count: number, basis?: Listing | null }} Window
- *   `basis` is the read that the positions rest on.
+ * @typedef {Pick<Listing, "key" | "kind" | "child_count" | "owner"> & { isImplicit?: boolean }} Item
+ * @typedef {{ start: number, items: Item[], count: number, basis?: Listing | null, after?: Key }} Window
+ *   `basis` is the read that the positions rest on. In an implicit directory, `count` covers only the children that
+ *   are known so far, and the window stays behind the child `after`.
  * @typedef {{ branch: Branch, position: number, item: Item | undefined }} Row
  */
 
@@ -19,6 +20,7 @@ export class Branch {
   branches = [];
   /** The depth of the children. */
   level = 1;
+  isImplicit = false;
 
   /** @param {Key} key @param {Branch} [parent] @param {number} position Among the children of the parent. */
   constructor(key, parent, position = 0) {
@@ -72,7 +74,7 @@ export class Branch {
   }
 
   /** @param {Item} item @param {number} position */
-  open({ key, child_count = 0 }, position) {
+  open({ key, isImplicit, child_count = isImplicit ? 1 : 0 }, position) {
     const existing = this.opened(key);
     if (existing) return existing;
     const branch = new Branch(key, this, position);

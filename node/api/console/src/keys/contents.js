@@ -3,9 +3,11 @@
 /** @import { Entry, Listing } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Column } from "../ui/layout.js" */
+/** @import { Space } from "../lib/space.js" */
 import { number, plural } from "../lib/format.js";
 import { relativeTo, showKey } from "../lib/key.js";
 import { isSecretKey, MASK, mask } from "../lib/secrets.js";
+import { kindOf } from "../lib/space.js";
 import { queueCard } from "../locks/tables.js";
 import { href } from "../route.js";
 import { timeSince } from "../ui/clocks.js";
@@ -19,25 +21,26 @@ const PREVIEW_LENGTH = 120;
 /** Enough to recognize a secret that begins in the preview. */
 const EXAMINED_LENGTH = 8000;
 
-/** @param {number} group @param {Key} key @param {Listing | null} entry @param {Set<Key>} revealed */
-export function contents(group, key, entry, revealed) {
+/** @param {Space} space @param {Key} key @param {Listing | null} entry @param {Set<Key>} revealed */
+export function contents(space, key, entry, revealed) {
   if (!entry) {
-    const hint = slashHint(key, (key) => ({ page: "keys", group, key }));
+    const hint = slashHint(key, (key) => ({ page: "keys", space, key }));
     return empty(["This key does not exist. It appears here as soon as a client creates it.", hint]);
   }
-  if (entry.kind === "lock") return queueCard(entry.children.map((child) => ({ ...child, group })));
+  if (entry.kind === "lock") return queueCard(entry.children.map((child) => ({ ...child, space })));
   if (entry.kind !== "dir") return undefined;
-  if (entry.children.length === 0) return empty(entry.key ? "This directory is empty." : "This group has no keys yet.");
-  return childrenCard(group, entry, revealed);
+  if (entry.children.length === 0)
+    return empty(entry.key ? "This directory is empty." : `This ${kindOf(space)} has no keys yet.`);
+  return childrenCard(space, entry, revealed);
 }
 
-/** @param {number} group @param {Listing} directory @param {Set<Key>} revealed */
-function childrenCard(group, directory, revealed) {
+/** @param {Space} space @param {Listing} directory @param {Set<Key>} revealed */
+function childrenCard(space, directory, revealed) {
   /** @param {Entry} child */
   const link = ({ key, kind }) =>
     h(
       "a",
-      { class: "labelled", href: href({ page: "keys", group, key }) },
+      { class: "labelled", href: href({ page: "keys", space, key }) },
       icon(kind),
       h("code", { class: "clipped" }, showKey(relativeTo(directory.key, key))),
     );
@@ -45,14 +48,19 @@ function childrenCard(group, directory, revealed) {
   const columns = [
     { title: "Name", style: "name", cell: link },
     { title: "Value", style: "preview clipped", cell: (child) => preview(child, revealed.has(child.key)) },
-    { title: "Updated", style: "number wide", cell: (child) => [timeSince(child.update_time_ms), " ago"] },
+    {
+      title: "Updated",
+      style: "number wide",
+      cell: (child) => !child.isImplicit && [timeSince(child.update_time_ms), " ago"],
+    },
   ];
   const note = directory.next && muted(`The first ${number(directory.children.length)}. The tree has them all.`);
   return card("Children", note, table(columns, directory.children));
 }
 
 /** @param {Entry} entry @param {boolean} isRevealed */
-function preview({ key, kind, value, child_count = 0 }, isRevealed) {
+function preview({ key, kind, value, child_count = 0, isImplicit }, isRevealed) {
+  if (isImplicit) return muted("above the partitions");
   if (kind !== "value") {
     return muted(kind === "lock" ? plural(child_count, "client") : plural(child_count, "child", "children"));
   }

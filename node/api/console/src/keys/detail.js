@@ -1,5 +1,6 @@
 // The chosen key: it is shown first, and edited only on request.
 
+import { statusListeners } from "../api/cluster.js";
 import { hasCode } from "../api/http.js";
 import { dropDraft, findDraft, isEditable, startDraft } from "../edit/drafts.js";
 import { Editor } from "../edit/editor.js";
@@ -14,7 +15,7 @@ import { empty } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
 import { onReveal } from "../ui/text.js";
 import { contents } from "./contents.js";
-import { breadcrumbs, facts } from "./facts.js";
+import { aboveNote, breadcrumbs, facts } from "./facts.js";
 import { follow } from "./follow.js";
 import { ValueView } from "./value-view.js";
 
@@ -28,6 +29,7 @@ export class Detail {
   #revealed = new Set();
   #saved = h("span", { role: "status", class: "muted" });
   #facts = h("dl", { class: "facts" });
+  #note = h("div");
   #value = new ValueView(() => this.#render());
   #contents = h("div", {}, empty("Loading…"));
   #body = h("div", { class: "column" }, this.#contents);
@@ -59,6 +61,7 @@ export class Detail {
       notice.element,
       this.#failure.element,
       this.#facts,
+      this.#note,
       this.#body,
     );
     onReveal(this.#contents, (mask) => {
@@ -82,6 +85,10 @@ export class Detail {
       this.#contents.hidden = Boolean(error) && !this.#entry;
     };
     this.#readSoon = follow(store, key, update, { signal, report });
+    // The depth and the usage of a keyspace come with the status, which may arrive after the key.
+    const onStatus = () => this.#entry && this.#render();
+    statusListeners.add(onStatus);
+    signal.addEventListener("abort", () => statusListeners.delete(onStatus));
   }
 
   /** @param {string | undefined} view */
@@ -91,11 +98,12 @@ export class Detail {
 
   #render() {
     const entry = this.#entry;
-    const draft = findDraft(this.#store.group, this.key);
+    const draft = findDraft(this.#store.space, this.key);
     this.#editor =
       draft &&
       (this.#editor ?? new Editor(this.#store, draft, this.#signal, (isSaved) => this.#stopEditing(draft, isSaved)));
-    patch(this.#facts, entry && facts(this.#store.group, entry));
+    patch(this.#facts, entry && facts(this.#store, entry));
+    patch(this.#note, aboveNote(this.#store, this.key));
     const body = this.#updateBody(entry);
     if (body.parentNode !== this.#body) fill(this.#body, body);
     this.#offerActions(draft ? null : entry);
@@ -103,9 +111,9 @@ export class Detail {
 
   /** Hides every action that would fail. @param {Entry | null} entry */
   #offerActions(entry) {
-    const canChange = entry && this.#store.canChange(this.key, (this.#holder ?? entry).owner);
+    const canChange = entry && !entry.isImplicit && this.#store.canChange(this.key, (this.#holder ?? entry).owner);
     this.#edit.hidden = !(canChange && isEditable(entry));
-    this.#undo.hidden = !(canChange && findSave(this.#store.group, entry));
+    this.#undo.hidden = !(canChange && findSave(this.#store.space, entry));
     this.#release.hidden = !(canChange && this.#holder);
     this.#remove.hidden = !(canChange && (entry.kind === "value" || entry.kind === "dir"));
     patch(this.#edit, this.#value.isMasked ? "Reveal and edit" : "Edit");
@@ -143,13 +151,13 @@ export class Detail {
       this.#value.setEntry(entry);
       return this.#value.element;
     }
-    patch(this.#contents, contents(this.#store.group, this.key, entry, this.#revealed));
+    patch(this.#contents, contents(this.#store.space, this.key, entry, this.#revealed));
     return this.#contents;
   }
 
   #startEditing() {
     if (!this.#entry) return;
-    startDraft(this.#store.group, this.#entry);
+    startDraft(this.#store.space, this.#entry);
     patch(this.#saved);
     this.#failure.clear();
     this.#render();

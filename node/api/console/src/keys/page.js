@@ -6,39 +6,40 @@ import { readStatus, refreshStatus } from "../api/cluster.js";
 import { Store } from "../api/store.js";
 import { askToCreate } from "../edit/create.js";
 import { parentOf } from "../lib/key.js";
-import { readableGroups } from "../lib/rights.js";
+import { readableSpaces } from "../lib/rights.js";
 import { latestOnly, poll } from "../lib/tasks.js";
 import { href } from "../route.js";
 import { button, h, patch } from "../ui/dom.js";
-import { groupChooser } from "../ui/group-chooser.js";
 import { empty } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
+import { spaceChooser } from "../ui/space-chooser.js";
 import { staleBanner } from "../ui/stale.js";
 import { Detail } from "./detail.js";
 import { SearchView } from "./search-view.js";
 import { Tree } from "./tree.js";
 
-/** @type {number | undefined} */
-let lastGroup;
+/** @type {Route["space"]} */
+let lastSpace;
 
 /** @param {Route} route @param {Caller} caller @param {AbortSignal} signal @returns {Page} */
 export function keysPage(route, caller, signal) {
-  if (!route.group) return openDefaultGroup(caller, signal);
-  lastGroup = route.group;
-  // For the clock and the name of the cluster, which changes if a tunnel is pointed at another one.
+  if (!route.space) return openDefaultSpace(caller, signal);
+  lastSpace = route.space;
+  // For the clock, the usage, and the name of the cluster, which changes if a tunnel is pointed at another one.
   poll(async () => refreshStatus(), { everyMs: 15_000, signal, report() {} });
-  return new KeysPage(new Store(route.group, caller), groupChooser(route, caller, signal), signal);
+  return new KeysPage(new Store(route.space, caller), spaceChooser(route, caller, signal), signal);
 }
 
 /** @param {Caller} caller @param {AbortSignal} signal @returns {Page} */
-function openDefaultGroup(caller, signal) {
+function openDefaultSpace(caller, signal) {
   const notice = new Notice();
   const message = empty("Loading…");
   async function load() {
-    const groups = readableGroups(caller.rights, (await readStatus(signal)).groups);
-    const group = groups.find(({ id }) => id === lastGroup) ?? groups.find(({ keys }) => keys) ?? groups[0];
-    if (group) location.replace(href({ page: "keys", group: group.id }));
-    else patch(message, "There is no group with keys that you may read.");
+    const spaces = readableSpaces(caller.rights, await readStatus(signal));
+    const first = spaces.find(({ id, keys }) => typeof id === "string" || keys) ?? spaces[0];
+    const space = spaces.find(({ id }) => id === lastSpace) ?? first;
+    if (space) location.replace(href({ page: "keys", space: space.id }));
+    else patch(message, "There is no keyspace or group with keys that you may read.");
   }
   poll(load, { everyMs: 3000, signal, report: notice.report });
   return { element: h("div", { class: "page" }, notice.element, message), show() {} };
@@ -67,7 +68,7 @@ class KeysPage {
     const stale = h("div", { role: "alert" });
     store.onRead = () => {
       patch(stale, staleBanner([store]));
-      create.disabled = Boolean(store.staleness);
+      create.disabled = Boolean(store.staleness) && !store.isSharded;
     };
     const tools = h("div", { class: "tools" }, h("div", { class: "bar spread" }, chooser, create), this.#search.form);
     const side = h("div", { class: "side" }, tools, this.#tree.element, this.#search.element);

@@ -3,8 +3,10 @@
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Route } from "../route.js" */
+/** @import { Space } from "../lib/space.js" */
 import { number, plural } from "../lib/format.js";
 import { indexOfPart, parseKey, relativeTo, showKey } from "../lib/key.js";
+import { kindOf } from "../lib/space.js";
 import { latestOnly } from "../lib/tasks.js";
 import { adjust, currentRoute, href } from "../route.js";
 import { button, form, h, patch, textInput } from "../ui/dom.js";
@@ -22,7 +24,7 @@ export class SearchView {
   #status = h("p", { role: "status" });
   #progress = h("progress", { "aria-label": "Progress of the search" });
   #stopOrContinue = button("Stop", () => (this.#isRunning ? this.#stop() : this.#run()));
-  #widen = button("Search whole group", () => adjust({ below: undefined }));
+  #widen;
   #matches = linkList("Matches", this.#input);
   #notice = new Notice();
   /** @type {Search | undefined} */
@@ -36,6 +38,7 @@ export class SearchView {
   /** @param {Store} store @param {AbortSignal} signal */
   constructor(store, signal) {
     this.#store = store;
+    this.#widen = button(`Search whole ${kindOf(store.space)}`, () => adjust({ below: undefined }));
     this.#nextRun = latestOnly(signal);
     const buttons = h(
       "div",
@@ -53,7 +56,7 @@ export class SearchView {
   /** Sets where the next search begins. @param {Key} key */
   setDirectory(key) {
     this.#directory = key;
-    this.#input.placeholder = key ? `Search below ${showKey(key)}` : "Search this group";
+    this.#input.placeholder = key ? `Search below ${showKey(key)}` : `Search this ${kindOf(this.#store.space)}`;
   }
 
   /** @param {Route} route */
@@ -93,7 +96,7 @@ export class SearchView {
       while (!search.isDone && search.found < enough) {
         this.#showProgress(search);
         const matches = await search.next(enough - search.found, signal);
-        this.#matches.append(...matches.map((entry) => matchLink(this.#store.group, search, entry)));
+        this.#matches.append(...matches.map((entry) => matchLink(this.#store.space, search, entry)));
       }
     } catch (error) {
       if (signal.aborted) return;
@@ -111,7 +114,9 @@ export class SearchView {
   /** @param {Search} search */
   #showProgress({ isDone, found, scanned, known, below, text }) {
     const state = !isDone && (this.#isRunning ? "Searching: " : "Stopped: ");
-    const keys = isDone ? plural(scanned, "key") : `${number(scanned)} of ${number(known)}+ keys`;
+    // Directories above the partitions do not know how many children they have.
+    const showsShare = !isDone && !this.#store.isAbove(below);
+    const keys = !showsShare ? plural(scanned, "key") : `${number(scanned)} of ${number(known)}+ keys`;
     patch(
       this.#status,
       state,
@@ -121,7 +126,7 @@ export class SearchView {
     );
     patch(this.#stopOrContinue, this.#isRunning ? "Stop" : "Continue");
     this.#progress.value = scanned / (known || 1);
-    this.#progress.hidden = isDone;
+    this.#progress.hidden = !showsShare;
     this.#stopOrContinue.hidden = isDone;
     this.#widen.hidden = !below;
   }
@@ -137,8 +142,8 @@ export class SearchView {
   }
 }
 
-/** @param {number} group @param {Search} search @param {Entry} entry */
-function matchLink(group, { text, below }, { key, kind }) {
+/** @param {Space} space @param {Search} search @param {Entry} entry */
+function matchLink(space, { text, below }, { key, kind }) {
   const name = indexOfPart(relativeTo(below, key), text) >= 0 ? relativeTo(below, key) : key;
   const start = Math.max(0, indexOfPart(name, text));
   const end = start + text.length;
@@ -147,5 +152,5 @@ function matchLink(group, { text, below }, { key, kind }) {
     h("mark", {}, showKey(name.slice(start, end))),
     showKey(name.slice(end)),
   ];
-  return h("a", { href: href({ page: "keys", group, key, search: text, below }) }, icon(kind), h("code", {}, label));
+  return h("a", { href: href({ page: "keys", space, key, search: text, below }) }, icon(kind), h("code", {}, label));
 }

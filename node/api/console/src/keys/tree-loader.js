@@ -67,18 +67,30 @@ export class TreeLoader {
     await this.#refresh(branch);
     const { items, count } = branch.window;
     if (branch.positionOf(key) === undefined && items.length < count) {
-      let position = count - 1;
-      for await (const page of this.#store.pages(branch.key, { after: key, count: true }, this.#signal)) {
-        position -= page.matched ?? 0;
-      }
-      await this.#moveTo(branch, position);
+      const [all, later] = await Promise.all([
+        branch.isImplicit ? this.#count(branch) : count,
+        this.#count(branch, key),
+      ]);
+      await this.#moveTo(branch, all - 1 - later);
     }
     return branch.positionOf(key);
   }
 
+  /** @param {Branch} branch @param {Key} [after] */
+  async #count(branch, after) {
+    let count = 0;
+    for await (const page of this.#store.pages(branch.key, { after, count: true }, this.#signal)) {
+      count += page.matched ?? 0;
+    }
+    return count;
+  }
+
   /** @param {Branch} branch */
   async #refresh(branch) {
-    branch.update(await this.#read(branch, branch.window.start));
+    const { start, after } = branch.window;
+    // Without an index, every refresh is a full read. The window gives up its first child to continue after it.
+    const wouldSkip = branch.isImplicit && start > 0 && !after;
+    branch.update(await this.#read(branch, wouldSkip ? start + 1 : start));
   }
 
   /** @param {Branch} branch @param {number} position */
@@ -91,14 +103,15 @@ export class TreeLoader {
     const { key, window } = branch;
     if (!this.#store.may("read", key)) return this.#readRoots();
     // Continuing after a known key costs the node far less than skipping from the first one.
-    const after = branch.itemAt(start - 1)?.key;
+    const after = start === window.start ? window.after : branch.itemAt(start - 1)?.key;
     const known = start === window.start ? window.basis : undefined;
     const query = { keys_only: true, limit: WINDOW_ROWS, after, skip: !after && start };
     const first = await this.#store.read(key, query, this.#signal, known);
     if (first === known) return window;
     const items = [...(first?.children ?? [])];
+    let next = first?.next;
     // Long keys fill a page before they fill the window.
-    for (let next = first?.next; next && items.length < WINDOW_ROWS; ) {
+    while (next && items.length < WINDOW_ROWS) {
       const page = await this.#store.read(
         key,
         { keys_only: true, limit: WINDOW_ROWS - items.length, next },
@@ -107,7 +120,13 @@ export class TreeLoader {
       items.push(...(page?.children ?? []));
       next = page?.next;
     }
-    return { start, items, count: first?.child_count ?? 0, basis: after ? window.basis : first };
+    branch.isImplicit = Boolean(first?.isImplicit);
+    if (!branch.isImplicit)
+      return { start, items, count: first?.child_count ?? 0, basis: after ? window.basis : first };
+    if (start > 0 && items.length === 0) return { start: 0, items, count: await this.#count(branch) };
+    // Counting would walk all shards, so the directory grows as the user scrolls.
+    const end = start + items.length;
+    return { start, items, count: next ? Math.max(window.count, end + 1) : end, after };
   }
 
   /**

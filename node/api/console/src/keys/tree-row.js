@@ -13,8 +13,8 @@ export const isOpen = ({ branch, item }) => Boolean(item && branch.opened(item.k
 export function treeRow(row, { index, hasCursor, isSelected }) {
   const { branch, position, item } = row;
   const name = item ? showKey(relativeTo(branch.key, item.key)) : "Loading…";
-  const hasChildren = Boolean(item?.child_count);
-  const description = [item?.owner && "temporary", hasChildren && plural(item?.child_count ?? 0, "child", "children")]
+  const hasChildren = Boolean(item?.child_count || item?.isImplicit);
+  const description = [item?.owner && "temporary", item?.child_count && plural(item.child_count, "child", "children")]
     .filter(Boolean)
     .join(", ");
   const element = h(
@@ -29,7 +29,7 @@ export function treeRow(row, { index, hasCursor, isSelected }) {
       "aria-description": description || undefined,
       "aria-level": branch.level,
       "aria-posinset": position + 1,
-      "aria-setsize": branch.window.count,
+      "aria-setsize": branch.isImplicit ? -1 : branch.window.count,
       "aria-selected": String(isSelected),
       "aria-expanded": hasChildren && String(isOpen(row)),
     },

@@ -103,7 +103,7 @@ export class Tree {
   #toggle(row) {
     const { branch, item, position } = row;
     if (item && isOpen(row)) branch.close(item.key);
-    else if (item?.child_count) branch.open(item, position);
+    else if (item?.child_count || item?.isImplicit) branch.open(item, position);
     this.#render();
   }
 

@@ -1,32 +1,39 @@
 // Decides what to offer a caller. The node enforces the rights.
 
-/** @import { Caller, Group, Right } from "../api/types.js" */
+/** @import { Caller, Right, Status } from "../api/types.js" */
 /** @import { Key } from "./key.js" */
+/** @import { Space } from "./space.js" */
 import { covers, keyOfText } from "./key.js";
+import { spacesOf } from "./space.js";
 
-/** @param {Right[]} rights @param {"read" | "write"} verb @param {number} group */
-export function prefixes(rights, verb, group) {
-  return rights
-    .filter((right) => right[verb] && (right.groups?.includes(group) ?? true))
-    .map((right) => keyOfText(right.prefix));
+/** A right without a list covers all groups, but no keyspace. @param {Right} right @param {Space} space */
+function appliesTo({ groups, keyspaces = [] }, space) {
+  if (typeof space === "number") return groups?.includes(space) ?? true;
+  return keyspaces.includes(space) || keyspaces.includes("*");
 }
 
-/** @param {Right[]} rights @param {"read" | "write"} verb @param {number} group @param {Key} key */
-export const mayAccess = (rights, verb, group, key) =>
-  prefixes(rights, verb, group).some((prefix) => covers(prefix, key));
+/** @param {Right[]} rights @param {"read" | "write"} verb @param {Space} space */
+export function prefixes(rights, verb, space) {
+  return rights.filter((right) => right[verb] && appliesTo(right, space)).map((right) => keyOfText(right.prefix));
+}
+
+/** @param {Right[]} rights @param {"read" | "write"} verb @param {Space} space @param {Key} key */
+export const mayAccess = (rights, verb, space, key) =>
+  prefixes(rights, verb, space).some((prefix) => covers(prefix, key));
 
 /**
  * The readable prefixes that are not below another one, in order.
  * @param {Right[]} rights
- * @param {number} group
+ * @param {Space} space
  */
-export function readableRoots(rights, group) {
-  const all = [...new Set(prefixes(rights, "read", group))].sort();
+export function readableRoots(rights, space) {
+  const all = [...new Set(prefixes(rights, "read", space))].sort();
   return all.filter((prefix) => !all.some((other) => other !== prefix && covers(other, prefix)));
 }
 
-/** @param {Right[]} rights @param {Group[]} groups */
-export const readableGroups = (rights, groups) => groups.filter(({ id }) => prefixes(rights, "read", id).length > 0);
+/** @param {Right[]} rights @param {Status} status */
+export const readableSpaces = (rights, status) =>
+  spacesOf(status).filter(({ id }) => prefixes(rights, "read", id).length > 0);
 
 /**
  * The parameter with which a caller acts for an owner, or nothing if it may not.

@@ -1,70 +1,78 @@
 // Finds lock entries and temporary nodes, with a bounded amount of work.
 
 /** @import { Entry } from "../api/store.js" */
-/** @import { Caller, Group } from "../api/types.js" */
+/** @import { Caller } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { Space, SpaceStatus } from "../lib/space.js" */
 import { readStatus } from "../api/cluster.js";
 import { ApiError } from "../api/http.js";
 import { Store } from "../api/store.js";
-import { number, plural } from "../lib/format.js";
+import { number } from "../lib/format.js";
 import { parentOf, partBelow } from "../lib/key.js";
-import { readableGroups } from "../lib/rights.js";
+import { readableSpaces } from "../lib/rights.js";
+import { countSpaces, uniqueName } from "../lib/space.js";
 import { matching } from "./owners.js";
 
-/** @typedef {Entry & { group: number }} Owned */
+/** @typedef {Entry & { space: Space }} Owned */
 
-const GROUPS_MAX = 32;
-const GROUPS_AT_ONCE = 4;
+const SPACES_MAX = 32;
+const SPACES_AT_ONCE = 4;
 const ENTRIES_MAX = 10_000;
 
 /**
  * `gaps` has a sentence for each reason why entries may be missing.
  * @param {Caller} caller
- * @param {number | undefined} group
+ * @param {Space | undefined} space
  * @param {Key} search
  * @param {AbortSignal} signal
  */
-export async function collect(caller, group, search, signal) {
-  const readable = readableGroups(caller.rights, (await readStatus(signal)).groups);
+export async function collect(caller, space, search, signal) {
+  const readable = readableSpaces(caller.rights, await readStatus(signal));
   const likelyFirst = readable.filter(mayHaveEntries).sort((a, b) => Number(!a.temporary) - Number(!b.temporary));
-  const ids = group ? [group] : likelyFirst.map(({ id }) => id);
-  const stores = ids.slice(0, GROUPS_MAX).map((id) => new Store(id, caller));
+  const ids = space ? [space] : likelyFirst.map(({ id }) => id);
+  const stores = ids.slice(0, SPACES_MAX).map((id) => new Store(id, caller));
   // Nodes cannot search labels. They search keys and ids, which finds those beyond the limit too.
   const first = await gather(stores, (store) => entriesIn(store, "", signal));
   const more = first.isCut && search ? await gather(stores, (store) => searchIn(store, search, signal)) : first;
   const limit = `${number(ENTRIES_MAX)} keys`;
   const gaps = [
-    ids.length > GROUPS_MAX &&
-      `It covers ${GROUPS_MAX} of ${number(ids.length)} groups; choose a group to see another one.`,
-    first.silent > 0 && `No replica answers for ${plural(first.silent, "group")}.`,
-    more.isCut && `It ends after ${limit}; choose a group or filter by key.`,
+    ids.length > SPACES_MAX &&
+      `It covers ${SPACES_MAX} of ${number(ids.length)} keyspaces and groups; choose one to see it.`,
+    first.silent.length > 0 && `No replica answers for ${countSpaces(first.silent)}.`,
+    more.isCut && `It ends after ${limit}; choose a keyspace or group, or filter by key.`,
     first.isCut && !more.isCut && `It compares the labels of owners only for the first ${limit}.`,
   ].filter(Boolean);
-  const entries = [...new Map([...first.entries, ...more.entries]).values()].sort((a, b) => a.group - b.group);
+  const entries = [...new Map([...first.entries, ...more.entries]).values()].sort(
+    (a, b) => ids.indexOf(a.space) - ids.indexOf(b.space),
+  );
   return { entries: matching(entries, search), gaps, stores };
 }
 
-/** Without a quorum, even a count of 0 may be out of date. @param {Group} group */
+/** Without a quorum, even a count of 0 may be out of date. @param {SpaceStatus} space */
 const mayHaveEntries = ({ temporary, state }) => temporary !== 0 || state === "unavailable";
 
 /** @param {Store[]} stores @param {(store: Store) => AsyncGenerator<Entry>} read */
 async function gather(stores, read) {
-  const found = { entries: /** @type {Map<string, Owned>} */ (new Map()), isCut: false, silent: 0 };
+  const found = {
+    entries: /** @type {Map<string, Owned>} */ (new Map()),
+    isCut: false,
+    silent: /** @type {Store[]} */ ([]),
+  };
   /** @param {Store} store */
   async function add(store) {
     try {
       for await (const entry of read(store)) {
         found.isCut = found.entries.size === ENTRIES_MAX;
         if (found.isCut) return;
-        found.entries.set(`${store.group} ${entry.key}`, { ...entry, group: store.group });
+        found.entries.set(`${uniqueName(store.space)} ${entry.key}`, { ...entry, space: store.space });
       }
     } catch (error) {
       if (!(error instanceof ApiError && error.lacksQuorum)) throw error;
-      found.silent++;
+      found.silent.push(store);
     }
   }
-  for (let at = 0; at < stores.length && !found.isCut; at += GROUPS_AT_ONCE) {
-    await Promise.all(stores.slice(at, at + GROUPS_AT_ONCE).map(add));
+  for (let at = 0; at < stores.length && !found.isCut; at += SPACES_AT_ONCE) {
+    await Promise.all(stores.slice(at, at + SPACES_AT_ONCE).map(add));
   }
   return found;
 }

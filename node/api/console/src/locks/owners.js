@@ -2,7 +2,9 @@
 
 /** @import { KeyNode } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { Space } from "../lib/space.js" */
 import { escapeCharacter, indexOfPart, keyOfText, parentOf } from "../lib/key.js";
+import { uniqueName } from "../lib/space.js";
 
 /** @typedef {Pick<KeyNode, "owner" | "owner_label">} Labelled */
 
@@ -19,14 +21,14 @@ const ID_DIGITS_MIN = 6;
 
 /**
  * The entries whose key or owner contains a text. A lock keeps its whole queue, which shows who waits for whom.
- * @template {Labelled & Pick<KeyNode, "key" | "kind"> & { group: number }} T
+ * @template {Labelled & Pick<KeyNode, "key" | "kind"> & { space: Space }} T
  * @param {T[]} entries
  * @param {Key} text
  */
 export function matching(entries, text) {
   if (!text) return entries;
   const keyOf = (/** @type {T} */ { key, kind }) => (kind === "lock_entry" ? parentOf(key) : key);
-  const placeOf = (/** @type {T} */ entry) => `${entry.group} ${keyOf(entry)}`;
+  const placeOf = (/** @type {T} */ entry) => `${uniqueName(entry.space)} ${keyOf(entry)}`;
   /** @param {T} entry */
   function isMatch(entry) {
     const id = text.length >= ID_DIGITS_MIN ? entry.owner : "";

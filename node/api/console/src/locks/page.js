@@ -6,9 +6,9 @@ import { parseKey, showKey } from "../lib/key.js";
 import { latestOnly, poll } from "../lib/tasks.js";
 import { adjust, href } from "../route.js";
 import { form, h, patch, textInput } from "../ui/dom.js";
-import { groupChooser } from "../ui/group-chooser.js";
 import { empty } from "../ui/layout.js";
 import { Notice } from "../ui/notice.js";
+import { spaceChooser } from "../ui/space-chooser.js";
 import { staleBanner } from "../ui/stale.js";
 import { collect } from "./collect.js";
 import { locksCard, temporaryCard } from "./tables.js";
@@ -29,7 +29,7 @@ export function locksPage(route, caller, signal) {
 
   /** @param {string} search @param {AbortSignal} signal */
   async function load(search, signal) {
-    const { entries, gaps, stores } = await collect(caller, route.group, search, signal);
+    const { entries, gaps, stores } = await collect(caller, route.space, search, signal);
     const isCertain = gaps.length === 0 && !stores.some(({ staleness }) => staleness);
     const scope = isCertain ? search && " match the filter" : " were found, but there may be some";
     patch(stale, staleBanner(stores));
@@ -52,8 +52,8 @@ export function locksPage(route, caller, signal) {
     "div",
     { class: "bar heading" },
     h("h1", {}, "Locks and temporary nodes"),
-    route.group && h("a", { href: href({ page: "locks" }) }, "Show all groups"),
-    groupChooser(route, caller, signal),
+    route.space && h("a", { href: href({ page: "locks" }) }, "Show all"),
+    spaceChooser(route, caller, signal),
     form(applyFilter, filter),
   );
   return {

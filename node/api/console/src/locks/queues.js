@@ -1,10 +1,12 @@
 // Puts lock entries, which the store lists by owner, into the order of their queues.
 
+/** @import { Space } from "../lib/space.js" */
 import { parentOf } from "../lib/key.js";
+import { uniqueName } from "../lib/space.js";
 
 /**
  * Returns the longest queues first. `place` is 0 for the holder, and 1 for the client that is next.
- * @template {{ group: number, key: string, ticket?: number, fencing_token?: number }} T
+ * @template {{ space: Space, key: string, ticket?: number, fencing_token?: number }} T
  * @param {T[]} entries
  */
 export function toQueues(entries) {
@@ -18,5 +20,5 @@ export function toQueues(entries) {
   return [...queues.values()].sort((a, b) => b.length - a.length);
 }
 
-/** @param {{ group: number, key: string }} entry */
-const lockOf = ({ group, key }) => `${group} ${parentOf(key)}`;
+/** @param {{ space: Space, key: string }} entry */
+const lockOf = ({ space, key }) => `${uniqueName(space)} ${parentOf(key)}`;

@@ -4,8 +4,10 @@
 /** @import { Key } from "../lib/key.js" */
 /** @import { Column } from "../ui/layout.js" */
 /** @import { Owned } from "./collect.js" */
+/** @import { Space } from "../lib/space.js" */
 import { number, plural } from "../lib/format.js";
 import { parentOf, showKey } from "../lib/key.js";
+import { shortName } from "../lib/space.js";
 import { currentRoute, href } from "../route.js";
 import { timeSince, timeUntil } from "../ui/clocks.js";
 import { h } from "../ui/dom.js";
@@ -19,7 +21,7 @@ import { toQueues } from "./queues.js";
 const ROWS_MAX = 200;
 
 /** @type {Column<Owned>} */
-const OWNER = { title: "Owner", cell: (entry) => ownerLink(entry, currentRoute().group) };
+const OWNER = { title: "Owner", cell: (entry) => ownerLink(entry, currentRoute().space) };
 /** @type {Column<Owned & { place?: number }>} A waiter keeps renewing its place, so its TTL means little. */
 const TIME_LEFT = { title: "Time left", style: "number", cell: (entry) => !entry.place && timeUntil(entry.expiresAt) };
 
@@ -46,7 +48,7 @@ export function locksCard(entries, scope) {
   const waiting = rows.filter(({ place }) => place > 0).length;
   /** @type {Column<Queued>[]} */
   const columns = [
-    { title: "Lock", style: "key", cell: ({ isFirst, group, key }) => isFirst && keyLink(group, parentOf(key)) },
+    { title: "Lock", style: "key", cell: ({ isFirst, space, key }) => isFirst && keyLink(space, parentOf(key)) },
     ...QUEUE,
     { ...TIME_LEFT, style: "number wide" },
   ];
@@ -66,7 +68,7 @@ export function queueCard(entries) {
 export function temporaryCard(entries, scope) {
   /** @type {Column<Owned>[]} */
   const columns = [
-    { title: "Key", style: "key", cell: ({ group, key }) => keyLink(group, key) },
+    { title: "Key", style: "key", cell: ({ space, key }) => keyLink(space, key) },
     OWNER,
     { title: "Age", style: "number wide", cell: (entry) => timeSince(entry.create_time_ms) },
     TIME_LEFT,
@@ -88,19 +90,22 @@ function firstRows(columns, rows, ifNone) {
   ];
 }
 
-/** @param {number} group @param {Key} key */
-function keyLink(group, key) {
-  return [muted(`g${group} `), h("a", { href: href({ page: "keys", group, key }) }, h("code", {}, showKey(key)))];
+/** @param {Space} space @param {Key} key */
+function keyLink(space, key) {
+  return [
+    muted(`${shortName(space)} `),
+    h("a", { href: href({ page: "keys", space, key }) }, h("code", {}, showKey(key))),
+  ];
 }
 
-/** Leads to all that the owner has. @param {Entry} entry @param {number} [group] */
-export function ownerLink(entry, group) {
+/** Leads to all that the owner has. @param {Entry} entry @param {Space} [space] */
+export function ownerLink(entry, space) {
   const { owner = "" } = entry;
   const [name, ...details] = labelParts(entry);
   // Owners of one identity begin alike, so narrow screens keep the end.
   const id = h("code", {}, h("span", { class: "wide" }, owner.slice(0, -6)), owner.slice(-6));
   // Without a name, the label may be that of many owners.
   if (name && !entry.owner_label?.name) details.push(`…${owner.slice(-6)}`);
-  const link = h("a", { href: href({ page: "locks", group, search: owner }), title: owner }, name ?? id);
+  const link = h("a", { href: href({ page: "locks", space, search: owner }), title: owner }, name ?? id);
   return h("span", { class: "owner" }, link, details.length > 0 && [" ", h("small", {}, details.join(" · "))]);
 }

@@ -14,6 +14,7 @@ export const setting = (name) => process.env[name] ?? assert.fail(`${name} is no
 /** The node that serves the console. */
 export const origin = setting("DTKV_ORIGIN");
 export const group = setting("DTKV_GROUP");
+const space = process.env.DTKV_TEST_KEYSPACE ? `keyspaces/${process.env.DTKV_TEST_KEYSPACE}` : `groups/${group}`;
 
 /**
  * Repeats a check until it passes.
@@ -32,11 +33,11 @@ export async function eventually(check) {
   }
 }
 
-/** @param {string} method @param {string} path Below the group. @param {BodyInit} [body] */
+/** @param {string} method @param {string} path Below the keyspace or group. @param {BodyInit} [body] */
 export function call(method, path, body) {
   const headers = method === "GET" ? undefined : { "Idempotency-Key": randomUUID() };
   return eventually(async () => {
-    const response = await fetch(`${origin}/v1/groups/${group}/${path}`, { method, body, headers });
+    const response = await fetch(`${origin}/v1/${space}/${path}`, { method, body, headers });
     const bytes = Buffer.from(await response.arrayBuffer());
     assert.ok(response.status < 429, `${method} ${path}: ${bytes}`);
     return { ok: response.ok, bytes };

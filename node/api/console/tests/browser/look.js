@@ -193,7 +193,7 @@ test("one lagging replica can be found among 30 nodes and 5,000 groups", async (
   await sees(region(page, "Groups"), "n3 (9,000 entries behind)");
   await openKey(page, "");
   await button(page, `Group ${group}`).click();
-  await page.getByLabel("Group number").fill("4321");
+  await page.getByLabel("Name or number").fill("4321");
   await page.getByRole("link", { name: "Group 4321" }).click();
   await page.waitForURL(/keys\/4321$/);
 });

@@ -1,4 +1,5 @@
 // A cluster with TLS and rules. The token may read `shop` and write `shop.cart`, both in the first of two groups.
+// Another token may write the partition `cart.alice` of the keyspace `carts`.
 
 import assert from "node:assert/strict";
 import {
@@ -90,6 +91,18 @@ test("only its identity or an administrator is offered to remove what a client o
   await sees(page.getByRole("banner"), "token:admin");
   await take("shop.cart.b", "Remove");
   await take("shop.cart.lock", "Release");
+});
+
+test("only a rule that names a keyspace opens it", async (page) => {
+  await open(page, `token=${encodeURIComponent(setting("DTKV_ALICE_TOKEN"))}`);
+  await open(page, "/keys");
+  await treeItem(page, "cart.alice").click();
+  await edit(page, "changed");
+  await save(page);
+  assert.equal(await page.getByRole("treeitem").count(), 1);
+  await open(page, `token=${encodeURIComponent(setting("DTKV_ADMIN_TOKEN"))}`);
+  await open(page, "/keys/@carts/cart.alice");
+  await sees(region(page, "Chosen key"), "You may not read this key");
 });
 
 test("a token leaves the address at once, and lasts until it is revoked", async (page) => {

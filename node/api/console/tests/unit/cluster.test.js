@@ -27,10 +27,10 @@ test("missing samples leave a gap, and old ones are not current", () => {
 
 test("queues follow the tickets, the longest first", () => {
   const queues = toQueues([
-    { group: 1, key: "job.z", ticket: 1, fencing_token: 1 },
-    { group: 2, key: "job.a", ticket: 9 },
-    { group: 2, key: "job.b", ticket: 3, fencing_token: 3 },
-    { group: 2, key: "job.c", ticket: 5 },
+    { space: 1, key: "job.z", ticket: 1, fencing_token: 1 },
+    { space: 2, key: "job.a", ticket: 9 },
+    { space: 2, key: "job.b", ticket: 3, fencing_token: 3 },
+    { space: 2, key: "job.c", ticket: 5 },
   ]);
   assert.deepEqual(
     queues.flat().map(({ key, place }) => `${key} ${place}`),

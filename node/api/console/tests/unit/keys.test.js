@@ -21,7 +21,7 @@ test("any key survives being shown and typed", () => {
 
 test("any key survives a link", () => {
   const key = String.fromCharCode(...range(0x21, 256));
-  const route = { page: "keys", group: 7, key, search: "a&below=+%", below: key };
+  const route = { page: "keys", space: 7, key, search: "a&below=+%", below: key };
   assert.deepEqual(parseRoute(new URL(href(route), "http://localhost").hash), route);
   assert.deepEqual(parseRoute("#nonsense"), { page: "cluster" });
 });

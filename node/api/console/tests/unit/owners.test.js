@@ -17,9 +17,9 @@ test("an owner has the best name that is known, without invisible characters", (
 test("a filter compares keys, labels and ids, and keeps queues whole", () => {
   /** @type {Parameters<typeof matching>[0]} */
   const entries = [
-    { group: 1, kind: "lock_entry", key: `job.${owner}`, owner, owner_label: { host: "Büro" } },
-    { group: 1, kind: "lock_entry", key: "job.0", owner: "0" },
-    { group: 1, kind: "value", key: "db", owner: "0" },
+    { space: 1, kind: "lock_entry", key: `job.${owner}`, owner, owner_label: { host: "Büro" } },
+    { space: 1, kind: "lock_entry", key: "job.0", owner: "0" },
+    { space: 1, kind: "value", key: "db", owner: "0" },
   ];
   for (const text of [keyOfText("büro"), owner, "job"]) assert.deepEqual(matching(entries, text), entries.slice(0, 2));
   assert.deepEqual(matching(entries, "db"), entries.slice(2));

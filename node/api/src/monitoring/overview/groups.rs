@@ -6,11 +6,12 @@ use dtkv_client::admin::health::{FindingKind, GroupHealth, Health, ReplicaHealth
 use dtkv_contract::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 #[derive(Serialize, JsonSchema)]
 pub struct GroupStatus {
     id: u32,
-    state: GroupState,
+    pub state: GroupState,
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<u64>,
     /// Number of nodes in the tree, without the root.
@@ -24,9 +25,9 @@ pub struct GroupStatus {
 
 /// A `degraded` group serves, but one of its voters is not `ok`, or is `disputed`. An `unavailable` one cannot
 /// commit.
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-enum GroupState {
+pub enum GroupState {
     Ok,
     Degraded,
     Unavailable,
@@ -78,12 +79,25 @@ enum Integrity {
     Disputed,
 }
 
-pub(super) fn all(reports: &Reports, health: &Health, temporary: &Temporary) -> Vec<GroupStatus> {
-    reports
-        .groups
-        .iter()
-        .filter_map(|info| group(info, health.groups.get(&info.group_id)?, temporary))
-        .collect()
+impl GroupStatus {
+    /// A group that no node has reported.
+    pub fn missing(id: u32) -> GroupStatus {
+        let state = GroupState::Unavailable;
+        GroupStatus { id, state, leader: None, keys: 0, bytes: 0, temporary: 0, replicas: Vec::new() }
+    }
+}
+
+/// The numbered groups; and the shards with the catalog, by id.
+pub(super) fn all(
+    reports: &Reports,
+    health: &Health,
+    temporary: &Temporary,
+) -> (Vec<GroupStatus>, BTreeMap<u32, GroupStatus>) {
+    let statuses = |is_numbered: bool| {
+        let infos = reports.groups.iter().filter(move |info| info.is_numbered() == is_numbered);
+        infos.filter_map(|info| group(info, health.groups.get(&info.group_id)?, temporary))
+    };
+    (statuses(true).collect(), statuses(false).map(|status| (status.id, status)).collect())
 }
 
 fn group(info: &GroupInfo, health: &GroupHealth, temporary: &Temporary) -> Option<GroupStatus> {

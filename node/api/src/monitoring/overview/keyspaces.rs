@@ -1,0 +1,42 @@
+//! The keyspaces in `/v1/status`.
+
+use super::groups::{GroupState, GroupStatus};
+use dtkv_client::admin::KeyspaceView;
+use dtkv_client::admin::health::{Health, Reports};
+use dtkv_contract::v1;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+#[derive(Serialize, JsonSchema)]
+pub struct KeyspaceStatus {
+    name: String,
+    /// `creating`, `ready` or `destroying`.
+    state: &'static str,
+    /// The state of its worst shard.
+    health: GroupState,
+    partition_depth: u32,
+    /// What counts against the quota, in the shards that a node has reported.
+    used_bytes: u64,
+    /// Absent without a quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota_bytes: Option<u64>,
+    /// Every shard, in the order of their numbers. One that no node reports is `unavailable`, and has no replicas.
+    shards: Vec<GroupStatus>,
+}
+
+pub(super) fn all(
+    reports: &Reports,
+    health: &Health,
+    mut reported: BTreeMap<u32, GroupStatus>,
+) -> Vec<KeyspaceStatus> {
+    let status = |(entry, view): (&v1::Keyspace, KeyspaceView)| {
+        let shard = |id| reported.remove(&id).unwrap_or_else(|| GroupStatus::missing(id));
+        let shards: Vec<GroupStatus> = entry.group_ids().map(shard).collect();
+        let health = shards.iter().map(|shard| shard.state).fold(GroupState::Ok, Ord::max);
+        let KeyspaceView { name, state, partition_depth, used_bytes, quota_bytes, .. } = view;
+        KeyspaceStatus { name, state, health, partition_depth, used_bytes, quota_bytes, shards }
+    };
+    let entries = reports.keyspaces.iter().flat_map(|listed| &listed.keyspaces);
+    entries.zip(KeyspaceView::all(reports, health)).map(status).collect()
+}
