@@ -8,7 +8,7 @@ mod values;
 mod volumes;
 
 pub use backup::{BackupArgs, BackupCommand, RecoveryCommand};
-pub use cluster::{ClusterArg, ClusterOption, NodeArg, Scope};
+pub use cluster::{ClusterArg, ClusterOption, GroupArg, NodeArg, Scope};
 pub use dtkv_cli::report::Layout;
 pub use dtkv_client::text::parse_duration;
 pub use nodes::{DrainArgs, MoveArgs, RestartArgs};
@@ -38,6 +38,7 @@ Exit codes:
 Examples:
   kubectl dtkv status
   kubectl dtkv status orders -n shop --watch
+  kubectl dtkv keyspaces
   kubectl dtkv groups --unhealthy
   kubectl dtkv drain orders-3
   kubectl dtkv restart orders --wait
@@ -85,7 +86,7 @@ pub struct Global {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show the state of a cluster: warnings, current operation, nodes, groups and moves
+    /// Show the state of a cluster: warnings, current operation, nodes, keyspaces, groups and moves
     #[command(after_help = "\
 Conditions and the current operation come from the operator, nodes and groups from the store. A
 warning shows if they disagree, or if one of them does not answer. The exit code is 1 if there is
@@ -113,12 +114,29 @@ Examples:
   kubectl dtkv nodes -A
   kubectl dtkv nodes orders -o json")]
     Nodes(Scope),
+    /// Show the keyspaces with their usage and their objects, or one with its shards
+    #[command(after_help = "\
+The list comes from the store, so it includes keyspaces whose DtKvKeyspace was deleted: their data
+is kept, and counts for the allowance of their namespace. Objects that are not ready follow, each
+with the reason.
+
+Examples:
+  kubectl dtkv keyspaces
+  kubectl dtkv keyspaces orders -K shop.carts
+  kubectl dtkv keyspaces -o json | jq '.keyspaces[].used_bytes'")]
+    Keyspaces {
+        #[command(flatten)]
+        cluster: ClusterArg,
+        /// Show this keyspace with its shards
+        #[arg(short = 'K', long, value_name = "NAME")]
+        keyspace: Option<String>,
+    },
     /// Show the groups: leader, members, zones and lag
     #[command(after_help = "\
 Examples:
   kubectl dtkv groups
   kubectl dtkv groups orders --unhealthy
-  kubectl dtkv groups orders --on orders-3")]
+  kubectl dtkv groups orders --on orders-3 --shards")]
     Groups {
         #[command(flatten)]
         cluster: ClusterArg,
@@ -128,8 +146,11 @@ Examples:
         /// Only groups that have a replica on this node
         #[arg(long, value_name = "NODE")]
         on: Option<NodeName>,
+        /// Also the shards of keyspaces, and the catalog
+        #[arg(long)]
+        shards: bool,
     },
-    /// Have the operator move all groups away from a node; the node itself stays
+    /// Have the operator move all groups and shards away from a node; the node itself stays
     #[command(after_help = "\
 Sets the annotation dtkv.dev/drain on the DtKvNode. The operator moves the groups one at a time,
 and only while each has enough healthy replicas. kubectl dtkv undrain stops this at any time. To
@@ -150,7 +171,7 @@ Examples:
         #[command(flatten)]
         node: NodeArg,
     },
-    /// Move one replica of a group by hand, while the cluster is paused
+    /// Move one replica of a group or shard by hand, while the cluster is paused
     #[command(after_help = "\
 Adds a learner on TO, waits until it has caught up, replaces FROM by TO in one joint change, and
 removes the replica on FROM. A step fails if the group was changed by another command meanwhile.
@@ -162,22 +183,23 @@ afterwards.
 
 Examples:
   kubectl dtkv move 7 orders-1 orders-4 --pause
+  kubectl dtkv move -K shop.carts 0 orders-1 orders-4 --pause
   kubectl dtkv pause orders
   kubectl dtkv move 7 1 4 && kubectl dtkv move 9 1 4
   kubectl dtkv resume orders")]
     Move(MoveArgs),
-    /// Transfer the leadership of a group to another voter
+    /// Transfer the leadership of a group or shard to another voter
     #[command(after_help = "\
 Moves no data. The new leader is pinned: the operator does not move it for balance or priorities.
 The pin ends early when leadership moves for another reason, such as a restart of the node.
 
 Examples:
   kubectl dtkv transfer 7 orders-2
+  kubectl dtkv transfer -K shop.carts 0 orders-2
   kubectl dtkv transfer 7 orders-2 --pin 8h")]
     Transfer {
-        /// Id of the group
-        #[arg(value_name = "GROUP")]
-        group: u32,
+        #[command(flatten)]
+        group: GroupArg,
         /// Name or id of the new leader
         #[arg(value_name = "TO")]
         to: NodeName,
@@ -248,7 +270,7 @@ If the cluster requires TLS, DTKV_CREDENTIALS is set to a temporary directory wi
 you have set it. If it enforces access rules, reading and writing keys needs --secret.
 
 Examples:
-  kubectl dtkv connect orders --secret alice -- dtkv ls
+  kubectl dtkv connect orders --secret alice -- dtkv -K shop.carts ls
   kubectl dtkv connect orders -- dtkv status
   kubectl dtkv connect orders -- sh -c 'dtkv mkdir user && dtkv put user.alice hello'
   kubectl dtkv connect orders -- bash")]
@@ -287,10 +309,10 @@ Examples:
     },
     /// Collect everything that support needs to know about a cluster in a file
     #[command(after_help = "\
-The file contains Kubernetes objects and events, the state of nodes and groups, logs and metrics,
-but never Secrets or keys and values of the store. Values that look like passwords or tokens are
-removed from objects and settings, but not from logs. Anything that could not be collected is
-listed at the end and in bundle.json.
+The file contains Kubernetes objects and events, the state of nodes, keyspaces and groups, logs and
+metrics, but never Secrets or keys and values of the store. Values that look like passwords or
+tokens are removed from objects and settings, but not from logs. Anything that could not be
+collected is listed at the end and in bundle.json.
 
 Examples:
   kubectl dtkv bundle

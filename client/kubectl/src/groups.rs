@@ -5,8 +5,8 @@ use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Report};
 use crate::status;
-use crate::view::{GroupRow, group_rows};
-use dtkv_client::text::{nodes, size, table};
+use crate::view::{GroupRow, group_rows, label};
+use dtkv_client::text::{count, nodes, size, table};
 use serde::Serialize;
 
 /// Shows the groups of a cluster; if wanted, only unhealthy ones, or those of one node.
@@ -16,21 +16,25 @@ pub async fn run(
     name: Option<&str>,
     unhealthy: bool,
     on: Option<NodeName>,
+    with_shards: bool,
 ) -> Result<Exit, CommandError> {
     let cluster = cluster_of(name, &on.iter().collect::<Vec<_>>());
-    let (objects, answers) = status::read(kubernetes, global, cluster).await?;
-    if let Some(silence) = answers.silence {
-        let advice = format!("kubectl dtkv status {} shows what the operator last saw.", objects.name());
-        return Err(
-            CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice)
-        );
-    }
+    let (objects, answers) = status::read_store(kubernetes, global, cluster).await?;
     let on = on.map(|node| objects.node_id(&node)).transpose()?;
     let wanted = |group: &GroupRow| {
         (!unhealthy || !group.warnings.is_empty()) && on.is_none_or(|node| group.names(node))
     };
-    let rows: Vec<GroupRow> = group_rows(&objects, &answers).into_iter().filter(wanted).collect();
+    let (rows, left_out): (Vec<GroupRow>, Vec<GroupRow>) = group_rows(&objects, &answers)
+        .into_iter()
+        .filter(wanted)
+        .partition(|group| with_shards || group.shard.is_none());
     output::print(&GroupsPage(&rows), global.output)?;
+    if !left_out.is_empty() {
+        eprintln!(
+            "kubectl dtkv: note: --shards also shows {} of keyspaces",
+            count(left_out.len(), "matching group")
+        );
+    }
     for node in answers.nodes.values().filter(|node| node.state == "down") {
         let why = node.failure.as_deref().unwrap_or("unknown reason");
         eprintln!("kubectl dtkv: note: n{} does not answer: {why}", node.node_id);
@@ -50,7 +54,7 @@ impl Report for GroupsPage<'_> {
         }
         let row = |group: &GroupRow| {
             [
-                group.group_id.to_string(),
+                label(group.group_id, group.shard.as_ref()),
                 group.leader.map_or("-".to_owned(), |leader| format!("n{leader}")),
                 nodes(&group.voters),
                 nodes(&group.learners),

@@ -5,7 +5,7 @@ pub mod forward;
 use crate::args::{Global, NodeName};
 use crate::error::{CommandError, deepest, from_api};
 use dtkv_client::input::{self, Unreadable};
-use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvNode, names};
+use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvKeyspace, DtKvNode, names};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
@@ -14,6 +14,7 @@ use kube::{Api, Client, Config, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
@@ -181,6 +182,28 @@ impl Kubernetes {
         let mut accesses = accesses.map(|list| list.items).unwrap_or_default();
         accesses.retain(|it| Some(&it.spec.cluster_ref.name) == cluster.metadata.name.as_ref());
         Ok(Objects { cluster, nodes, pods: pods.items, accesses })
+    }
+
+    /// The `DtKvKeyspace` objects of a cluster. A user who may not list all namespaces gets those of the namespaces with
+    /// an allowance.
+    pub async fn keyspaces(&self, cluster: &DtKvCluster) -> Result<Vec<DtKvKeyspace>, CommandError> {
+        let all = ListParams::default();
+        let lists = match self.api_of::<DtKvKeyspace>(true).list(&all).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
+            Err(kube::Error::Api(status)) if status.code == 403 => {
+                let allowed = cluster.spec.keyspaces.iter().map(|allowance| &allowance.namespace);
+                let mut lists = Vec::new();
+                for namespace in allowed.chain([&self.namespace]).collect::<BTreeSet<_>>() {
+                    lists.push(
+                        Api::namespaced(self.client.clone(), namespace).list(&all).await.map_err(from_api)?,
+                    );
+                }
+                lists
+            }
+            listed => vec![listed.map_err(from_api)?],
+        };
+        let ours = (self.namespace.clone(), cluster.metadata.name.clone().unwrap_or_default());
+        Ok(lists.into_iter().flatten().filter(|object| object.cluster() == ours).collect())
     }
 
     /// The object with this name.

@@ -26,8 +26,9 @@ const STEPS_MAX: u32 = 20;
 pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Result<Exit, CommandError> {
     let objects =
         kubernetes.objects(cluster_of(args.cluster.name.as_deref(), &[&args.from, &args.to])).await?;
-    let plan = Move { group: args.group, from: objects.node_id(&args.from)?, to: objects.node_id(&args.to)? };
+    let (from, to) = (objects.node_id(&args.from)?, objects.node_id(&args.to)?);
     let store = Store::open(kubernetes, &objects, global).await?;
+    let plan = Move { group: store.group_id(&args.group).await?, from, to };
     let to = target(&store, &objects, plan).await?;
     // Check the move before pausing anything.
     next::next(plan, &store.ask().group_status(plan.group, true).await?)?;
@@ -49,7 +50,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
         let advice = "The cluster stays paused. Repeat the command to continue the move.";
         return Err(error.then(advice).then(resume));
     }
-    let mut text = format!("group {}: replica moved from n{} to n{}", plan.group, plan.from, plan.to);
+    let mut text = format!("{}: replica moved from n{} to n{}", args.group, plan.from, plan.to);
     if paused_here {
         paused::set(kubernetes, name, false).await?;
     } else {

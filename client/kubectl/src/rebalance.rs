@@ -6,6 +6,8 @@ use crate::args::{ClusterOption, Global, Mode, NodeName, RebalanceCommand};
 use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
+use crate::store::ShardNames;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_crds::{
     Approval, ClusterRef, DtKvRebalance, DtKvRebalanceSpec, Proposal, RebalanceKind, RebalancePhase,
 };
@@ -45,7 +47,10 @@ pub async fn run(
         }
         RebalanceCommand::Show { name: Some(name) } => {
             let object = get(kubernetes, &name).await?;
-            output::print(&ProposalPage(&object), global.output)?;
+            output::print(
+                &ProposalPage(&object, shard_names(kubernetes, global, &object).await),
+                global.output,
+            )?;
             Ok(Exit::Done)
         }
         RebalanceCommand::Show { name: None } => {
@@ -57,6 +62,16 @@ pub async fn run(
         RebalanceCommand::Approve { name, hash } => approve(kubernetes, global, &name, &hash).await,
         RebalanceCommand::Stop { name } => stop(kubernetes, global, &name).await,
     }
+}
+
+/// A proposal has only group ids, which are shown alone if the store does not answer.
+async fn shard_names(kubernetes: &Kubernetes, global: &Global, object: &DtKvRebalance) -> ShardNames {
+    let mut planned = object.status.iter().flat_map(|status| &status.proposal).flat_map(|it| &it.first);
+    if planned.all(|one| one.group < CATALOG_GROUP) {
+        return ShardNames::new();
+    }
+    let read = crate::status::read(kubernetes, global, Some(&object.spec.cluster_ref.name)).await;
+    read.map(|(_, answers)| answers.shards).unwrap_or_default()
 }
 
 async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Result<Exit, CommandError> {
@@ -92,7 +107,7 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
     let name = made.metadata.name.unwrap_or_default();
     if wanted.wait {
         let object = proposed(kubernetes, &name).await?;
-        output::print(&ProposalPage(&object), global.output)?;
+        output::print(&ProposalPage(&object, shard_names(kubernetes, global, &object).await), global.output)?;
         return Ok(Exit::Done);
     }
     let text = format!("{name} created; to see its proposal: kubectl dtkv rebalance show {name}");

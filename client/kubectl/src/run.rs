@@ -45,14 +45,17 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
             status::run(kubernetes, global, &scope, watch.then_some(every)).await
         }
         Command::Nodes(scope) => nodes::run(kubernetes, global, &scope).await,
-        Command::Groups { cluster, unhealthy, on } => {
-            groups::run(kubernetes, global, cluster.name.as_deref(), unhealthy, on).await
+        Command::Keyspaces { cluster, keyspace } => {
+            status::keyspaces::run(kubernetes, global, cluster.name.as_deref(), keyspace.as_deref()).await
+        }
+        Command::Groups { cluster, unhealthy, on, shards } => {
+            groups::run(kubernetes, global, cluster.name.as_deref(), unhealthy, on, shards).await
         }
         Command::Drain(args) => drain::drain(kubernetes, global, args).await,
         Command::Undrain { node } => drain::undrain(kubernetes, global, &node).await,
         Command::Move(args) => moving::run(kubernetes, global, args).await,
         Command::Transfer { group, to, pin, cluster } => {
-            transfer::run(kubernetes, global, group, &to, pin, cluster.name.as_deref()).await
+            transfer::run(kubernetes, global, &group, &to, pin, cluster.name.as_deref()).await
         }
         Command::Rebalance(command) => rebalance::run(kubernetes, global, command).await,
         Command::Backup(command) => backup::run(kubernetes, global, command).await,

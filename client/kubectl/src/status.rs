@@ -1,6 +1,7 @@
 //! `status`: shows the state of a cluster.
 
 pub mod everywhere;
+pub mod keyspaces;
 
 use crate::args::{Global, Layout, Scope};
 use crate::error::{CommandError, Exit};
@@ -8,7 +9,8 @@ use crate::kubernetes::{Kubernetes, Objects};
 use crate::nodes::nodes_table;
 use crate::output::{self, Report, render};
 use crate::store::{Answers, Store};
-use crate::view::{ClusterView, ConditionView, GroupRow, MoveView, OperationView};
+use crate::view::{ClusterView, ConditionView, GroupRow, MoveView, OperationView, label};
+use dtkv_client::admin::KeyspaceView;
 use dtkv_client::text::{age, count, nodes, size, table};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -17,7 +19,7 @@ use std::time::Duration;
 
 /// Maximum length of a message in a table; `-o json` has the full text.
 const MESSAGE_CHARS_MAX: usize = 100;
-/// Maximum number of unhealthy groups, and of warnings, in the output.
+/// Maximum number of keyspaces, of unhealthy groups, and of warnings, in the output.
 const LINES_MAX: usize = 20;
 /// Clears the terminal.
 const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -32,6 +34,18 @@ pub async fn read(
     let store = Store::open(kubernetes, &objects, global).await?;
     let answers = store.answers().await;
     Ok((objects, answers))
+}
+
+/// Like [`read`], but fails if the store does not answer.
+pub async fn read_store(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    name: Option<&str>,
+) -> Result<(Objects, Answers), CommandError> {
+    let (objects, answers) = read(kubernetes, global, name).await?;
+    let Some(silence) = answers.silence else { return Ok((objects, answers)) };
+    let advice = format!("kubectl dtkv status {} shows what the operator last saw.", objects.name());
+    Err(CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice))
 }
 
 /// Shows the status once, or repeatedly with `--watch`.
@@ -109,17 +123,35 @@ impl Report for StatusPage<'_> {
         if !view.nodes.is_empty() {
             text += &format!("\n{}", nodes_table(&view.nodes));
         }
+        if !view.keyspaces.is_empty() {
+            text += &format!("\n{}", first_keyspaces(&view.keyspaces));
+        }
         if !view.moves.is_empty() {
             let header = ["MOVING GROUP", "FROM", "TO", "PHASE", "REASON", "FOR"];
             text += &format!("\n{}", table(&header, &[0, 5], view.moves.iter().map(moving)));
         }
-        if !view.unhealthy.is_empty() {
+        if !view.unhealthy_shards.is_empty() || !view.unhealthy.is_empty() {
             let header = ["UNHEALTHY GROUP", "LEADER", "VOTERS", "LEARNERS", "LAG", "WHY"];
-            let rows = view.unhealthy.iter().take(LINES_MAX).map(unhealthy);
+            let rows = view.unhealthy_shards.iter().chain(&view.unhealthy).take(LINES_MAX).map(unhealthy);
             text += &format!("\n{}", table(&header, &[0, 4], rows));
         }
         text + &warnings(&view.warnings)
     }
+}
+
+/// Those with warnings come first.
+fn first_keyspaces(all: &[KeyspaceView]) -> String {
+    let mut sorted: Vec<&KeyspaceView> = all.iter().collect();
+    sorted.sort_by_key(|keyspace| keyspace.warnings.is_empty());
+    let mut text = KeyspaceView::table(sorted.into_iter().take(LINES_MAX));
+    if all.len() > LINES_MAX {
+        text += &format!("and {} more; kubectl dtkv keyspaces shows all\n", all.len() - LINES_MAX);
+    }
+    text
+}
+
+fn healthy_keyspaces(view: &ClusterView) -> usize {
+    view.keyspaces.iter().filter(|keyspace| keyspace.warnings.is_empty()).count()
 }
 
 fn headline(view: &ClusterView) -> String {
@@ -129,19 +161,25 @@ fn headline(view: &ClusterView) -> String {
         Some(version) => format!("version {version}, updating to {}", view.wanted_version),
         None => format!("version {} requested", view.wanted_version),
     };
-    let bytes = if groups.asked {
-        format!(", {} in {} keys", size(groups.bytes), groups.keys)
-    } else {
-        String::new()
-    };
+    let (keyspaces, numbered, mut parts) = (&view.keyspaces, groups.wanted.max(groups.total), Vec::new());
+    if !keyspaces.is_empty() {
+        parts.push(format!("{} of {} healthy", healthy_keyspaces(view), count(keyspaces.len(), "keyspace")));
+    }
+    if numbered > 0 || keyspaces.is_empty() {
+        parts.push(format!("{} of {} healthy", groups.healthy, count(numbered, "group")));
+    }
+    if groups.asked {
+        let bytes = groups.bytes + keyspaces.iter().map(|keyspace| keyspace.used_bytes).sum::<u64>();
+        let keys = groups.keys + keyspaces.iter().map(|keyspace| keyspace.keys).sum::<u64>();
+        parts.push(format!("{} in {keys} keys", size(bytes)));
+    }
     format!(
-        "{} in {}: {} of {} ready, {} of {} healthy{bytes}, {version}{}\n",
+        "{} in {}: {} of {} ready, {}, {version}{}\n",
         view.name,
         view.namespace,
         view.nodes_ready,
         count(view.nodes_wanted as usize, "node"),
-        groups.healthy,
-        count(groups.wanted.max(groups.total), "group"),
+        parts.join(", "),
         if view.paused { ", PAUSED" } else { "" }
     )
 }
@@ -175,7 +213,7 @@ fn condition(condition: &ConditionView) -> [String; 5] {
 fn moving(one: &MoveView) -> [String; 6] {
     let node = |id: Option<u64>| id.map_or("-".to_owned(), |id| format!("n{id}"));
     [
-        one.group.to_string(),
+        label(one.group, one.shard.as_ref()),
         node(one.from),
         node(one.to),
         one.phase.clone(),
@@ -186,7 +224,7 @@ fn moving(one: &MoveView) -> [String; 6] {
 
 fn unhealthy(group: &GroupRow) -> [String; 6] {
     [
-        group.group_id.to_string(),
+        label(group.group_id, group.shard.as_ref()),
         group.leader.map_or("-".to_owned(), |leader| format!("n{leader}")),
         nodes(&group.voters),
         nodes(&group.learners),

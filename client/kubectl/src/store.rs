@@ -2,12 +2,16 @@
 
 pub mod credentials;
 
-use crate::args::Global;
+use crate::args::{Global, GroupArg};
 use crate::error::CommandError;
 use crate::kubernetes::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
 use dtkv_client::admin::health::{self, Finding, Reports};
-use dtkv_client::admin::{Admin, BackupsView, GroupView, GroupsReport, NodeInfo, NodeView};
+use dtkv_client::admin::{
+    Admin, BackupsView, GroupInfo, GroupView, GroupsReport, KeyspaceView, NodeInfo, NodeView,
+};
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::{Keyspace, ListKeyspacesResponse};
 use dtkv_client::{Client, ClientBuilder, Error};
 use dtkv_crds::names;
 use dtkv_credentials::Credentials;
@@ -26,13 +30,24 @@ pub struct Store {
     timeout: Duration,
 }
 
-/// Nodes and groups as the store reports them.
+/// Like `carts/3` or `catalog`, by group id.
+pub type ShardNames = BTreeMap<u32, String>;
+
+/// Nodes, keyspaces and groups as the store reports them.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
     /// All nodes that the store knows, by id.
     pub nodes: BTreeMap<u64, NodeView>,
-    /// Sorted by id.
+    /// Sorted by id, with shards and the catalog.
     pub groups: Vec<GroupView>,
+    /// Those that are not numbered groups.
+    pub shards: ShardNames,
+    /// Sorted by name.
+    pub keyspaces: Vec<KeyspaceView>,
+    /// Number of keyspaces in which the user has no right.
+    pub keyspaces_hidden: u32,
+    /// If the keyspaces cannot be listed, the reason.
+    pub keyspaces_unknown: Option<String>,
     /// What is wrong with them.
     pub findings: Vec<Finding>,
     /// What the nodes know about backups; `None` if none answered.
@@ -42,9 +57,18 @@ pub struct Answers {
 }
 
 impl Answers {
-    pub fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Answers {
+    pub fn of(
+        nodes: Vec<NodeInfo>,
+        report: GroupsReport,
+        listed: Result<ListKeyspacesResponse, Error>,
+    ) -> Answers {
+        let reports = Reports::new(&nodes, &report);
+        let (reports, keyspaces_unknown) = match listed {
+            Ok(listed) => (reports.with_keyspaces(listed), None),
+            Err(error) => (reports, Some(error.message().to_owned())),
+        };
         // Without a time: the operator knows when certificates are due, and reports that in a condition.
-        let health = health::assess(&Reports::new(&nodes, &report));
+        let health = health::assess(&reports);
         let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
         let identities: Vec<_> = nodes.iter().filter_map(|node| node.identity.as_ref().ok()).collect();
         Answers {
@@ -53,11 +77,43 @@ impl Answers {
                 .into_iter()
                 .map(|node| (node.address.node_id, NodeView::new(node, &health)))
                 .collect(),
+            shards: report
+                .groups
+                .iter()
+                .filter(|it| !it.is_numbered())
+                .map(|it| (it.group_id, shard_name(it)))
+                .collect(),
+            keyspaces: KeyspaceView::all(&reports, &health),
+            keyspaces_hidden: reports.keyspaces.map_or(0, |listed| listed.hidden),
+            keyspaces_unknown,
             groups: report.groups.into_iter().map(|group| GroupView::new(group, &health)).collect(),
             findings: health.findings,
             silence: None,
         }
     }
+}
+
+fn shard_name(group: &GroupInfo) -> String {
+    match (group.shard(), group.group_id) {
+        (Some(shard), _) => format!("{}/{}", shard.keyspace, shard.number),
+        (None, CATALOG_GROUP) => "catalog".to_owned(),
+        (None, id) => format!("g{id}"),
+    }
+}
+
+/// The group id of a shard. A number beyond the last shard could be that of another keyspace's shard.
+pub fn shard_id(keyspace: &Keyspace, shard: u32) -> Result<u32, CommandError> {
+    keyspace.group_ids().nth(shard as usize).ok_or_else(|| {
+        let (name, last) = (&keyspace.name, keyspace.shards - 1);
+        CommandError::usage(format!(
+            "keyspace {name} has the shards 0 to {last}, not {shard}; nothing was done"
+        ))
+    })
+}
+
+pub fn no_keyspace(name: &str) -> CommandError {
+    CommandError::usage(format!("there is no keyspace {name}"))
+        .then("That of a DtKvKeyspace is called NAMESPACE.NAME. To list all: kubectl dtkv keyspaces")
 }
 
 /// For each node, the address that it advertises and the forwarded port of this machine.
@@ -137,13 +193,20 @@ impl Store {
         self.client.admin().with_epoch(epoch).with_timeout(self.timeout.max(STEP_TIMEOUT))
     }
 
-    /// Asks all nodes for their state and groups.
+    /// The id of the group or shard that the user means.
+    pub async fn group_id(&self, group: &GroupArg) -> Result<u32, CommandError> {
+        let Some(name) = &group.keyspace else { return Ok(group.group) };
+        let all = self.ask().keyspaces(false).await?.keyspaces;
+        shard_id(all.iter().find(|it| it.name == *name).ok_or_else(|| no_keyspace(name))?, group.group)
+    }
+
+    /// Asks all nodes for their state, groups and keyspaces.
     pub async fn answers(&self) -> Answers {
         if !self.has_pods {
             return Answers { silence: Some("no node has a pod".to_owned()), ..Answers::default() };
         }
-        let admin = self.ask();
-        let (nodes, groups) = tokio::join!(admin.nodes(), admin.groups());
+        let admin = self.ask().with_shards();
+        let (nodes, groups, listed) = tokio::join!(admin.nodes(), admin.groups(), admin.keyspaces(false));
         let mut nodes = match nodes {
             Ok(nodes) => nodes,
             Err(e) => return Answers { silence: Some(self.why(e.message())), ..Answers::default() },
@@ -155,10 +218,10 @@ impl Store {
             }
         }
         match groups {
-            Ok(report) => Answers::of(nodes, report),
+            Ok(report) => Answers::of(nodes, report, listed),
             Err(e) => {
                 let unknown = GroupsReport { is_partial: true, ..GroupsReport::default() };
-                Answers { silence: Some(self.why(e.message())), ..Answers::of(nodes, unknown) }
+                Answers { silence: Some(self.why(e.message())), ..Answers::of(nodes, unknown, Err(e)) }
             }
         }
     }

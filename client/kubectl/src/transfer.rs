@@ -1,6 +1,6 @@
 //! `transfer`: transfers the leadership of a group.
 
-use crate::args::{Global, NodeName};
+use crate::args::{Global, GroupArg, NodeName};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
@@ -13,7 +13,7 @@ use std::time::Duration;
 pub async fn run(
     kubernetes: &Kubernetes,
     global: &Global,
-    group: u32,
+    named: &GroupArg,
     to: &NodeName,
     pin: Duration,
     cluster: Option<&str>,
@@ -21,10 +21,11 @@ pub async fn run(
     let objects = kubernetes.objects(cluster_of(cluster, &[to])).await?;
     let id = objects.node_id(to)?;
     let store = Store::open(kubernetes, &objects, global).await?;
+    let group = store.group_id(named).await?;
     let before = store.ask().group_status(group, true).await?;
     if !before.voters.contains(&id) {
         return Err(CommandError::refused(format!(
-            "n{id} is not a voter of group {group}, whose voters are {}; nothing was done",
+            "n{id} is not a voter of {named}, whose voters are {}; nothing was done",
             nodes(&before.voters)
         )));
     }
@@ -35,16 +36,16 @@ pub async fn run(
         let after = store.ask().group_status(group, true).await?;
         if after.node_id != id {
             return Err(CommandError::failed(format!(
-                "n{id} led group {group}, but n{} leads it now in term {}",
+                "n{id} led {named}, but n{} leads it now in term {}",
                 after.node_id, after.term
             ))
-            .then("Another election followed the transfer. kubectl dtkv groups shows whether the group is healthy."));
+            .then("Another election followed the transfer. kubectl dtkv status shows whether the group is healthy."));
         }
     }
     let text = if from == id {
-        format!("n{id} already leads group {group}")
+        format!("n{id} already leads {named}")
     } else {
-        format!("n{id} leads group {group} now; the previous leader was n{from}")
+        format!("n{id} leads {named} now; the previous leader was n{from}")
     };
     let json = json!({ "group": group, "from": from, "leader": id, "pinned_ms": pinned_ms });
     output::print(&Confirmation::new(text + &pinned(pinned_ms), json), global.output)?;

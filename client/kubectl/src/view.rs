@@ -8,14 +8,14 @@ mod pod;
 pub mod tests;
 mod warnings;
 
-pub use group::{GroupRow, GroupTotals, rows as group_rows};
+pub use group::{GroupRow, GroupTotals, label, rows as group_rows};
 pub use node::{NodeRow, rows as node_rows};
 pub use pod::statuses as pod_containers;
 
 use crate::kubernetes::Objects;
 use crate::store::Answers;
-use dtkv_client::admin::BackupsView;
 use dtkv_client::admin::health::Finding;
+use dtkv_client::admin::{BackupsView, KeyspaceView};
 use dtkv_crds::condition::Condition;
 use dtkv_crds::{Move, Operation};
 use jiff::Timestamp;
@@ -36,9 +36,12 @@ pub struct ClusterView {
     pub operation: Option<OperationView>,
     pub conditions: Vec<ConditionView>,
     pub nodes: Vec<NodeRow>,
+    pub keyspaces: Vec<KeyspaceView>,
     pub groups: GroupTotals,
-    /// Groups with warnings.
+    /// Numbered groups with warnings.
     pub unhealthy: Vec<GroupRow>,
+    /// The same for shards and the catalog.
+    pub unhealthy_shards: Vec<GroupRow>,
     pub moves: Vec<MoveView>,
     pub backups: Option<BackupsView>,
     /// What is wrong with the store. The warnings also cover Kubernetes.
@@ -73,6 +76,8 @@ pub struct ConditionView {
 #[derive(Clone, Debug, Serialize)]
 pub struct MoveView {
     pub group: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shard: Option<String>,
     pub from: Option<u64>,
     pub to: Option<u64>,
     pub phase: String,
@@ -85,7 +90,8 @@ impl ClusterView {
         let (metadata, spec) = (&objects.cluster.metadata, &objects.cluster.spec);
         let status = objects.cluster.status.clone().unwrap_or_default();
         let nodes = node::rows(objects, answers, now);
-        let groups = group::rows(objects, answers);
+        let (groups, shards): (Vec<_>, Vec<_>) =
+            group::rows(objects, answers).into_iter().partition(|group| group.shard.is_none());
         let mut view = ClusterView {
             name: objects.name().to_owned(),
             namespace: metadata.namespace.clone().unwrap_or_default(),
@@ -100,7 +106,9 @@ impl ClusterView {
             groups: GroupTotals::of(objects, answers, &groups),
             nodes,
             unhealthy: groups.into_iter().filter(|group| !group.warnings.is_empty()).collect(),
-            moves: status.moves.into_iter().map(|one| MoveView::of(one, now)).collect(),
+            unhealthy_shards: shards.into_iter().filter(|group| !group.warnings.is_empty()).collect(),
+            keyspaces: answers.keyspaces.clone(),
+            moves: status.moves.into_iter().map(|one| MoveView::of(one, answers, now)).collect(),
             backups: answers.backups.clone(),
             findings: answers.findings.clone(),
             warnings: Vec::new(),
@@ -136,9 +144,10 @@ impl ConditionView {
 }
 
 impl MoveView {
-    fn of(one: Move, now: Timestamp) -> MoveView {
+    fn of(one: Move, answers: &Answers, now: Timestamp) -> MoveView {
         MoveView {
             group: one.group,
+            shard: answers.shards.get(&one.group).cloned(),
             from: one.remove,
             to: one.add,
             phase: one.phase,

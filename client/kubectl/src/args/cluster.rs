@@ -1,7 +1,8 @@
-//! Arguments that name clusters and nodes.
+//! Arguments that name clusters, nodes and groups.
 
 use super::NodeName;
 use clap::Args;
+use std::fmt;
 
 /// A cluster, as the main argument of a command.
 #[derive(Args, Clone, Debug, Default)]
@@ -36,4 +37,24 @@ pub struct NodeArg {
     pub name: NodeName,
     #[command(flatten)]
     pub cluster: ClusterOption,
+}
+
+/// A group by its id, or a shard by its number in a keyspace.
+#[derive(Args, Clone, Debug)]
+pub struct GroupArg {
+    /// Id of the group; with --keyspace, the number of the shard
+    #[arg(value_name = "GROUP")]
+    pub group: u32,
+    /// The keyspace of the shard
+    #[arg(short = 'K', long, value_name = "NAME")]
+    pub keyspace: Option<String>,
+}
+
+impl fmt::Display for GroupArg {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.keyspace {
+            Some(keyspace) => write!(f, "shard {} of {keyspace}", self.group),
+            None => write!(f, "group {}", self.group),
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Arguments of `drain`, `restart` and `move`.
 
-use super::{ClusterArg, ClusterOption, NodeArg, NodeName, parse_duration};
+use super::{ClusterArg, ClusterOption, GroupArg, NodeArg, NodeName, parse_duration};
 use clap::Args;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct DrainArgs {
     #[command(flatten)]
     pub node: NodeArg,
-    /// Return only when the node has no more groups
+    /// Return only when the node has no more replicas
     #[arg(short, long)]
     pub wait: bool,
     /// Stop waiting after this time; the operator continues
@@ -30,9 +30,8 @@ pub struct RestartArgs {
 
 #[derive(Args, Debug)]
 pub struct MoveArgs {
-    /// Id of the group
-    #[arg(value_name = "GROUP")]
-    pub group: u32,
+    #[command(flatten)]
+    pub group: GroupArg,
     /// Name or id of the node that loses the replica
     #[arg(value_name = "FROM")]
     pub from: NodeName,

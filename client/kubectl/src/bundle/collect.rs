@@ -94,6 +94,10 @@ impl<'a> Collector<'a> {
         self.add_list("nodes", kubernetes.api::<DtKvNode>(), &ours, anything).await?;
         self.add_list("rebalances", kubernetes.api::<DtKvRebalance>(), &all, refers_to_it).await?;
         self.add_list("accesses", kubernetes.api::<DtKvAccess>(), &all, refers_to_it).await?;
+        match kubernetes.keyspaces(&self.objects.cluster).await {
+            Ok(keyspaces) => self.add_json("objects/keyspaces.json", &redacted(&keyspaces))?,
+            Err(e) => self.leave_out("objects/keyspaces.json", &e.message),
+        }
         self.add_list("backups", kubernetes.api::<DtKvBackup>(), &all, refers_to_it).await?;
         self.add_list("schedules", kubernetes.api::<DtKvBackupSchedule>(), &all, refers_to_it).await?;
         self.add_list("recoveries", kubernetes.api::<DtKvUnsafeRecovery>(), &all, refers_to_it).await?;
@@ -152,7 +156,10 @@ impl<'a> Collector<'a> {
             return Ok(());
         }
         self.add_json("store/nodes.json", &answers.nodes)?;
-        self.add_json("store/groups.json", &answers.groups)?;
+        let (shards, groups): (Vec<_>, Vec<_>) =
+            answers.groups.iter().partition(|group| answers.shards.contains_key(&group.group_id));
+        self.add_json("store/groups.json", &groups)?;
+        self.add_json("store/shards.json", &shards)?;
         let admin = store.ask();
         let ids = self.objects.pod_ids();
         let known = join_all(ids.iter().map(async |id| admin.node(*id).list_nodes().await)).await;
@@ -263,13 +270,13 @@ fn anything(_: &Value) -> bool {
     true
 }
 
-fn redacted(pods: &[Pod]) -> Vec<Value> {
-    let without_secrets = |pod: &Pod| {
-        let mut value = serde_json::to_value(pod).unwrap_or_default();
+fn redacted<K: Serialize>(objects: &[K]) -> Vec<Value> {
+    let without_secrets = |object: &K| {
+        let mut value = serde_json::to_value(object).unwrap_or_default();
         redact::object(&mut value);
         value
     };
-    pods.iter().map(without_secrets).collect()
+    objects.iter().map(without_secrets).collect()
 }
 
 /// The port of the operator's metrics.

@@ -1,12 +1,14 @@
 //! The output of `rebalance`.
 
 use crate::output::Report;
+use crate::store::ShardNames;
+use crate::view::label;
 use dtkv_client::text::{count, nodes, size, table};
 use dtkv_crds::{DtKvRebalance, PlannedMove, Proposal, RebalanceKind, RebalancePhase};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-pub struct ProposalPage<'a>(pub &'a DtKvRebalance);
+pub struct ProposalPage<'a>(pub &'a DtKvRebalance, pub ShardNames);
 
 impl Serialize for ProposalPage<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -40,7 +42,11 @@ impl Report for ProposalPage<'_> {
         if !proposal.first.is_empty() {
             text += &format!(
                 "\n{}",
-                table(&["GROUP", "FROM", "TO", "WHAT"], &[0], proposal.first.iter().map(planned))
+                table(
+                    &["GROUP", "FROM", "TO", "WHAT"],
+                    &[0],
+                    proposal.first.iter().map(|one| planned(one, &self.1))
+                )
             );
             let all = (proposal.moves + proposal.transfers) as usize;
             if all > proposal.first.len() {
@@ -63,7 +69,7 @@ pub struct ListPage<'a>(pub &'a [DtKvRebalance]);
 
 impl Serialize for ListPage<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(self.0.iter().map(ProposalPage))
+        to.collect_seq(self.0.iter().map(|object| ProposalPage(object, ShardNames::new())))
     }
 }
 
@@ -110,9 +116,14 @@ fn outdated_approval(object: &DtKvRebalance) -> Option<&str> {
     object.spec.approved_proposal.as_deref().filter(|approved| other_than(object, approved).is_some())
 }
 
-fn planned(one: &PlannedMove) -> [String; 4] {
+fn planned(one: &PlannedMove, shards: &ShardNames) -> [String; 4] {
     let what = if one.leader_only { "leadership" } else { "replica" };
-    [one.group.to_string(), format!("n{}", one.from), format!("n{}", one.to), what.to_owned()]
+    [
+        label(one.group, shards.get(&one.group)),
+        format!("n{}", one.from),
+        format!("n{}", one.to),
+        what.to_owned(),
+    ]
 }
 
 /// The extent of a proposal.

@@ -80,7 +80,10 @@ fn an_approval_of_an_earlier_proposal_is_shown_as_outdated() {
     for (approved, is_outdated) in [("77aa", true), (HASH, false)] {
         let mut object = object("ProposalReady");
         object.spec.approved_proposal = Some(approved.to_owned());
-        assert_eq!(ProposalPage(&object).text().contains("no longer applies"), is_outdated);
+        assert_eq!(
+            ProposalPage(&object, ShardNames::new()).text().contains("no longer applies"),
+            is_outdated
+        );
         assert_eq!(ListPage(&[object]).text().contains("approval outdated"), is_outdated);
     }
 }
@@ -139,7 +142,7 @@ and 1 more
 
 to approve it: kubectl dtkv rebalance approve spread 4f1c2a9be07d3355
 ";
-    assert_eq!(ProposalPage(&object("ProposalReady")).text(), wanted);
+    assert_eq!(ProposalPage(&object("ProposalReady"), ShardNames::new()).text(), wanted);
 }
 
 #[test]

@@ -88,9 +88,13 @@ impl Report for Overview {
                     None => "-".to_owned(),
                 },
                 cluster.warnings.len().to_string(),
+                match groups.asked {
+                    true => format!("{}/{}", status::healthy_keyspaces(cluster), cluster.keyspaces.len()),
+                    false => "-".to_owned(),
+                },
             ]
         };
-        let header = ["NAMESPACE", "CLUSTER", "NODES", "GROUPS", "VERSION", "DOING", "WARNINGS"];
+        let header = ["NAMESPACE", "CLUSTER", "NODES", "GROUPS", "VERSION", "DOING", "WARNINGS", "KEYSPACES"];
         let named = |cluster: &ClusterView| {
             let place = format!("{}/{}", cluster.namespace, cluster.name);
             cluster.warnings.iter().map(move |warning| format!("{place}: {warning}")).collect::<Vec<_>>()

@@ -1,5 +1,5 @@
 use super::*;
-use crate::view::tests::{answers, now, objects};
+use crate::view::tests::{answers, answers_with_carts, now, objects};
 use serde_json::json;
 
 #[test]
@@ -59,4 +59,23 @@ fn messages_stay_on_one_line_and_long_lists_are_cut() {
     let many: Vec<String> = (0..25).map(|at| format!("w{at}")).collect();
     let text = warnings(&many);
     assert!(text.contains("25 warnings:") && text.contains("and 5 more"), "{text}");
+}
+
+#[test]
+fn shards_count_for_nodes_and_warnings_but_not_as_numbered_groups() {
+    let moves =
+        json!({ "status": { "moves": [{ "group": 1_000_001_001, "phase": "CatchUp", "reason": "Drain" }] } });
+    let view = ClusterView::of(&objects(&moves, &json!({}), None), &answers_with_carts(&[1, 2]), now());
+    assert_eq!((view.groups.total, view.groups.keys, view.unhealthy.len()), (2, 20, 2));
+    assert_eq!((view.nodes[0].voters, view.nodes[0].leaders), (5, 4));
+    assert!(view.warnings.iter().any(|it| it.contains("team.carts is nearly full")), "{view:?}");
+    let text = StatusPage(&view).text();
+    for part in [
+        "0 of 1 keyspace healthy",
+        "of 2.0 KiB (97 %)",
+        "team.carts/1 (1000001001)  -",
+        "not healthy: catalog, team.carts/0",
+    ] {
+        assert!(text.contains(part), "no {part:?} in\n{text}");
+    }
 }

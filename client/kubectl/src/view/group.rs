@@ -9,6 +9,9 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Serialize)]
 pub struct GroupRow {
     pub group_id: u32,
+    /// Like `carts/3` or `catalog`; absent for a numbered group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shard: Option<String>,
     pub leader: Option<u64>,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
@@ -25,7 +28,7 @@ pub struct GroupRow {
 }
 
 impl GroupRow {
-    fn of(objects: &Objects, group: &GroupView) -> GroupRow {
+    fn of(objects: &Objects, answers: &Answers, group: &GroupView) -> GroupRow {
         let wanted = objects.cluster.spec.groups.replicas as usize;
         let mut warnings = group.warnings.clone();
         if group.voters.len() < wanted {
@@ -36,6 +39,7 @@ impl GroupRow {
         let zones: BTreeSet<String> = group.voters.iter().filter_map(zone_of).collect();
         GroupRow {
             group_id: group.group_id,
+            shard: answers.shards.get(&group.group_id).cloned(),
             leader: group.leader,
             voters: group.voters.clone(),
             learners: group.learners.clone(),
@@ -55,12 +59,17 @@ impl GroupRow {
     }
 }
 
-/// All groups that the store reported.
-pub fn rows(objects: &Objects, answers: &Answers) -> Vec<GroupRow> {
-    answers.groups.iter().map(|group| GroupRow::of(objects, group)).collect()
+/// A group in a table: its id, after its name if it is a shard.
+pub fn label(group_id: u32, shard: Option<&String>) -> String {
+    shard.map_or(group_id.to_string(), |name| format!("{name} ({group_id})"))
 }
 
-/// Totals over all groups.
+/// All groups that the store reported, with shards and the catalog.
+pub fn rows(objects: &Objects, answers: &Answers) -> Vec<GroupRow> {
+    answers.groups.iter().map(|group| GroupRow::of(objects, answers, group)).collect()
+}
+
+/// Totals over the numbered groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GroupTotals {
     /// `spec.groups.count`.

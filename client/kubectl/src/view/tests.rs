@@ -2,7 +2,9 @@ use super::*;
 use crate::kubernetes::fake;
 use dtkv_client::admin::{GroupInfo, GroupsReport, NodeInfo, NodeView};
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{GroupStatus, IdentityResponse, NodeAddress, NodeHealth, PeerLink, Role};
+use dtkv_client::v1::{
+    GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse, NodeAddress, NodeHealth, PeerLink, Role,
+};
 use serde_json::{Value, json};
 
 /// 2026-11-24 03:00:00 UTC.
@@ -29,7 +31,36 @@ pub fn objects(cluster: &Value, node_3: &Value, pod_3: Option<&Value>) -> Object
 
 /// The answers of a store with two groups on three nodes, of which only `up` answer.
 pub fn answers(up: &[u64]) -> Answers {
-    Answers::of((1..=3).map(|id| node(id, up.contains(&id))).collect(), groups(up))
+    Answers::of((1..=3).map(|id| node(id, up.contains(&id))).collect(), groups(up), Ok(Default::default()))
+}
+
+pub fn carts() -> Keyspace {
+    let (name, state) = ("team.carts".into(), dtkv_client::v1::keyspace::State::Ready.into());
+    Keyspace {
+        name,
+        state,
+        number: 1,
+        partition_depth: 1,
+        shards: 2,
+        quota_bytes: 2048,
+        ..Default::default()
+    }
+}
+
+/// Also has the catalog, and a keyspace that is nearly full.
+pub fn answers_with_carts(up: &[u64]) -> Answers {
+    let (mut report, carts) = (groups(up), carts());
+    for shard in [None, Some(0), Some(1)] {
+        let group_id = shard.map_or(dtkv_client::keyspace::CATALOG_GROUP, |shard| carts.group_id(shard));
+        let mut info = GroupInfo { group_id, ..group(1, up) };
+        for replica in &mut info.replicas {
+            (replica.of_keyspaces, replica.used_bytes) = (true, 1000);
+            replica.shard = shard.map(|shard| carts.shard(shard));
+        }
+        report.groups.push(info);
+    }
+    let listed = ListKeyspacesResponse { keyspaces: vec![carts], hidden: 0, last_number: 1 };
+    Answers::of((1..=3).map(|id| node(id, up.contains(&id))).collect(), report, Ok(listed))
 }
 
 fn groups(up: &[u64]) -> GroupsReport {
@@ -124,8 +155,10 @@ fn a_group_that_cannot_commit_comes_first_with_its_cause() {
         [2, 3].map(|node_id| PeerLink { node_id, unanswered_ms: 9_000, ..PeerLink::default() }).into();
     nodes[0].identity.as_mut().expect("it answers").health =
         Some(NodeHealth { links, ..NodeHealth::default() });
-    let view =
-        view(&objects(&json!({}), &json!({}), Some(&json!({}))), &Answers::of(nodes, groups(&[1, 2, 3])));
+    let view = view(
+        &objects(&json!({}), &json!({}), Some(&json!({}))),
+        &Answers::of(nodes, groups(&[1, 2, 3]), Ok(Default::default())),
+    );
     assert_eq!(view.warnings[0], "g1 cannot commit, because n1 cannot open connections to n2 and n3");
     assert_eq!(json!(view)["findings"][1]["kind"], "cannot_connect");
 }

@@ -1,8 +1,9 @@
 //! The warnings of a cluster.
 
-use super::{ClusterView, ConditionView};
+use super::{ClusterView, ConditionView, GroupRow};
 use crate::kubernetes::Objects;
 use crate::store::Answers;
+use dtkv_client::admin::health::FindingKind;
 use dtkv_client::text::{age, count};
 use dtkv_crds::{DtKvAccess, condition};
 use kube::ResourceExt;
@@ -23,6 +24,7 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
     }
     warnings.extend(stopped_groups(view));
     warnings.extend(missing_groups(view));
+    warnings.extend(keyspaces(answers));
     warnings.extend(identities(answers, view));
     warnings.extend(operator(objects));
     warnings.extend(objects.accesses.iter().filter_map(unseen_rules));
@@ -33,7 +35,8 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
     for node in &view.nodes {
         warnings.extend(node.warnings.iter().map(|warning| format!("{}: {warning}", node.name)));
     }
-    warnings.extend(unhealthy(view));
+    warnings.extend(unhealthy(&view.unhealthy_shards, "shard"));
+    warnings.extend(unhealthy(&view.unhealthy, "group"));
     warnings
 }
 
@@ -54,13 +57,24 @@ fn missing_groups(view: &ClusterView) -> Option<String> {
         .then(|| format!("the nodes that answer have only {total} of {}", count(wanted, "group")))
 }
 
+/// What is wrong with whole keyspaces, or with their list.
+fn keyspaces(answers: &Answers) -> impl Iterator<Item = String> {
+    use FindingKind::*;
+    let kinds = [ShardMissing, CatalogLost, QuotaFull, QuotaNearlyFull, KeyspaceUnfinished, ShardsUnlisted];
+    let found = answers.findings.iter().filter(move |it| kinds.contains(&it.kind) && !it.kind.stops_groups());
+    let unknown = answers.keyspaces_unknown.iter().filter(|_| answers.silence.is_none());
+    found
+        .map(|finding| finding.text.trim_end_matches('.').to_owned())
+        .chain(unknown.map(|why| format!("cannot list the keyspaces: {why}")))
+}
+
 /// Names the unhealthy groups. Their reasons are in the table of `status` and in `groups --unhealthy`.
-fn unhealthy(view: &ClusterView) -> Option<String> {
-    let ids: Vec<String> =
-        view.unhealthy.iter().take(GROUPS_MAX).map(|group| format!("g{}", group.group_id)).collect();
-    let more = if view.unhealthy.len() > ids.len() { " ..." } else { "" };
-    let all = count(view.unhealthy.len(), "group");
-    let are = if view.unhealthy.len() == 1 { "is" } else { "are" };
+fn unhealthy(groups: &[GroupRow], noun: &str) -> Option<String> {
+    let name = |group: &GroupRow| group.shard.clone().unwrap_or_else(|| format!("g{}", group.group_id));
+    let ids: Vec<String> = groups.iter().take(GROUPS_MAX).map(name).collect();
+    let more = if groups.len() > ids.len() { " ..." } else { "" };
+    let all = count(groups.len(), noun);
+    let are = if groups.len() == 1 { "is" } else { "are" };
     (!ids.is_empty()).then(|| format!("{all} {are} not healthy: {}{more}", ids.join(", ")))
 }
 

@@ -11,9 +11,9 @@ fn every_cluster_has_a_line_with_its_namespace() {
     let paused = ClusterView::of(&objects(&paused, &none, Some(&none)), &answers(&[1, 2, 3]), now());
     let overview = Overview { clusters: vec![paused, well], is_complete: true };
     let wanted = "\
-NAMESPACE  CLUSTER  NODES  GROUPS  VERSION  DOING   WARNINGS
-bank       orders   3/3    2/2     0.4.1    PAUSED         1
-shop       orders   3/3    2/2     0.4.1    -              0
+NAMESPACE  CLUSTER  NODES  GROUPS  VERSION  DOING   WARNINGS  KEYSPACES
+bank       orders   3/3    2/2     0.4.1    PAUSED         1  0/0
+shop       orders   3/3    2/2     0.4.1    -              0  0/0
 
 1 warning:
   bank/orders: the cluster is paused; to continue: kubectl dtkv resume orders
