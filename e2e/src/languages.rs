@@ -76,10 +76,23 @@ pub fn start_as(
     address: &str,
     group: u32,
 ) -> Result<Vec<Process>> {
-    let (bundles, group) = (bundles()?.display().to_string(), group.to_string());
+    let group = group.to_string();
     let mut environment = vec![("DTKV_ADDRESS", address), ("DTKV_GROUP", &group)];
     environment.extend(credentials.and_then(Path::to_str).map(|directory| ("DTKV_CREDENTIALS", directory)));
-    Language::ALL.iter().map(|it| Process::start(&it.command(&bundles, example), &environment)).collect()
+    start_with(example, &environment)
+}
+
+/// Like [`start`], in a keyspace.
+///
+/// # Errors
+/// When the examples have not been built.
+pub fn start_in(keyspace: &str, example: &str, address: &str) -> Result<Vec<Process>> {
+    start_with(example, &[("DTKV_ADDRESS", address), ("DTKV_KEYSPACE", keyspace)])
+}
+
+fn start_with(example: &str, environment: &[(&str, &str)]) -> Result<Vec<Process>> {
+    let bundles = bundles()?.display().to_string();
+    Language::ALL.iter().map(|it| Process::start(&it.command(&bundles, example), environment)).collect()
 }
 
 /// Starts `grpcurl -plaintext` with these arguments.

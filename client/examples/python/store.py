@@ -17,7 +17,10 @@ from dtkv.v1.kv_pb2_grpc import KvStub
 from errors import describe, failure_of, is_transient
 
 ADDRESS = os.environ.get("DTKV_ADDRESS", "127.0.0.1:9332")
-GROUP = int(os.environ.get("DTKV_GROUP", "1"))
+KEYSPACE = os.environ.get("DTKV_KEYSPACE", "")
+# A call names a keyspace in its metadata, or else a numbered group in its request.
+METADATA = (("dtkv-keyspace", KEYSPACE),) if KEYSPACE else ()
+GROUP = 0 if KEYSPACE else int(os.environ.get("DTKV_GROUP", "1"))
 ATTEMPT_SECONDS = 3
 RETRY_SECONDS = 60
 OPTIONS = [
@@ -43,7 +46,7 @@ Method = Callable[[KvStub], "grpc.UnaryUnaryMultiCallable[Request, Response]"]
 
 
 class Store:
-    """One client of one group. It makes one call at a time, so give each thread its own."""
+    """One client of one keyspace or group. It makes one call at a time, so give each thread its own."""
 
     def __init__(self, compression: grpc.Compression | None = None) -> None:
         self._sequence = 0
@@ -56,7 +59,7 @@ class Store:
         self.kv = KvStub(self._channel)
 
     def read(self, method: Method[Request, Response], request: Request) -> Response:
-        return self._retry(lambda _: method(self.kv)(request, timeout=ATTEMPT_SECONDS))
+        return self._retry(lambda _: method(self.kv)(request, timeout=ATTEMPT_SECONDS, metadata=METADATA))
 
     def write(self, method: Method[Write, Response], request: Write) -> Response:
         """Applies the write once, however often it is sent. After an exception, the outcome is unknown."""
@@ -66,7 +69,7 @@ class Store:
 
         def attempt(is_retry: bool) -> Response:
             request.session.retry = is_retry
-            return method(self.kv)(request, timeout=ATTEMPT_SECONDS)
+            return method(self.kv)(request, timeout=ATTEMPT_SECONDS, metadata=METADATA)
 
         return self._retry(attempt)
 

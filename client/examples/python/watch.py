@@ -6,7 +6,7 @@ import grpc
 
 from dtkv.v1 import kv_pb2 as pb
 from errors import expect
-from store import GROUP, Store
+from store import GROUP, METADATA, Store
 
 
 def show(what: str, key: bytes, value: bytes) -> None:
@@ -33,7 +33,7 @@ def follow(store: Store, directory: bytes, index: int) -> None:
     request = pb.WatchEventsRequest(group_id=GROUP, keys=[directory], cursor=pb.WatchCursor(index=index))
     while True:
         try:
-            for response in store.kv.WatchEvents(request):
+            for response in store.kv.WatchEvents(request, metadata=METADATA):
                 for event in response.events:
                     show(pb.EventKind.Name(event.kind), event.key, event.value)
                 if response.HasField("end"):

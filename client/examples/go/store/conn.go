@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 
 	pb "dtkv.dev/examples/dtkvv1"
 )
@@ -18,8 +19,11 @@ const (
 	retryTimeout   = time.Minute
 )
 
-// conn is a connection that retries unary calls.
-type conn struct{ *grpc.ClientConn }
+// conn is a connection that names the keyspace of each call, and retries unary calls.
+type conn struct {
+	*grpc.ClientConn
+	keyspace string
+}
 
 func dial(address string) (*grpc.ClientConn, error) {
 	return newClient(address,
@@ -29,9 +33,23 @@ func dial(address string) (*grpc.ClientConn, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: attemptTimeout}))
 }
 
+func (c *conn) inKeyspace(ctx context.Context) context.Context {
+	if c.keyspace == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, "dtkv-keyspace", c.keyspace)
+}
+
+// NewStream opens every watch of the generated client.
+func (c *conn) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	return c.ClientConn.NewStream(c.inKeyspace(ctx), desc, method, opts...)
+}
+
 // Invoke makes every unary call of the generated client. If it fails, the outcome of a write is unknown.
 func (c *conn) Invoke(ctx context.Context, method string, request, reply any, opts ...grpc.CallOption) error {
-	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	ctx, cancel := context.WithTimeout(c.inKeyspace(ctx), retryTimeout)
 	defer cancel()
 	for {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)

@@ -2,6 +2,7 @@
 //! on shutdown.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_client::admin::NewKeyspace;
 use dtkv_client::{Group, ListOptions, Node};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
@@ -95,13 +96,23 @@ async fn pause_service(group: &Group, language: Language, mut service: Process) 
 async fn locks_and_registrations_survive_nodes_but_not_a_pause_of_their_owner() -> Result<()> {
     let mut cluster =
         Cluster::start("languages-owners", "the test kills nodes", ClusterOptions::new(3, 1)).await?;
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    cluster.client().admin().keyspace_create(&NewKeyspace::new("app")).await?;
+    let group = cluster.client().keyspace("app").with_timeout(PATIENCE);
     let balancer = Balancer::start(cluster.endpoints()).await?;
-    let mut holders = languages::start("lock LANGUAGE-lock LANGUAGE-work", balancer.address(), 1)?;
-    let mut services = languages::start("register LANGUAGE-services.one web:80", balancer.address(), 1)?;
+    let mut holders = languages::start_in("app", "lock LANGUAGE-lock LANGUAGE-work", balancer.address())?;
+    let mut services =
+        languages::start_in("app", "register LANGUAGE-services.one web:80", balancer.address())?;
     for (holder, service) in holders.iter_mut().zip(&mut services) {
         holder.wait_for("acquired").await?;
         service.wait_for("registered").await?;
+    }
+    group.mkdir("watched").await?;
+    for (language, mut watch) in
+        Language::ALL.iter().zip(languages::start_in("app", "watch watched", balancer.address())?)
+    {
+        watch.wait_for("LISTING").await?;
+        group.put("watched.key", language.to_string()).await?;
+        watch.wait_for(&format!("watched.key {language}")).await?;
     }
 
     for node in cluster.node_ids() {

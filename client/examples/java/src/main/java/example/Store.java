@@ -8,15 +8,20 @@ import dev.dtkv.v1.Session;
 import io.grpc.Deadline;
 import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
 import io.grpc.StatusRuntimeException;
+import io.grpc.stub.MetadataUtils;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiFunction;
 import java.util.function.Function;
 
-/** A client of one group that retries calls and numbers writes. Give each thread its own. */
+/** A client of one keyspace or group that retries calls and numbers writes. Give each thread its own. */
 final class Store implements AutoCloseable {
-  static final int GROUP = Integer.parseUnsignedInt(System.getenv().getOrDefault("DTKV_GROUP", "1"));
+  private static final String KEYSPACE = System.getenv().getOrDefault("DTKV_KEYSPACE", "");
+  // A call names a keyspace in its metadata, or else a numbered group in its request.
+  static final int GROUP =
+      KEYSPACE.isEmpty() ? Integer.parseUnsignedInt(System.getenv().getOrDefault("DTKV_GROUP", "1")) : 0;
   private static final String ADDRESS = System.getenv().getOrDefault("DTKV_ADDRESS", "127.0.0.1:9332");
   private static final int ATTEMPT_SECONDS = 3;
   private static final int RETRY_SECONDS = 60;
@@ -38,7 +43,11 @@ final class Store implements AutoCloseable {
   }
 
   KvBlockingStub kv() {
-    return KvGrpc.newBlockingStub(channel);
+    var metadata = new Metadata();
+    if (!KEYSPACE.isEmpty()) {
+      metadata.put(Metadata.Key.of("dtkv-keyspace", Metadata.ASCII_STRING_MARSHALLER), KEYSPACE);
+    }
+    return KvGrpc.newBlockingStub(channel).withInterceptors(MetadataUtils.newAttachHeadersInterceptor(metadata));
   }
 
   <T> T read(Function<KvBlockingStub, T> call) throws InterruptedException {
