@@ -10,7 +10,7 @@ mod cluster {
     }
     /// Backups, restores and revivals.
     mod backups {
-        mod command;
+        pub mod command;
         mod create;
         mod object_store;
         mod restore;
@@ -70,6 +70,15 @@ mod cluster {
         pub mod proxy;
         mod refusals;
         mod watches;
+    }
+    /// Keyspaces and their catalog.
+    mod keyspaces {
+        mod admin;
+        mod backups;
+        mod catalog;
+        mod client;
+        mod commands;
+        mod limits;
     }
     /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {

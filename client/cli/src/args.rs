@@ -6,6 +6,7 @@ mod bench;
 mod credentials;
 mod integrity;
 mod keys;
+mod keyspace;
 mod owners;
 mod suite;
 mod values;
@@ -17,10 +18,13 @@ pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};
 pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
-pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, TtlArgs, TxnArgs};
+pub use keyspace::KeyspaceCommand;
+pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
 pub use suite::{Load, SuiteArgs};
-pub use values::{Freshness, Owner, Rooted, deserialize_duration, parse_duration, write_duration};
-pub use variables::parse;
+pub use values::{
+    Freshness, Owner, Rooted, deserialize_duration, parse_duration, parse_keyspace, write_duration,
+};
+pub use variables::{parse, read};
 
 pub use dtkv_cli::report::Layout;
 
@@ -44,10 +48,11 @@ happens once. Without an owner it is not retried, because the store would have t
 command for an hour.
 
 Configuration: flags override DTKV_* variables, which override the file ~/.config/dtkv/config.toml
-(or the one that --config or DTKV_CONFIG names). An empty variable counts as unset.
+(or the one that --config or DTKV_CONFIG names). An empty variable counts as unset. Keyspace and
+group are one setting, so -g also overrides DTKV_KEYSPACE.
   endpoints = [\"10.0.0.1:9332\", \"10.0.0.2:9332\"]
   credentials = \"/etc/dtkv/credentials\"
-  group = 1
+  keyspace = \"config\"    # or: group = 1
   timeout = \"5s\"
   consistency = \"linearizable\"
   output = \"table\"
@@ -57,7 +62,7 @@ Examples:
   dtkv mkdir user
   dtkv put user.alice '{\"age\": 30}'
   dtkv get user.alice
-  dtkv -g 7 ls user -o json
+  dtkv -K carts ls cart -o json
   dtkv shell";
 
 /// The `dtkv` command line.
@@ -86,7 +91,11 @@ pub struct Global {
     /// Directory with any of ca.crt, tls.crt, tls.key and token; default: /var/run/secrets/dtkv if it exists
     #[arg(long, global = true, env = "DTKV_CREDENTIALS", hide_env_values = true, value_name = "DIR")]
     pub credentials: Option<PathBuf>,
-    /// Group of the keys
+    /// Keyspace of the keys
+    #[arg(short = 'K', long, global = true, env = "DTKV_KEYSPACE", hide_env_values = true)]
+    #[arg(value_parser = parse_keyspace, value_name = "NAME")]
+    pub keyspace: Option<String>,
+    /// Numbered group of the keys, instead of a keyspace; 1 if neither is given
     #[arg(short, long, global = true, env = "DTKV_GROUP", hide_env_values = true, value_name = "ID")]
     pub group: Option<u32>,
     /// Deadline of each request: 500ms, 5s, 1m
@@ -132,7 +141,7 @@ Examples:
 Prints only the value, for use in scripts; --meta and -o json add indexes and times. Pipes and
 files get the exact bytes; text without a final line end gets one, unless --raw is given. A
 terminal shows control characters like \\x1b as text, and values that are not UTF-8 as hex. Several
-keys are read at one point in time and shown as a table.
+keys are shown as a table; those of one partition or group are read at one point in time.
 
 Examples:
   dtkv get user.alice
@@ -155,7 +164,7 @@ Examples:
     /// Remove values and directories
     #[command(after_help = "\
 A directory must be empty, unless -r removes everything below it. A missing key is exit code 1, or
-0 with -f.
+0 with -f. Above the partitions of a keyspace, -r removes partition by partition, not in one step.
 
 Examples:
   dtkv rm user.alice
@@ -190,10 +199,14 @@ anything below it does. If changes follow each other quickly, states in between 
 but never the last one. --events prints every change at or below KEY instead, in order. The watch
 resumes by itself when nodes or connections are lost. -o json prints one object per line.
 
+Above the partitions of a keyspace only --events works, and the order holds within each partition.
+There, each object of -o json has a cursor; pass it to --cursor to continue after that line.
+
 Examples:
   dtkv watch app.leader
   dtkv watch app --events
   dtkv watch . --events --from 4711 --kinds put,remove -o json
+  dtkv -K carts watch cart --events --with-state -o json
   dtkv watch job.done -n 2          # the current state and the next one")]
     Watch(WatchArgs),
     /// Write or remove many values in few log entries
@@ -205,7 +218,8 @@ Each line of FILE (or of standard input) is an item:
 Words are quoted as in a shell: 'as it is', \"a \\\" in it\", $'two\\nlines'; quotes may span lines.
 Nothing is expanded. The text is UTF-8, or UTF-16 with a byte-order mark. Consecutive puts, or
 removes, share a log entry: they are applied in order and in one step, without rollback. Each item
-has its own result; the exit code is 1 if any was refused.
+has its own result; the exit code is 1 if any was refused. In a keyspace, each shard takes its
+items in a step of its own.
 
 Examples:
   dtkv batch items.txt
@@ -250,6 +264,8 @@ Examples:
     DropOwner {
         /// Id of the owner, as dtkv get --meta shows it, or the name of one of yours; default: --owner
         id: Option<Owner>,
+        #[command(flatten)]
+        partition: Partition,
     },
     /// Run a command while holding a lock
     #[command(after_help = "\
@@ -266,6 +282,7 @@ Environment of the command:
   DTKV_LOCK           the lock's key
   DTKV_FENCING_TOKEN  the number of this grant, higher than all before
   DTKV_GUARD          both, for --guard: the store refuses writes once the lock is lost
+  DTKV_KEYSPACE       the keyspace of the lock, if it is in one
   DTKV_CREDENTIALS    the directory of credentials, if one was named
 
 Exit codes: that of the command, 128 + N if signal N ended it, and
@@ -295,7 +312,7 @@ Operations:
   cas KEY EXPECTED|--absent NEW|--delete
 JSON works too: {\"when\": [\"absent a\"], \"then\": [\"put a 1\"], \"else\": [\"get a\"]}, or words in
 arrays: [\"put\", \"a\", \"1\"]. The exit code is 1 if the conditions did not hold, or if an operation
-was refused and nothing happened.
+was refused and nothing happened. In a keyspace, all keys must be in one partition.
 
 Examples:
   dtkv txn transfer.txn
@@ -307,6 +324,9 @@ Examples:
     /// Show the nodes: addresses, state, replicas and leaders
     #[command(after_help = "Examples:\n  dtkv nodes\n  dtkv nodes -o json")]
     Nodes,
+    /// Create, show and destroy keyspaces: stores by name
+    #[command(subcommand)]
+    Keyspace(KeyspaceCommand),
     /// Create, change and destroy groups
     #[command(subcommand)]
     Group(GroupCommand),
@@ -328,7 +348,7 @@ Examples:
   dtkv status --all-groups
   dtkv status -o json")]
     Status {
-        /// List every group
+        /// List every group and keyspace
         #[arg(long)]
         all_groups: bool,
     },
@@ -377,13 +397,13 @@ Examples:
     Bench(BenchArgs),
     /// Type commands at a prompt
     #[command(after_help = "\
-The same commands work without dtkv in front, with words quoted as in dtkv batch. `use 7` selects
-group 7, `help` lists the commands, `exit` or Ctrl-D ends the shell. The history is in
-~/.local/state/dtkv/history.
+The same commands work without dtkv in front, with words quoted as in dtkv batch. `use carts`
+selects a keyspace and `use 7` a group (`use -K 7` is the keyspace of that name). `help` lists the
+commands, `exit` or Ctrl-D ends the shell. The history is in ~/.local/state/dtkv/history.
 
 Examples:
   dtkv shell
-  dtkv -g 7 shell")]
+  dtkv -K carts shell")]
     Shell,
     /// Print a completion script for a shell
     #[command(after_help = "\
@@ -406,6 +426,12 @@ pub struct WatchArgs {
     /// With --events: the first index to print. Otherwise: print only states newer than this index
     #[arg(long, value_name = "INDEX")]
     pub from: Option<u64>,
+    /// Across partitions: continue after the line of -o json with this cursor
+    #[arg(long, requires = "events", conflicts_with = "from", value_parser = values::parse_cursor)]
+    pub cursor: Option<bytes::Bytes>,
+    /// Print the current state first, and then every later event
+    #[arg(long, requires = "events", conflicts_with_all = ["from", "cursor"])]
+    pub with_state: bool,
     /// Omit the values
     #[arg(short, long)]
     pub keys_only: bool,

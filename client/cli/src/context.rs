@@ -1,6 +1,6 @@
 //! Connection and settings of a command.
 
-use crate::args::{Guarded, Layout, Owner};
+use crate::args::{Guarded, Layout, Owner, Partition};
 use crate::output::keys::NodeView;
 use crate::output::{self, Report};
 use crate::settings::{Credentials, Settings};
@@ -57,13 +57,25 @@ impl Context {
         };
         // The nodes are worth showing without them; a caller may list what it owns but may not read.
         let mut labels = labels.into_iter().flatten();
-        nodes.into_iter().map(|node| NodeView::from(node).labelled(labels.next().flatten())).collect()
+        let view = if self.settings.keyspace.is_some() { NodeView::in_keyspace } else { NodeView::from };
+        nodes.into_iter().map(|node| view(node).labelled(labels.next().flatten())).collect()
     }
 
-    /// The selected group.
+    /// The selected keyspace or group.
     pub fn group(&self) -> Group {
-        self.client
-            .group(self.settings.group)
+        self.group_of(&self.client)
+    }
+
+    /// The same for the commands of an owner.
+    pub fn partition(&self, Partition { partition }: &Partition) -> Group {
+        partition.iter().fold(self.group(), |group, key| group.in_partition(key))
+    }
+
+    /// The same on another connection.
+    pub fn group_of(&self, client: &Client) -> Group {
+        let keyspace = self.settings.keyspace.as_ref().map(|name| client.keyspace(name));
+        keyspace
+            .unwrap_or_else(|| client.group(self.settings.group))
             .with_consistency(self.settings.freshness.into())
             .with_timeout(self.settings.timeout)
     }

@@ -15,6 +15,7 @@ pub struct File {
     #[serde(default)]
     endpoints: Vec<String>,
     credentials: Option<PathBuf>,
+    keyspace: Option<String>,
     group: Option<u32>,
     #[serde(default, deserialize_with = "crate::args::deserialize_duration")]
     timeout: Option<Duration>,
@@ -48,9 +49,16 @@ impl File {
         File { credentials: self.credentials.filter(|it| !it.as_os_str().is_empty()).map(anchor), ..self }
     }
 
+    fn checked(self) -> Result<File, String> {
+        match (&self.keyspace, self.group) {
+            (Some(_), Some(_)) => Err("it sets both keyspace and group; remove one".into()),
+            (Some(name), None) => dtkv_client::keyspace::check_name(name).map(|()| self),
+            (None, _) => Ok(self),
+        }
+    }
+
     fn parse(text: &str, path: &Path) -> Result<File, CommandError> {
-        toml::from_str(text).map_err(|e| {
-            let what = e.to_string();
+        toml::from_str(text).map_err(|e| e.to_string()).and_then(File::checked).map_err(|what| {
             CommandError::usage(format!(
                 "configuration file {} is not valid:\n{}",
                 path.display(),
@@ -93,6 +101,8 @@ pub struct Settings {
     /// Advertised addresses of nodes, and those where they can be reached.
     pub address_map: Vec<(String, String)>,
     pub credentials: Credentials,
+    /// If there is one, commands use it instead of `group`.
+    pub keyspace: Option<String>,
     pub group: u32,
     pub timeout: Duration,
     /// Timeout of requests that a node may need long for: a minute unless the user set a timeout.
@@ -110,6 +120,7 @@ impl Settings {
             endpoints: if file.endpoints.is_empty() { vec!["127.0.0.1:9332".into()] } else { file.endpoints },
             address_map: Vec::new(),
             credentials: file.credentials.map_or(Credentials::Default, Credentials::Named),
+            keyspace: file.keyspace,
             group: file.group.unwrap_or(1),
             timeout: file.timeout.unwrap_or(Duration::from_secs(5)),
             patience: file.timeout.unwrap_or(Duration::from_secs(60)),
@@ -131,6 +142,10 @@ impl Settings {
                 .credentials
                 .clone()
                 .map_or_else(|| self.credentials.clone(), Credentials::Named),
+            keyspace: global
+                .keyspace
+                .clone()
+                .or_else(|| self.keyspace.clone().filter(|_| global.group.is_none())),
             group: global.group.unwrap_or(self.group),
             timeout: global.timeout.unwrap_or(self.timeout),
             patience: global.timeout.unwrap_or(self.patience),
@@ -144,7 +159,10 @@ impl Settings {
     pub fn flags(&self) -> Vec<String> {
         let mut flags = vec![
             format!("--endpoints={}", self.endpoints.join(",")),
-            format!("--group={}", self.group),
+            match &self.keyspace {
+                Some(name) => format!("--keyspace={name}"),
+                None => format!("--group={}", self.group),
+            },
             format!("--timeout={}", write_duration(self.timeout)),
             format!("--consistency={}", self.freshness.word()),
         ];

@@ -9,7 +9,8 @@ const HELP: &str = "\
 By default, a fixed number of operations is in flight (-p, over all connections). With --rate,
 operations start on a schedule, and latency counts from the scheduled time, so a stall shows in
 every operation that it delayed. The keys are bench.key0, bench.key1 ... in each group. They are
-written before reads are measured, and are not removed afterwards.
+written before reads are measured, and are not removed afterwards. In a keyspace (-K) with
+partitions, each key is one: bench-key0 at depth 1, bench.key0 at 2, bench.p.key0 at 3, and so on.
 
 bench watch writes to --watched-keys keys below `bench-watch`, at --rate writes per second
 (default 10,000). --watchers watches, spread over -c clients, receive the changes. Latency counts
@@ -22,6 +23,7 @@ from the acknowledgement of the write. Memory is measured at the end, under load
 
 Examples:
   dtkv bench put -d 10s
+  dtkv bench put -K carts
   dtkv bench get -c 2 -p 10000
   dtkv bench put --value-bytes 1024 --rate 50000
   dtkv bench --mix 90 --groups all --runs 3 -o json
@@ -44,7 +46,7 @@ pub struct BenchArgs {
     #[arg(short = 's', long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     #[arg(value_name = "BYTES")]
     pub value_bytes: u32,
-    /// Number of keys in each group, chosen at random
+    /// Number of keys in the keyspace or in each group, chosen at random
     #[arg(short, long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(value_name = "N")]
     pub keys: u32,
@@ -65,7 +67,7 @@ pub struct BenchArgs {
     /// Start this many operations per second, over all connections
     #[arg(long, value_name = "OPS/S", value_parser = clap::value_parser!(u64).range(1..))]
     pub rate: Option<u64>,
-    /// Groups to use: a list or `all`; the group of -g if omitted
+    /// Groups to use: a list or `all`; the keyspace of -K or the group of -g if omitted
     #[arg(long, value_name = "LIST|all")]
     pub groups: Option<GroupChoice>,
     /// Maximum number of operations in a frame

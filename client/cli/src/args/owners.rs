@@ -12,6 +12,14 @@ pub struct Guarded {
     pub guard: Option<GuardBy>,
 }
 
+/// Limits a command for an owner to one shard.
+#[derive(Args, Debug)]
+pub struct Partition {
+    /// In a keyspace: only on the shard that has this key, instead of all shards
+    #[arg(long, value_name = "KEY")]
+    pub partition: Option<String>,
+}
+
 #[derive(Args, Debug)]
 pub struct TtlArgs {
     /// Dotted key
@@ -28,6 +36,8 @@ pub struct KeepAliveArgs {
     /// Repeat at this interval until interrupted
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     pub every: Option<Duration>,
+    #[command(flatten)]
+    pub partition: Partition,
 }
 
 #[derive(Args, Debug)]
@@ -41,6 +51,8 @@ pub struct OwnedArgs {
     /// Omit the values
     #[arg(short, long)]
     pub keys_only: bool,
+    #[command(flatten)]
+    pub partition: Partition,
 }
 
 #[derive(Args, Debug)]

@@ -15,9 +15,13 @@ cores. A load that misses its rate shows fewer operations per second. With --aga
 programs take turns, so that a change of the machine's speed affects both. If a load cannot be
 measured, or after Ctrl-C, the table shows what was measured before.
 
+--keyspaces compares keyspaces with groups instead, in turns on one cluster: puts and gets on one
+shard, and the first page of a listing over 16 shards.
+
 Examples:
   dtkv bench suite
   dtkv bench suite --against old/dtkv-node
+  dtkv bench suite --keyspaces
   dtkv bench suite --only put get --rounds 5 -d 10s -o json
   TMPDIR=/data dtkv bench suite --node new/dtkv-node --against old/dtkv-node";
 
@@ -33,6 +37,13 @@ pub struct SuiteArgs {
     /// Measure only these loads
     #[arg(long, value_enum, value_delimiter = ',', num_args = 1.., value_name = "NAME")]
     pub only: Vec<Load>,
+    /// Compare keyspaces with numbered groups instead
+    #[arg(long, conflicts_with_all = ["only", "against"])]
+    pub keyspaces: bool,
+    /// With --keyspaces: number of keys in the directory that is listed
+    #[arg(long, default_value_t = 1_000_000, requires = "keyspaces", value_name = "N")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
+    pub listed_keys: u32,
     /// Number of times that each load is measured
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     #[arg(value_name = "N")]

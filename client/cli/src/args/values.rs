@@ -143,6 +143,15 @@ pub fn parse_hex(text: &str) -> Result<Bytes, String> {
     (0..text.len()).step_by(2).map(byte).collect::<Result<Vec<u8>, String>>().map(Bytes::from)
 }
 
+pub fn parse_keyspace(name: &str) -> Result<String, String> {
+    dtkv_client::keyspace::check_name(name).map(|()| name.to_owned())
+}
+
+pub fn parse_cursor(text: &str) -> Result<bytes::Bytes, String> {
+    let cursor = text.starts_with('.').then(|| dtkv_client::url_token::read(text.as_bytes())).flatten();
+    cursor.map(Into::into).ok_or_else(|| "copy the cursor from a line of dtkv watch --events -o json".into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

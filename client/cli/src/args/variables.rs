@@ -2,9 +2,10 @@
 
 use super::Cli;
 use clap::builder::Resettable;
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use clap::{Arg, Command, CommandFactory, Error, FromArgMatches};
+use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches};
+use std::cmp::Ordering;
 use std::ffi::OsString;
 
 /// Reads the command line and the environment; exits with a message if they are not valid.
@@ -15,11 +16,32 @@ pub fn parse() -> Cli {
 
 fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
     let matches = grammar().try_get_matches_from(words).map_err(|error| name_variable(error, words))?;
-    let mut cli = Cli::from_arg_matches(&matches)?;
-    if let (super::Command::Backup(args), Some(ValueSource::CommandLine)) =
-        (&mut cli.command, matches.value_source("group"))
+    let mut cli = read(&matches)?;
+    if let super::Command::Backup(args) = &mut cli.command
+        && ["group", "keyspace"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
     {
-        args.select(cli.global.group);
+        args.select(cli.global.group, cli.global.keyspace.clone());
+    }
+    Ok(cli)
+}
+
+/// Leaves at most one of keyspace and group: the flag, if the other comes from a variable.
+pub fn read(matches: &ArgMatches) -> Result<Cli, Error> {
+    let mut cli = Cli::from_arg_matches(matches)?;
+    let (Some(keyspace), Some(group)) = (matches.value_source("keyspace"), matches.value_source("group"))
+    else {
+        return Ok(cli);
+    };
+    match keyspace.cmp(&group) {
+        Ordering::Greater => cli.global.group = None,
+        Ordering::Less => cli.global.keyspace = None,
+        Ordering::Equal => {
+            let advice = match group {
+                ValueSource::CommandLine => "-K and -g both say where the keys are; give only one\n",
+                _ => "DTKV_KEYSPACE and DTKV_GROUP are both set; unset one, or choose with -K or -g\n",
+            };
+            return Err(Error::raw(ErrorKind::ArgumentConflict, advice));
+        }
     }
     Ok(cli)
 }

@@ -128,6 +128,7 @@ struct Totals {
     entries: usize,
     refused: usize,
     without_parent: usize,
+    is_any_above: bool,
 }
 
 pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, CommandError> {
@@ -146,6 +147,8 @@ pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, CommandErro
         totals.entries += usize::from(answer.index.is_some());
         totals.refused += answer.items.iter().filter(|item| !item.done).count();
         totals.without_parent += answer.items.iter().filter(|item| item.code == WITHOUT_PARENT).count();
+        totals.is_any_above |=
+            answer.items.iter().any(|item| item.code == Code::AbovePartition.as_str_name());
         context.print(&answer)?;
         if args.stop_on_refusal && totals.refused > 0 {
             break;
@@ -153,6 +156,9 @@ pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, CommandErro
     }
     if context.is_for_people() {
         output::write(summary(&totals))?;
+        if totals.is_any_above {
+            eprintln!("dtkv: {}", dtkv_client::Error::refused(Code::AbovePartition));
+        }
         if totals.without_parent > 0 {
             eprintln!("dtkv: {WITHOUT_PARENT}: {LEVELS}");
         }

@@ -10,11 +10,12 @@ mod issue;
 mod load;
 mod record;
 mod report;
+mod store;
 pub mod suite;
 mod watch;
 mod work;
 
-use crate::args::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
+use crate::args::{Api, BenchArgs, BenchCommand, Operation};
 use crate::context::{self, Context};
 use crate::output::count;
 use dtkv_cli::error::CommandError;
@@ -24,6 +25,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use issue::{Awaited, Connection, Submitted, Unary};
 use report::{BenchReport, Run};
 use std::sync::Arc;
+use store::Store;
 use work::Work;
 
 /// Number of concurrent batches that write the keys before reads are measured.
@@ -41,9 +43,10 @@ pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, CommandErro
     if args.operation == Operation::Watch {
         return watch::run(context, &args).await;
     }
-    let groups = chosen_groups(context, &args).await?;
-    let runs = measure(context, &args, &groups, None).await?;
-    let report = BenchReport::new(&args, context.settings.freshness, groups, runs);
+    let store = Store::chosen(context, &args).await?;
+    let runs = measure(context, &args, &store, None).await?;
+    let report =
+        BenchReport::new(&args, context.settings.freshness, store.ids(), runs).in_keyspace(store.keyspace());
     let exit = if report.is_all_failed() { Exit::Failed } else { Exit::Done };
     context.print(&report)?;
     Ok(exit)
@@ -53,13 +56,12 @@ pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, CommandErro
 async fn measure(
     context: &Context,
     args: &BenchArgs,
-    groups: &[u32],
+    store: &Store,
     nodes: Option<u32>,
 ) -> Result<Vec<Run>, CommandError> {
-    let work = Arc::new(Work::new(groups.len(), args));
-    let connections = connect(context, args, groups, &work).await?;
-    let first: Vec<Group> = groups.iter().map(|&id| context.client.group(id)).collect();
-    prepare(&first, &work, args).await?;
+    let work = Arc::new(store.work(args));
+    let connections = connect(context, args, store, &work).await?;
+    prepare(&store.open(&context.client), &work, args).await?;
     let mut runs: Vec<Run> = Vec::new();
     for number in 1..=args.runs {
         runs.push(load::measure(&connections, &work, args, number, nodes).await?);
@@ -67,40 +69,24 @@ async fn measure(
     Ok(runs)
 }
 
-async fn chosen_groups(context: &Context, args: &BenchArgs) -> Result<Vec<u32>, CommandError> {
-    match &args.groups {
-        None => Ok(vec![context.settings.group]),
-        Some(GroupChoice::List(groups)) => Ok(groups.clone()),
-        Some(GroupChoice::All) => {
-            let report = context.admin().groups().await?;
-            if report.groups.is_empty() {
-                return Err(CommandError::refused("there are no groups; see dtkv cluster init --help"));
-            }
-            Ok(report.groups.iter().map(|group| group.group_id).collect())
-        }
-    }
-}
-
 /// Creates independent clients with their own connections to the nodes.
 async fn connect(
     context: &Context,
     args: &BenchArgs,
-    groups: &[u32],
+    store: &Store,
     work: &Arc<Work>,
 ) -> Result<Vec<Connection>, CommandError> {
     let targets = match args.api {
-        Api::Unary | Api::Forwarded => issue::targets(context, groups, args.api == Api::Forwarded).await?,
+        Api::Unary | Api::Forwarded => issue::targets(context, store, args.api == Api::Forwarded).await?,
         Api::Async | Api::Await => issue::Targets::default(),
     };
     let mut connections = Vec::new();
     for _ in 0..args.connections {
         connections.push(match args.api {
             Api::Async => {
-                Connection::Submitted(Submitted::new(client_groups(context, args, groups).await?, work))
+                Connection::Submitted(Submitted::new(client_groups(context, args, store).await?, work))
             }
-            Api::Await => {
-                Connection::Awaited(Awaited::new(client_groups(context, args, groups).await?, work))
-            }
+            Api::Await => Connection::Awaited(Awaited::new(client_groups(context, args, store).await?, work)),
             Api::Unary | Api::Forwarded => Connection::Unary(Unary::connect(&targets, context, work)?),
         });
     }
@@ -112,7 +98,7 @@ async fn connect(
 async fn client_groups(
     context: &Context,
     args: &BenchArgs,
-    groups: &[u32],
+    store: &Store,
 ) -> Result<Vec<Group>, CommandError> {
     let in_flight = args.max_in_flight.div_ceil(args.connections) as usize;
     let op_bytes = args.value_bytes as usize + 64;
@@ -123,13 +109,13 @@ async fn client_groups(
         builder = builder.frame_ops_max(ops as usize);
     }
     let client = context::connect(builder, &context.settings).await?;
-    Ok(groups.iter().map(|&id| client.group(id)).collect())
+    Ok(store.open(&client))
 }
 
 /// Creates the directory, and the keys if they will be read.
 async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), CommandError> {
-    let place = |group: &Group| format!("preparing group {}", group.id());
-    stream::iter(groups.iter().map(Ok))
+    let place = |group: &Group| format!("preparing {group}");
+    stream::iter(groups.iter().filter(|_| work.depth == 0).map(Ok))
         .try_for_each_concurrent(PREFILL_BATCHES, |group| async move {
             group.mkdir(DIRECTORY).await.map(drop).map_err(|e| CommandError::from(e).at(place(group)))
         })
@@ -138,7 +124,9 @@ async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), 
         return Ok(());
     }
     if !args.quiet {
-        eprintln!("writing {} to each of {}", count(work.keys.len(), "key"), count(groups.len(), "group"));
+        let all =
+            if let [only] = groups { only.to_string() } else { format!("each of {} groups", groups.len()) };
+        eprintln!("writing {} to {all}", count(work.keys.len(), "key"));
     }
     let items = (PREFILL_BYTES / work.value.len()).clamp(1, 1000);
     let batches = groups.iter().flat_map(|group| work.keys.chunks(items).map(move |keys| (group, keys)));
@@ -159,7 +147,6 @@ async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), 
 fn refused(group: &Group, codes: &[dtkv_client::v1::Code]) -> CommandError {
     let code = codes.iter().find(|code| **code as i32 > 2).map_or("a code", |code| code.as_str_name());
     CommandError::refused(format!(
-        "group {} refused a key below {DIRECTORY}: {code}; try dtkv rm -r {DIRECTORY}",
-        group.id()
+        "{group} refused a key below {DIRECTORY}: {code}; try dtkv rm -r {DIRECTORY}"
     ))
 }

@@ -8,10 +8,17 @@ use crate::output::{self, Report};
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::keyspace::partition;
 use dtkv_client::text::slash_hint;
 use dtkv_client::v1::Code;
-use dtkv_client::{CasOutcome, Expect, ListOptions, MkdirOptions, New, PutOptions, RemoveOptions};
+use dtkv_client::{
+    CasOutcome, Error, Expect, Group, ListOptions, MkdirOptions, New, PutOptions, RemoveOptions, Removed,
+};
+use futures::future::join_all;
 use std::io::IsTerminal;
+
+/// `rm -r` lists and removes so many partitions at once.
+const PARTITIONS_AT_ONCE: u32 = 256;
 
 pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError> {
     let value = value(&args.value, args.literal)?;
@@ -109,9 +116,17 @@ pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
 pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
     let group = context.guarded(&args.guarded);
     let options = RemoveOptions { recursive: args.recursive, expect_index: args.if_index };
+    // No condition could hold for all partitions.
+    let may_span = args.recursive && args.if_index.is_none() && args.guarded.guard.is_none();
     let mut exit = Exit::Done;
     for key in &args.keys {
-        let removed = group.remove_with(key, options).await.map_err(|e| CommandError::from(e).at(key))?;
+        let (removed, partitions) = match group.remove_with(key, options).await {
+            Err(error) if may_span && error.code() == Some(Code::AbovePartition) => {
+                let partitions = remove_partitions(&group, key).await.map_err(|e| e.at(key))?;
+                (Removed { index: 0, existed: partitions > 0 }, Some(partitions))
+            }
+            removed => (removed.map_err(|e| CommandError::from(e).at(key))?, None),
+        };
         let (code, what) = match removed.existed {
             true => (Code::Success, "removed"),
             false => (Code::NotFound, "did not exist"),
@@ -119,9 +134,57 @@ pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
         if !removed.existed && !args.force {
             exit = Exit::Refused;
         }
-        context.print(&Done::new(key, what, code, removed.index))?;
+        context.print(&Done::new(key, what, code, removed.index).in_partitions(partitions))?;
     }
     Ok(exit)
+}
+
+/// Removes the partitions below a directory, each in a step of its own. Returns their number.
+async fn remove_partitions(group: &Group, key: &str) -> Result<usize, CommandError> {
+    // A stale listing could miss some.
+    let group = group.clone().with_consistency(dtkv_client::Consistency::Linearizable);
+    let keyspace = group.keyspace().await?.ok_or_else(|| Error::refused(Code::AbovePartition))?;
+    let mut removed = 0;
+    match remove_below(&group, key.as_bytes(), keyspace.partition_depth, &mut removed)
+        .await
+        .map_err(CommandError::from)
+    {
+        Ok(()) => Ok(removed),
+        Err(error) if removed == 0 => Err(error),
+        Err(error) => {
+            let exit = if error.exit == Exit::Failed { Exit::Unknown } else { error.exit };
+            let done = output::count(removed, "partition");
+            Err(CommandError { exit, ..error }
+                .then(format!("Removed so far: {done}. Run the command again for the rest.")))
+        }
+    }
+}
+
+async fn remove_below(group: &Group, dir: &[u8], depth: u32, removed: &mut usize) -> Result<(), Error> {
+    let mut options = ListOptions { limit: PARTITIONS_AT_ONCE, keys_only: true, ..ListOptions::default() };
+    let whole = RemoveOptions { recursive: true, expect_index: None };
+    loop {
+        let page = match group.list(dir, options.clone()).await {
+            Err(error) if error.code() == Some(Code::NotFound) => return Ok(()),
+            page => page?,
+        };
+        let keys = page.nodes.iter().map(|node| &node.key);
+        let (partitions, above): (Vec<_>, Vec<_>) = keys.partition(|key| partition::of(key, depth).is_some());
+        for key in above {
+            Box::pin(remove_below(group, key, depth, removed)).await?;
+        }
+        let remove =
+            async |key: &Bytes| group.remove_with(key, whole).await.map_err(|e| e.context(output::show(key)));
+        let results = join_all(partitions.into_iter().map(remove)).await;
+        *removed += results.iter().flatten().filter(|result| result.existed).count();
+        if let Some(error) = results.into_iter().filter_map(Result::err).min_by_key(Error::is_definite) {
+            return Err(error);
+        }
+        options.continuation = page.continuation;
+        if options.continuation.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 pub async fn mkdir(context: &Context, args: MkdirArgs) -> Result<Exit, CommandError> {

@@ -110,6 +110,10 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
         .env("DTKV_FENCING_TOKEN", number.to_string())
         .env("DTKV_GUARD", format!("{}:{number}", args.key))
         .env_remove(FRONT);
+    if let Some(keyspace) = &context.settings.keyspace {
+        // The guard is valid only there.
+        command.env("DTKV_KEYSPACE", keyspace).env_remove("DTKV_GROUP");
+    }
     Family::start(&mut command).map_err(|e| {
         let exit = if e.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };
         CommandError { exit, message: format!("cannot run {program}: {e}") }

@@ -1,13 +1,13 @@
 //! The commands for what a client owns: ttl, keep-alive, owned and drop-owner.
 
-use crate::args::{KeepAliveArgs, OwnedArgs, Owner, TtlArgs};
+use crate::args::{KeepAliveArgs, OwnedArgs, Owner, Partition, TtlArgs};
 use crate::context::Context;
 use crate::output::keys::{Done, Listing};
 use crate::output::{self, Report, count};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::Code;
-use dtkv_client::{ListOptions, Owned};
+use dtkv_client::{Group, ListOptions, Owned};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -29,7 +29,9 @@ impl Changed {
 
 impl Report for Changed {
     fn text(&self) -> String {
-        format!("{} {} (index {})\n", count(self.count as usize, "node"), self.what, self.index)
+        // Several shards have no common index.
+        let index = if self.index == 0 { String::new() } else { format!(" (index {})", self.index) };
+        format!("{} {}{index}\n", count(self.count as usize, "node"), self.what)
     }
 }
 
@@ -42,20 +44,24 @@ pub async fn ttl(context: &Context, args: TtlArgs) -> Result<Exit, CommandError>
 
 pub async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<Exit, CommandError> {
     let owner = context.named_owner()?;
+    let group = context.partition(&args.partition);
     let Some(every) = args.every else {
-        let owned = context.group().keep_alive().await?;
+        let owned = group.keep_alive().await?;
         context.print(&Changed::new(owner, owned, "renewed"))?;
         return Ok(if owned.count == 0 { Exit::Refused } else { Exit::Done });
     };
     tokio::select! {
-        error = renew_every(context, owner, every) => Err(error),
+        error = renew_every(context, group, owner, every) => Err(error),
         _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
     }
 }
 
 /// Renews at the interval until an answer cannot be printed.
-async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> CommandError {
-    let group = context.group();
+async fn renew_every(context: &Context, mut group: Group, owner: [u8; 16], every: Duration) -> CommandError {
+    if group.keyspace_name().is_some() {
+        // A shard that does not answer must not delay the renewals on the others.
+        group = group.with_timeout(context.settings.timeout.min(every.max(Duration::from_millis(500))));
+    }
     loop {
         let begun = tokio::time::Instant::now();
         match group.keep_alive().await {
@@ -71,13 +77,17 @@ async fn renew_every(context: &Context, owner: [u8; 16], every: Duration) -> Com
     }
 }
 
-pub async fn drop_owner(context: &Context, id: Option<Owner>) -> Result<Exit, CommandError> {
+pub async fn drop_owner(
+    context: &Context,
+    id: Option<Owner>,
+    partition: Partition,
+) -> Result<Exit, CommandError> {
     let context = match id {
         Some(id) => &context.as_owner(id).await?,
         None => context,
     };
     let owner = context.named_owner()?;
-    let owned = context.group().drop_owner().await?;
+    let owned = context.partition(&partition).drop_owner().await?;
     context.print(&Changed::new(owner, owned, "removed"))?;
     Ok(Exit::Done)
 }
@@ -88,7 +98,7 @@ pub async fn owned(context: &Context, args: OwnedArgs) -> Result<Exit, CommandEr
         Some(name) => context.as_owner(name).await?.named_owner()?,
         None => context.named_owner()?,
     };
-    let group = context.group();
+    let group = context.partition(&args.partition);
     let mut listing = Listing { long: args.long, keys_only: args.keys_only, ..Listing::default() };
     let mut options = ListOptions { keys_only: args.keys_only, ..ListOptions::default() };
     loop {

@@ -3,13 +3,13 @@
 mod input;
 
 use super::lock;
-use crate::args::{Cli, Command};
+use crate::args::{self, Cli, Command};
 use crate::context::Context;
 use crate::input::words;
 use crate::run;
 use crate::settings::Settings;
+use clap::CommandFactory;
 use clap::builder::Resettable;
-use clap::{CommandFactory, FromArgMatches};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use input::Input;
@@ -23,6 +23,7 @@ const WORDS: [&str; 4] = ["use", "help", "exit", "quit"];
 enum Line {
     Nothing,
     Use(u32),
+    UseKeyspace(String),
     Help,
     Exit,
     Command(Box<Cli>),
@@ -36,14 +37,15 @@ pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> 
     context.settings.owner.get_or_insert(crate::args::Owner::Id(context.client.client_id()));
     let mut input = Input::open()?;
     if context.is_for_people() {
-        eprintln!("Connected. `help` lists the commands, `use N` selects a group, Ctrl-D exits.");
+        eprintln!("Connected. `help` lists the commands, `use NAME` selects a keyspace, Ctrl-D exits.");
     }
     let mut last = Exit::Done;
     while let Some(line) = input.read(&prompt(&context.settings))? {
         match parse(&line) {
             Line::Nothing => {}
             Line::Exit => break,
-            Line::Use(group) => context.settings.group = group,
+            Line::Use(group) => (context.settings.keyspace, context.settings.group) = (None, group),
+            Line::UseKeyspace(name) => context.settings.keyspace = Some(name),
             Line::Help => eprint!("{}", help()),
             Line::Print(text) => eprint!("{text}"),
             Line::Command(cli) => last = run::report(execute(runtime, &context, *cli)),
@@ -54,7 +56,10 @@ pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> 
 }
 
 fn prompt(settings: &Settings) -> String {
-    format!("dtkv g{}> ", settings.group)
+    match &settings.keyspace {
+        Some(name) => format!("dtkv {name}> "),
+        None => format!("dtkv g{}> ", settings.group),
+    }
 }
 
 fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, CommandError> {
@@ -87,7 +92,7 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Comma
 }
 
 /// The grammar of the command line without the program's name. It ignores the environment, because `use` must
-/// override DTKV_GROUP.
+/// override DTKV_KEYSPACE and DTKV_GROUP.
 fn grammar() -> clap::Command {
     Cli::command()
         .no_binary_name(true)
@@ -106,18 +111,22 @@ fn parse(line: &str) -> Line {
         ["exit" | "quit"] => Line::Exit,
         ["help" | "?"] => Line::Help,
         ["help", command @ ..] => parse_command(&[command, &["--help"]].concat()),
-        ["use", group] => match group.trim_start_matches('g').parse() {
-            Ok(group) => Line::Use(group),
-            Err(_) => Line::Print(format!("dtkv: `{group}` is not a group id; example: use 7\n")),
-        },
-        ["use", ..] => Line::Print("dtkv: use takes one group id; example: use 7\n".into()),
+        ["use", "-K", name] => use_keyspace(name),
+        ["use", word] => word.trim_start_matches('g').parse().map_or_else(|_| use_keyspace(word), Line::Use),
+        ["use", ..] => {
+            Line::Print("dtkv: use takes one keyspace or group id; examples: use carts, use 7\n".into())
+        }
         ["dtkv", words @ ..] if !words.is_empty() => parse_command(words),
         words => parse_command(words),
     }
 }
 
+fn use_keyspace(name: &str) -> Line {
+    args::parse_keyspace(name).map_or_else(|rule| Line::Print(format!("dtkv: {rule}\n")), Line::UseKeyspace)
+}
+
 fn parse_command(words: &[&str]) -> Line {
-    match grammar().try_get_matches_from(words).and_then(|matches| Cli::from_arg_matches(&matches)) {
+    match grammar().try_get_matches_from(words).and_then(|matches| args::read(&matches)) {
         Ok(cli) => Line::Command(Box::new(cli)),
         Err(e) => Line::Print(e.to_string()),
     }
@@ -128,7 +137,7 @@ fn help() -> String {
     for (name, about) in commands() {
         text += &format!("  {name:12} {about}\n");
     }
-    text += "  use N        Select the group for the following commands\n";
+    text += "  use NAME|N   Select the keyspace or group for the following commands\n";
     text + "  exit         Exit the shell (or Ctrl-D)\n"
 }
 
@@ -161,7 +170,9 @@ mod tests {
     fn shell_words_are_understood() {
         assert!(matches!(parse("use 7"), Line::Use(7)));
         assert!(matches!(parse("use g7"), Line::Use(7)));
-        assert!(matches!(parse("use x"), Line::Print(_)));
+        assert!(matches!(parse("use games"), Line::UseKeyspace(name) if name == "games"));
+        assert!(matches!(parse("use -K g7"), Line::UseKeyspace(name) if name == "g7"));
+        assert!(matches!(parse("use X"), Line::Print(_)));
         assert!(matches!(parse(" "), Line::Nothing));
         assert!(matches!(parse("quit"), Line::Exit));
         let Line::Print(text) = parse("help cas") else { panic!() };

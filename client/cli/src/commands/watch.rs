@@ -29,10 +29,16 @@ pub async fn run(context: &Context, args: WatchArgs) -> Result<Exit, CommandErro
         if let Some(index) = args.from {
             builder = builder.from(index);
         }
+        if let Some(cursor) = args.cursor {
+            builder = builder.after(cursor);
+        }
+        if args.with_state {
+            builder = builder.with_state();
+        }
         if args.keys_only {
             builder = builder.keys_only();
         }
-        events(context, builder.start(), wanted).await
+        events(context, builder.start(), wanted, args.with_state).await
     } else {
         let options = StateWatchOptions { keys_only: args.keys_only, known_index: args.from };
         states(context, group.watch_with(&args.key.0, options), wanted).await
@@ -50,15 +56,26 @@ async fn states(context: &Context, mut watch: StateWatch, wanted: u64) -> Result
     Ok(Exit::Done)
 }
 
-async fn events(context: &Context, mut watch: EventWatch, wanted: u64) -> Result<Exit, CommandError> {
-    for _ in 0..wanted {
+async fn events(
+    context: &Context,
+    mut watch: EventWatch,
+    wanted: u64,
+    with_state: bool,
+) -> Result<Exit, CommandError> {
+    for line in 0..wanted {
         let change = watch.next().await?;
-        match (context.settings.layout, &change) {
-            (Layout::Table, Change::Event(event)) => output::write(event_line(event))?,
-            (Layout::Table, Change::Resynced(resync)) => output::write(resync_lines(resync))?,
-            (Layout::Json, Change::Event(event)) => output::write(format!("{}\n", event_json(event)))?,
-            (Layout::Json, Change::Resynced(resync)) => output::write(format!("{}\n", resync_json(resync)))?,
-        }
+        let with_cursor = |mut object: Value| {
+            if let Some(cursor) = watch.cursor() {
+                object["cursor"] = dtkv_client::url_token::write(&cursor).into();
+            }
+            format!("{object}\n")
+        };
+        output::write(match (context.settings.layout, &change) {
+            (Layout::Table, Change::Event(event)) => event_line(event),
+            (Layout::Table, Change::Resynced(resync)) => resync_lines(resync, with_state && line == 0),
+            (Layout::Json, Change::Event(event)) => with_cursor(event_json(event)),
+            (Layout::Json, Change::Resynced(resync)) => with_cursor(resync_json(resync)),
+        })?;
     }
     Ok(Exit::Done)
 }
@@ -89,12 +106,10 @@ fn event_line(event: &Event) -> String {
     line + "\n"
 }
 
-fn resync_lines(resync: &Resync) -> String {
-    let mut lines = format!(
-        "{:>10}  the history no longer has the next events; current state: {}\n",
-        resync.index,
-        count(resync.nodes.len(), "node")
-    );
+fn resync_lines(resync: &Resync, is_asked_for: bool) -> String {
+    let why = if is_asked_for { "" } else { "the history no longer has the next events; " };
+    let mut lines =
+        format!("{:>10}  {why}current state: {}\n", resync.index, count(resync.nodes.len(), "node"));
     for node in &resync.nodes {
         let value = node.value.as_ref().map(|value| format!("  {}", show(value))).unwrap_or_default();
         lines += &format!("{:>10}  exists  {}{value}\n", node.update_index, show(&node.key));

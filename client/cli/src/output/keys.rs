@@ -17,13 +17,20 @@ pub struct Done {
     index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitions: Option<usize>,
     #[serde(skip)]
     what: &'static str,
 }
 
 impl Done {
     pub fn new(key: &str, what: &'static str, code: Code, index: u64) -> Done {
-        Done { key: key.to_string(), code: code.as_str_name(), index, owner: None, what }
+        Done { key: key.to_string(), code: code.as_str_name(), index, owner: None, partitions: None, what }
+    }
+
+    /// For a write above the partitions: how many it has changed.
+    pub fn in_partitions(self, partitions: Option<usize>) -> Done {
+        Done { partitions, ..self }
     }
 
     /// Adds the owner of a temporary node.
@@ -34,6 +41,9 @@ impl Done {
 
 impl Report for Done {
     fn text(&self) -> String {
+        if let Some(partitions) = self.partitions {
+            return format!("{} {} ({})\n", self.key, self.what, output::count(partitions, "partition"));
+        }
         let owner = self.owner.as_ref().map(|owner| format!(", owner {owner}")).unwrap_or_default();
         format!("{} {} (index {}{owner})\n", self.key, self.what, self.index)
     }
@@ -96,6 +106,16 @@ fn kind(node: &Node) -> &'static str {
 }
 
 impl NodeView {
+    /// A directory above the partitions has no indexes, and its children are not counted.
+    pub fn in_keyspace(node: Node) -> NodeView {
+        let view = NodeView::from(node);
+        NodeView { child_count: view.child_count.filter(|_| view.update_index > 0), ..view }
+    }
+
+    fn is_value(&self) -> bool {
+        self.kind == "value"
+    }
+
     pub fn labelled(self, owner_label: Option<OwnerLabel>) -> NodeView {
         NodeView { owner_label, ..self }
     }
@@ -130,6 +150,7 @@ impl NodeView {
         ];
         match self.child_count {
             Some(children) => rows.push(("children", children.to_string())),
+            None if !self.is_value() => return output::pairs(&rows),
             None => {
                 rows.push(("bytes", self.value().len().to_string()));
                 rows.push(("value", show(self.value())));
@@ -179,7 +200,7 @@ impl NodeReport<'_> {
     /// bytes are unchanged.
     pub fn lone_value(&self) -> Option<Vec<u8>> {
         let [Read { node: Some(node), .. }] = self.reads else { return None };
-        if self.meta || node.child_count.is_some() {
+        if self.meta || !node.is_value() {
             return None;
         }
         let value = node.value().to_vec();
@@ -204,7 +225,7 @@ impl Report for NodeReport<'_> {
         let is_one = self.reads.len() == 1;
         match found().next() {
             None => String::new(),
-            Some(node) if is_one && (self.meta || node.child_count.is_some()) => node.details(),
+            Some(node) if is_one && (self.meta || !node.is_value()) => node.details(),
             Some(node) if is_one => with_line_end(show(node.value())),
             _ if self.meta => long_table(found()),
             _ => table(&["KEY", "VALUE"], &[], found().map(|node| [node.name(), node.summary()])),

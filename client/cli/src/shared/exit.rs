@@ -39,7 +39,11 @@ impl From<&Error> for Exit {
         match error.kind() {
             ErrorKind::Refused(_) => Exit::Refused,
             ErrorKind::InvalidRequest => Exit::Usage,
-            ErrorKind::DidNotHappen if error.reason() == Reason::Forbidden => Exit::Refused,
+            ErrorKind::DidNotHappen
+                if matches!(error.reason(), Reason::Forbidden | Reason::QuotaExceeded) =>
+            {
+                Exit::Refused
+            }
             ErrorKind::DidNotHappen => Exit::Failed,
             ErrorKind::OutcomeUnknown => Exit::Unknown,
         }

@@ -88,3 +88,37 @@ fn every_shell_has_completions() {
         assert!(ran.out.contains("add-learner") && ran.out.contains("consistency"), "{shell}");
     }
 }
+
+#[test]
+fn keyspace_and_group_are_one_setting() {
+    let user = User::new();
+    user.world.create_keyspace("carts", 1, 0, 1);
+    user.done("-K carts put k keyspace");
+    user.done("put k group");
+    let (keyspace, group) = (("DTKV_KEYSPACE", "carts"), ("DTKV_GROUP", "1"));
+    for (line, variables, file, wanted) in [
+        ("get k", &[][..], "keyspace = 'carts'", "keyspace\n"),
+        ("get k", &[group], "keyspace = 'carts'", "group\n"),
+        ("get k", &[keyspace], "group = 1", "keyspace\n"),
+        ("-g 1 get k", &[keyspace], "", "group\n"),
+        ("get k -g 1", &[keyspace, group], "", "group\n"),
+        ("get k -K carts", &[group], "", "keyspace\n"),
+        ("shell", &[keyspace], "", "keyspace\ngroup\ngroup\nkeyspace\n"),
+        ("get k", &[keyspace, group], "", "DTKV_KEYSPACE and DTKV_GROUP are both set"),
+        ("-K carts get k -g 1", &[], "", "give only one"),
+        ("get k", &[], "keyspace = 'carts'\ngroup = 1", "remove one"),
+        ("get k -K Carts", &[], "", "lower-case letters"),
+    ] {
+        std::fs::write(user.path("dtkv.toml"), file).unwrap();
+        let mut command = user.bare(&line.split(' ').collect::<Vec<_>>());
+        command
+            .env("DTKV_CONFIG", "dtkv.toml")
+            .env("DTKV_ENDPOINTS", &user.fake.address)
+            .envs(variables.iter().copied());
+        let ran = finish(command, b"get k\nget k -g 1\nuse 1\nget k\nuse carts\nget k\n");
+        assert!(
+            ran.out == wanted || ran.code == 2 && ran.err.contains(wanted),
+            "{line} {variables:?}: {ran:?}"
+        );
+    }
+}

@@ -58,18 +58,19 @@ fn masked(run: &[char]) -> String {
 async fn the_tour_prints_what_it_says() -> Result<()> {
     let options = ClusterOptions::new(3, 8).in_plaintext();
     let cluster = Cluster::start("tour", "the tour starts with a new cluster", options).await?;
-    prints_what_it_says(TOUR, &cluster).await
+    cluster.dtkv(&["keyspace", "create", "config"]).await?.success()?;
+    prints_what_it_says(TOUR, &cluster).await?;
+    cluster.finish()
 }
 
 #[tokio::test]
 async fn the_page_about_http_prints_what_it_says() -> Result<()> {
     // curl notices that its reader has ended only when it has more to write.
     let options = ClusterOptions::new(1, 1).in_plaintext().with("watch.progress_interval_ms", 500);
-    prints_what_it_says(
-        HTTP,
-        &Cluster::start("http-page", "the page starts with a new cluster", options).await?,
-    )
-    .await
+    let cluster = Cluster::start("http-page", "the page starts with a new cluster", options).await?;
+    cluster.dtkv(&["keyspace", "create", "config"]).await?.success()?;
+    prints_what_it_says(HTTP, &cluster).await?;
+    cluster.finish()
 }
 
 async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
@@ -109,21 +110,21 @@ async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
 
 #[tokio::test]
 async fn the_first_steps_of_the_readme_work() -> Result<()> {
-    let cluster = Cluster::share("first-steps", 1).await?;
+    let options = ClusterOptions::new(1, 1).in_plaintext();
+    let cluster = Cluster::start("first-steps", "the README starts with a new cluster", options).await?;
+    cluster.dtkv(&["keyspace", "create", "config"]).await?.success()?;
     let typed = console(README);
     ensure!(typed.lines().count() > 3, "the README has no first steps");
-    let group = cluster.group().to_string();
     let endpoints = cluster.endpoints().join(",");
-    let arguments = ["-e", &endpoints, "-g", &group, "shell"];
+    let arguments = ["-e", &endpoints, "-K", "config", "shell"];
     let printed = run_program(&host::program("dtkv")?, &arguments, &typed).await?.success()?;
-    for expected in ["user.alice created", "hello", "only one at a time"] {
+    for expected in ["user.alice created", "hello", "only one at a time", "carts"] {
         ensure!(printed.contains(expected), "no {expected:?} in\n{printed}");
     }
     let curl = README.lines().find(|line| line.starts_with("curl ")).context("no line with curl")?;
-    let curl =
-        curl.replace("127.0.0.1:9332/v1/groups/1", &format!("{}/v1/groups/{group}", cluster.endpoints()[0]));
+    let curl = curl.replace("127.0.0.1:9332", &endpoints);
     let printed =
         run_program(Path::new("bash"), &["-s"], &format!("no_proxy='*' {curl}")).await?.success()?;
     ensure!(printed == "bye", "{printed}");
-    Ok(())
+    cluster.finish()
 }

@@ -1,5 +1,6 @@
 //! The ways to send operations (`--api`).
 
+use super::store::Store;
 use super::work::{Drawn, Work};
 use crate::context::Context;
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use dtkv_cli::error::CommandError;
 use dtkv_client::packed::{Kind, Op};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
-use dtkv_client::v1::{Code, GetRequest, PutRequest};
+use dtkv_client::v1::{Code, GetRequest, Keyspace, PutRequest};
 use dtkv_client::{Client, Error, ErrorKind, Group, OpResult, cluster_id, metadata};
 use std::collections::HashMap;
 use std::future::Future;
@@ -80,6 +81,8 @@ impl Awaited {
 pub struct Unary {
     /// Id and node of each group.
     targets: Arc<[(u32, KvClient<Channel>)]>,
+    /// If the groups are its shards, calls name it instead of them.
+    keyspace: Option<Arc<(Keyspace, MetadataValue<Ascii>)>>,
     /// Nodes of other clusters refuse requests with this id, in case one takes over an address.
     cluster: MetadataValue<Ascii>,
     /// Has the current token.
@@ -103,6 +106,10 @@ impl Unary {
         }
         Ok(Unary {
             targets: groups.into(),
+            keyspace: targets
+                .keyspace
+                .as_ref()
+                .and_then(|it| Some(Arc::new((it.clone(), it.name.parse().ok()?)))),
             cluster: targets.cluster_id.parse().unwrap_or(MetadataValue::from_static("")),
             client: context.client.clone(),
             is_forwarded: targets.is_forwarded,
@@ -114,8 +121,12 @@ impl Unary {
     }
 
     async fn issue(&self, drawn: Drawn) -> IssueResult {
-        let (group_id, kv) = &self.targets[drawn.group];
-        let (mut kv, group_id, key) = (kv.clone(), *group_id, self.keys[drawn.key].clone());
+        let key = self.keys[drawn.key].clone();
+        let (group_id, mut kv) =
+            match self.keyspace.as_deref().and_then(|(keyspace, _)| keyspace.shard_of(&key)) {
+                Some(shard) => (0, self.targets[shard as usize].1.clone()),
+                None => self.targets[drawn.group].clone(),
+            };
         let code = match drawn.is_read {
             true => {
                 let request = GetRequest { group_id, key, consistency: self.consistency };
@@ -134,6 +145,9 @@ impl Unary {
         *request.metadata_mut() = self.client.token_metadata();
         request.set_timeout(self.timeout);
         request.metadata_mut().insert(cluster_id::METADATA, self.cluster.clone());
+        if let Some((_, name)) = self.keyspace.as_deref() {
+            request.metadata_mut().insert(metadata::KEYSPACE, name.clone());
+        }
         if self.is_forwarded {
             request
                 .metadata_mut()
@@ -164,13 +178,14 @@ impl Issue for Unary {
 #[derive(Default)]
 pub struct Targets {
     cluster_id: String,
+    keyspace: Option<Keyspace>,
     is_forwarded: bool,
     /// Id and node's address of each group.
     addresses: Vec<(u32, String)>,
 }
 
-pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> Result<Targets, CommandError> {
-    let admin = context.admin();
+pub async fn targets(context: &Context, store: &Store, is_forwarded: bool) -> Result<Targets, CommandError> {
+    let admin = context.admin().with_shards();
     let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
     let identity = nodes.iter().find_map(|node| node.identity.as_ref().ok());
     let cluster_id = identity.map(|identity| identity.cluster_id.clone()).unwrap_or_default();
@@ -191,7 +206,8 @@ pub async fn targets(context: &Context, groups: &[u32], is_forwarded: bool) -> R
     Ok(Targets {
         cluster_id,
         is_forwarded,
-        addresses: groups.iter().map(address).collect::<Result<_, CommandError>>()?,
+        keyspace: store.keyspace().cloned(),
+        addresses: store.ids().iter().map(address).collect::<Result<_, CommandError>>()?,
     })
 }
 

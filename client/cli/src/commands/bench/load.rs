@@ -322,7 +322,7 @@ pub mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn closed_loop_keeps_its_tasks_busy_and_counts_failures() {
         let (recorder, lane) = one_lane(4);
-        let work = Arc::new(Work::new(1, &args(&["--keys", "4"])));
+        let work = Arc::new(Work::new(1, 0, &args(&["--keys", "4"])));
         let mut workers = Workers::default();
         workers.awaited(&lane, &work, None, &Slow(Duration::from_millis(1))).unwrap();
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -336,7 +336,7 @@ pub mod tests {
     async fn open_loop_counts_the_wait_of_operations_that_were_due() {
         // Only one operation is in flight and takes 20 ms, but one is due every ms.
         let (recorder, lane) = one_lane(1);
-        let work = Arc::new(Work::new(1, &args(&[])));
+        let work = Arc::new(Work::new(1, 0, &args(&[])));
         let pace = Pace::new(Instant::now(), 1000, 0, 1);
         let mut workers = Workers::default();
         workers.awaited(&lane, &work, Some(pace), &Slow(Duration::from_millis(20))).unwrap();

@@ -106,6 +106,8 @@ struct Options {
     read_percent: u32,
     value_bytes: u32,
     keys: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyspace: Option<String>,
     groups: Vec<u32>,
     connections: u32,
     max_in_flight: u32,
@@ -142,6 +144,7 @@ impl BenchReport {
             read_percent: args.read_percent(),
             value_bytes: args.value_bytes,
             keys: args.keys,
+            keyspace: None,
             groups,
             connections: args.connections,
             max_in_flight: args.max_in_flight,
@@ -154,6 +157,12 @@ impl BenchReport {
         };
         let ops_per_second = spread(runs.iter().map(|run| run.ops_per_second).collect());
         BenchReport { version: env!("CARGO_PKG_VERSION"), options, ops_per_second, runs }
+    }
+
+    /// The groups are the shards of this keyspace.
+    pub fn in_keyspace(mut self, keyspace: Option<&dtkv_client::v1::Keyspace>) -> BenchReport {
+        self.options.keyspace = keyspace.map(|keyspace| keyspace.name.clone());
+        self
     }
 
     /// Whether no operation succeeded.
@@ -182,7 +191,10 @@ impl Options {
             None => format!("{} in flight", self.max_in_flight),
         };
         let keys = count(self.keys as usize, "key");
-        let groups = count(self.groups.len(), "group");
+        let groups = match &self.keyspace {
+            Some(name) => format!("keyspace {name} ({})", count(self.groups.len(), "shard")),
+            None => count(self.groups.len(), "group"),
+        };
         format!(
             "{what}, {} B values, {keys} in {groups}, {}, {pace}, {} API\n{} s measured after {} s of warm-up\n\n",
             self.value_bytes,

@@ -2,12 +2,13 @@
 //! `dtkv-node`.
 
 mod cluster;
+mod keyspaces;
 mod loads;
 mod program;
 mod report;
 
 use super::report::{Run, micros};
-use super::work::Work;
+use super::store::Store;
 use crate::args::{BenchArgs, Load, SuiteArgs};
 use crate::context::Context;
 use crate::output::{self, age, count};
@@ -32,6 +33,13 @@ const GROUP: u32 = 1;
 
 pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, CommandError> {
     let mut programs = vec![Program::find(args.node.as_deref()).await?];
+    if args.keyspaces {
+        return tokio::select! {
+            biased;
+            error = interrupted() => Err(error),
+            done = keyspaces::compare(settings, args, &programs[0]) => done,
+        };
+    }
     if let Some(against) = &args.against {
         programs.push(Program::find(Some(against)).await?);
     }
@@ -108,23 +116,19 @@ async fn measure_stage(
 ) -> Result<(), CommandError> {
     let mut cluster = Cluster::start(program, stage.groups, args.port).await?;
     let nodes = cluster.process_id();
-    let settings = Settings {
-        endpoints: cluster.endpoints(),
-        address_map: Vec::new(),
-        credentials: Credentials::None,
-        group: GROUP,
-        timeout: settings.patience.min(TIMEOUT_MAX),
-        owner: None,
-        ..settings.clone()
-    };
+    let settings = settings_for(&cluster, settings);
     let measure = async {
         let context = Context::connect(settings, false).await?;
         for (position, &load) in stage.loads.iter().enumerate() {
             let bench = loads::arguments(load, args)?;
+            let store = Store::chosen(&context, &bench).await?;
             if stage.is_filled && position == 0 {
-                fill(&context, &bench).await.map_err(|error| error.at(name(load)))?;
+                fill(&context, &store, &bench).await.map_err(|error| error.at(name(load)))?;
             }
-            add(load, measure_load(&context, &bench, nodes).await.map_err(|error| error.at(name(load)))?);
+            add(
+                load,
+                measure_load(&context, &store, &bench, nodes).await.map_err(|error| error.at(name(load)))?,
+            );
         }
         Ok(())
     };
@@ -135,16 +139,33 @@ async fn measure_stage(
     }
 }
 
-/// Writes all keys of a load.
-async fn fill(context: &Context, args: &BenchArgs) -> Result<(), CommandError> {
-    // Keys are written for loads that read them.
-    let args = BenchArgs { mix: Some(100), ..args.clone() };
-    super::prepare(&[context.client.group(GROUP)], &Work::new(1, &args), &args).await
+fn settings_for(cluster: &Cluster, settings: &Settings) -> Settings {
+    Settings {
+        endpoints: cluster.endpoints(),
+        address_map: Vec::new(),
+        credentials: Credentials::None,
+        keyspace: None,
+        group: GROUP,
+        timeout: settings.patience.min(TIMEOUT_MAX),
+        owner: None,
+        ..settings.clone()
+    }
 }
 
-async fn measure_load(context: &Context, args: &BenchArgs, nodes: u32) -> Result<Run, CommandError> {
-    let groups = super::chosen_groups(context, args).await?;
-    let runs = super::measure(context, args, &groups, Some(nodes)).await?;
+/// Writes all keys of a load.
+async fn fill(context: &Context, store: &Store, args: &BenchArgs) -> Result<(), CommandError> {
+    // Keys are written for loads that read them.
+    let args = BenchArgs { mix: Some(100), ..args.clone() };
+    super::prepare(&store.open(&context.client), &store.work(&args), &args).await
+}
+
+async fn measure_load(
+    context: &Context,
+    store: &Store,
+    args: &BenchArgs,
+    nodes: u32,
+) -> Result<Run, CommandError> {
+    let runs = super::measure(context, args, store, Some(nodes)).await?;
     runs.into_iter().next().ok_or_else(|| CommandError::failed("nothing was measured"))
 }
 

@@ -7,6 +7,7 @@
 
 use super::record::{cpu_time, histogram};
 use super::report::Latency;
+use super::work::key;
 use crate::args::BenchArgs;
 use crate::context::{self, Context};
 use crate::output::{Report, pairs, size};
@@ -66,7 +67,11 @@ impl Shared {
 
 pub async fn run(context: &Context, args: &BenchArgs) -> Result<Exit, CommandError> {
     let group = context.group();
-    group.mkdir(DIRECTORY).await?;
+    let depth = group.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth);
+    if depth == 0 {
+        group.mkdir(DIRECTORY).await?;
+    }
+    let keys: Vec<String> = (0..args.watched_keys).map(|number| key(DIRECTORY, depth, number)).collect();
     let rate = args.rate.unwrap_or(RATE);
     let seconds = (args.warm_up + args.duration).as_secs() + SLACK_SECONDS;
     let shared = Arc::new(Shared::new(rate * seconds));
@@ -74,13 +79,13 @@ pub async fn run(context: &Context, args: &BenchArgs) -> Result<Exit, CommandErr
     let mut listeners = JoinSet::new();
     for number in 0..args.connections {
         let client = context::connect(Client::builder(), &context.settings).await?;
-        let watches = begin(&client.group(group.id()), args, number).await?;
+        let watches = begin(&context.group_of(&client), &keys, args, number).await?;
         listeners.spawn(listen(watches, shared.clone(), is_over.clone()));
     }
     if !args.quiet {
         eprintln!("{} watches on {} connections are registered; writing", args.watchers, args.connections);
     }
-    let writer = tokio::spawn(write(group, shared.clone(), args.clone(), rate, is_over));
+    let writer = tokio::spawn(write(group, keys, shared.clone(), args.clone(), rate, is_over));
     tokio::time::sleep(args.warm_up).await;
     let measured = measure(context, &shared, args.duration).await;
     let _ = over.send(true);
@@ -132,17 +137,18 @@ fn values_of_events(watch: EventWatch) -> Values {
     watch.map_ok(value).boxed()
 }
 
-fn key(number: u32) -> String {
-    format!("{DIRECTORY}.key{number}")
-}
-
 /// The watches of one connection, once all of them are registered.
-async fn begin(group: &Group, args: &BenchArgs, connection: u32) -> Result<Vec<Values>, CommandError> {
+async fn begin(
+    group: &Group,
+    keys: &[String],
+    args: &BenchArgs,
+    connection: u32,
+) -> Result<Vec<Values>, CommandError> {
     let mine = |at: &u32| u64::from(*at) * u64::from(args.connections) / u64::from(args.watchers);
     let numbers: Vec<u32> = (0..args.watchers).filter(|at| mine(at) == u64::from(connection)).collect();
     let mut all = Vec::new();
     for part in numbers.chunks(BEGUN_AT_ONCE) {
-        let keys = part.iter().map(|at| key(at % args.watched_keys));
+        let keys = part.iter().map(|at| &keys[*at as usize % keys.len()]);
         if args.states {
             keys.for_each(|key| all.push(values_of_states(group.watch(key))));
             continue;
@@ -216,9 +222,15 @@ async fn listen(watches: Vec<Values>, shared: Arc<Shared>, mut is_over: Receiver
 }
 
 /// Writes the keys in turn, on a schedule.
-async fn write(group: Group, shared: Arc<Shared>, args: BenchArgs, rate: u64, is_over: Receiver<bool>) {
+async fn write(
+    group: Group,
+    keys: Vec<String>,
+    shared: Arc<Shared>,
+    args: BenchArgs,
+    rate: u64,
+    is_over: Receiver<bool>,
+) {
     let mut value = vec![0; (args.value_bytes as usize).max(8)];
-    let keys: Vec<String> = (0..args.watched_keys).map(key).collect();
     let mut tick = tokio::time::interval(WRITE_TICK);
     let begin = Instant::now();
     for number in 0..shared.acknowledged.len() as u64 {

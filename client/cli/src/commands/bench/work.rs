@@ -7,16 +7,32 @@ use rand::RngExt as _;
 pub struct Work {
     pub keys: Vec<Box<[u8]>>,
     pub value: Box<[u8]>,
+    /// The partition depth; 0 for groups.
+    pub depth: u32,
     groups: usize,
     read_percent: u32,
 }
 
+/// A key that is a partition of its own, at any depth but 0.
+pub fn key(directory: &str, depth: u32, number: u32) -> String {
+    match depth {
+        1 => format!("{directory}-key{number}"),
+        _ => format!("{directory}{}.key{number}", ".p".repeat(depth.saturating_sub(2) as usize)),
+    }
+}
+
 impl Work {
-    pub fn new(groups: usize, args: &BenchArgs) -> Work {
-        let key = |n| format!("{}.key{n}", super::DIRECTORY).into_bytes().into_boxed_slice();
+    pub fn new(groups: usize, depth: u32, args: &BenchArgs) -> Work {
+        let key = |n| key(super::DIRECTORY, depth, n).into_bytes().into_boxed_slice();
         let mut value = vec![0; args.value_bytes as usize].into_boxed_slice();
         rand::rng().fill(&mut value[..]);
-        Work { keys: (0..args.keys).map(key).collect(), value, groups, read_percent: args.read_percent() }
+        Work {
+            keys: (0..args.keys).map(key).collect(),
+            value,
+            depth,
+            groups,
+            read_percent: args.read_percent(),
+        }
     }
 
     /// Chooses the next operation at random.
@@ -65,8 +81,16 @@ mod tests {
     use crate::commands::bench::load::tests::args;
 
     #[test]
+    fn each_key_is_a_partition_at_any_depth() {
+        for depth in 1..=dtkv_client::keyspace::PARTITION_DEPTH_MAX {
+            let key = key("bench", depth, 7).into_bytes();
+            assert_eq!(dtkv_client::keyspace::partition::of(&key, depth), Some(&key[..]));
+        }
+    }
+
+    #[test]
     fn every_key_and_group_is_drawn_and_the_mix_holds() {
-        let work = Work::new(3, &args(&["--mix", "25", "--keys", "10"]));
+        let work = Work::new(3, 0, &args(&["--mix", "25", "--keys", "10"]));
         let mut dice = Dice::new();
         let (mut keys, mut groups, mut reads) = ([0; 10], [0; 3], 0);
         for _ in 0..10_000 {
