@@ -8,8 +8,9 @@ use crate::{Node, NodeError};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use dtkv_client::Client;
-use dtkv_client::admin::{Admin, ClusterInit, InitProgress};
-use dtkv_client::placement;
+use dtkv_client::admin::{Admin, ClusterInit, InitProgress, NewKeyspace};
+use dtkv_client::v1::keyspace::State;
+use dtkv_client::{keyspace, placement};
 use dtkv_node_base::config::{Config, LogFilter, Sources};
 use dtkv_node_base::telemetry;
 use dtkv_node_engine::foreign_files;
@@ -36,6 +37,9 @@ pub struct DevArgs {
     /// Number of groups [default: 8, or as in the directory]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     groups: Option<u32>,
+    /// Create this keyspace, as one tree, unless it exists; can be repeated
+    #[arg(long = "keyspace", value_name = "NAME")]
+    keyspaces: Vec<String>,
     /// Directory for the cluster's data
     #[arg(long, default_value = "dtkv-dev", value_name = "DIR")]
     data: PathBuf,
@@ -67,6 +71,7 @@ struct Shape {
 pub fn run(args: DevArgs) -> Result<()> {
     telemetry::init_log(args.log.directives(), false)?;
     args.log.notice().iter().for_each(|notice| eprintln!("dtkv-node: {notice}"));
+    args.keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
     let shape = shape(&args)?;
     let configs: Vec<Config> = (1..=shape.nodes).map(|id| config(&args, id)).collect::<Result<_>>()?;
     let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
@@ -80,7 +85,7 @@ pub fn run(args: DevArgs) -> Result<()> {
         );
         let mut cluster = Cluster::start(&configs).await?;
         let formed = tokio::select! {
-            formed = form(&configs, shape.groups, credentials.as_deref()) => formed,
+            formed = form(&configs, shape.groups, &args.keyspaces, credentials.as_deref()) => formed,
             ended = cluster.ended() => ended,
             () = &mut shutdown => return cluster.stop().await,
         };
@@ -88,7 +93,7 @@ pub fn run(args: DevArgs) -> Result<()> {
             cluster.stop().await?;
             return Err(error);
         }
-        announce(&configs, credentials.as_deref());
+        announce(&configs, args.keyspaces.first(), credentials.as_deref());
         let ended = tokio::select! { ended = cluster.ended() => ended, () = &mut shutdown => Ok(()) };
         println!("\nStopping");
         cluster.stop().await.and(ended)
@@ -196,8 +201,13 @@ impl Cluster {
 }
 
 /// Creates the cluster, or waits until all groups of an existing one have a leader. Then moves the leaders to
-/// their preferred nodes.
-async fn form(configs: &[Config], groups: u32, credentials: Option<&Path>) -> Result<()> {
+/// their preferred nodes, and creates the keyspaces that are missing.
+async fn form(
+    configs: &[Config],
+    groups: u32,
+    keyspaces: &[String],
+    credentials: Option<&Path>,
+) -> Result<()> {
     let endpoints: Vec<String> = configs.iter().map(Config::client_address).collect();
     let builder = match credentials {
         Some(directory) => Client::builder().credentials(directory),
@@ -210,6 +220,18 @@ async fn form(configs: &[Config], groups: u32, credentials: Option<&Path>) -> Re
     let report = client.admin().cluster_init(init, show).await?;
     println!("Cluster {}, {}", report.cluster_id, if report.created { "created" } else { "restarted" });
     spread_leaders(&client.admin(), &report.layout).await;
+    let admin = client.admin().with_change_timeout(READY_TIMEOUT);
+    for name in keyspaces {
+        // It may have other settings by now.
+        let known = admin.keyspaces(false).await?.keyspaces;
+        match known.iter().find(|it| it.name == *name && it.state() == State::Ready) {
+            Some(found) => {
+                admin.wait_ready(&Vec::from_iter(found.group_ids()), READY_TIMEOUT, |_, _| {}).await?
+            }
+            None => drop(admin.keyspace_create(&NewKeyspace::new(name).replicas(replicas)).await?),
+        }
+        println!("Keyspace {name} is ready");
+    }
     Ok(())
 }
 
@@ -231,7 +253,7 @@ async fn spread_leaders(admin: &Admin, layout: &placement::Layout) {
     }
 }
 
-fn announce(configs: &[Config], credentials: Option<&Path>) {
+fn announce(configs: &[Config], keyspace: Option<&String>, credentials: Option<&Path>) {
     println!();
     for config in configs {
         let id = config.node.id.unwrap_or_default();
@@ -244,6 +266,7 @@ fn announce(configs: &[Config], credentials: Option<&Path>) {
     let first = configs.first().map(Config::client_address).unwrap_or_default();
     println!("\nIn another terminal, run:\n");
     credentials.iter().for_each(|directory| println!("  export DTKV_CREDENTIALS={}", directory.display()));
+    keyspace.iter().for_each(|name| println!("  export DTKV_KEYSPACE={name}"));
     println!("  dtkv -e {first} put hello world");
     println!("  dtkv -e {first} get hello");
     println!("  dtkv -e {first} console\n");
@@ -268,6 +291,7 @@ mod tests {
         let args = DevArgs {
             nodes: None,
             groups: None,
+            keyspaces: Vec::new(),
             data: directory.path().to_owned(),
             port: 9331,
             log: "error".parse().expect("a filter"),

@@ -34,9 +34,9 @@ fn time_of(folder: &Location) -> Option<Timestamp> {
 pub struct Listed {
     /// The folder.
     pub location: Location,
-    /// The manifest, without its groups.
+    /// The manifest, without its groups and shards.
     pub manifest: crate::manifest::Manifest,
-    /// The ids of the groups.
+    /// The ids of the numbered groups.
     pub groups: Vec<u32>,
     /// The size of all parts.
     pub bytes: u64,
@@ -82,6 +82,7 @@ impl Catalog {
                 Ok(Some(Backup { mut manifest, .. })) => {
                     let bytes = manifest.stored_bytes();
                     let groups = std::mem::take(&mut manifest.groups).iter().map(|group| group.id).collect();
+                    manifest.keyspaces.iter_mut().for_each(|keyspace| keyspace.shards = Vec::new());
                     catalog.backups.push(Listed { location, manifest, groups, bytes });
                 }
                 Ok(None) => catalog.incomplete.push(location),
@@ -125,15 +126,19 @@ impl Catalog {
     }
 
     /// The folders that pruning removes. The rules count for each cluster, and backups of some groups displace only
-    /// those of the same groups. What cannot be read stays.
+    /// those of the same groups and keyspaces. What cannot be read stays.
     ///
     /// # Errors
     /// When the storage fails.
     pub async fn expired(&self, keep: Keep, now: Timestamp) -> Result<Vec<Location>> {
         let (mut counts, mut expired) = (BTreeMap::<_, u32>::new(), Vec::new());
         for Listed { location, manifest, groups, .. } in self.backups.iter().rev() {
-            let series =
-                (location.parent().to_string(), &manifest.cluster_id, (!manifest.whole).then_some(groups));
+            let names = BTreeSet::from_iter(manifest.keyspaces.iter().map(|keyspace| &keyspace.name));
+            let series = (
+                location.parent().to_string(),
+                &manifest.cluster_id,
+                (!manifest.whole).then_some((groups, names)),
+            );
             let (age, newer) = (now.duration_since(manifest.began_at), counts.entry(series).or_default());
             // One from a clock that was wrong must not displace those that follow.
             if age.is_negative() {

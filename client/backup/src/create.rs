@@ -1,7 +1,9 @@
 //! Takes a backup.
 
-use crate::catalog::{self, Catalog};
-use crate::manifest::{self, COMPLETE_FILE, FORMAT, Group, Manifest, Part};
+mod select;
+
+use crate::catalog;
+use crate::manifest::{self, COMPLETE_FILE, FORMAT, FORMAT_GROUPS, Group, Keyspace, Manifest, Part};
 use crate::{
     Backup, Error, GROUPS_AT_ONCE, Key, Location, PARTS_AT_ONCE, Progress, Result, blocking, part, sha256,
 };
@@ -9,7 +11,7 @@ use bytes::Bytes;
 use dtkv_client::admin::{Admin, BackupStream, backup_history};
 use dtkv_client::v1::backup_chunk::Part as Sent;
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{GroupStatus, IdentityResponse, PeerProgress, RecordsSum};
+use dtkv_client::v1::{self, GroupStatus, IdentityResponse, PeerProgress, RecordsSum};
 use dtkv_contract::records::Hasher;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -41,14 +43,22 @@ const CREDIT_MAX: Duration = Duration::from_millis(100);
 /// What to back up, and how.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Empty: all.
+    /// Numbered groups. Without any, and without keyspaces: the whole cluster.
     pub groups: BTreeSet<u32>,
+    /// Names of keyspaces.
+    pub keyspaces: BTreeSet<String>,
     /// The groups from 1 to this one must exist.
     pub expected_groups: u32,
     /// Bytes of records in a second; 0: as many as the nodes send.
     pub rate: u64,
     /// The key to encrypt with.
     pub key: Option<Key>,
+}
+
+impl Options {
+    fn is_whole(&self) -> bool {
+        self.groups.is_empty() && self.keyspaces.is_empty()
+    }
 }
 
 struct Run<'a> {
@@ -71,7 +81,7 @@ pub async fn create(
     options: &Options,
     progress: &Progress,
 ) -> Result<Backup> {
-    let began_at = Timestamp::now();
+    let (began_at, admin) = (Timestamp::now(), &admin.clone().with_shards());
     let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
     // A node without a cluster may have lost its disk.
     let (nodes, silent): (Vec<_>, Vec<_>) =
@@ -88,13 +98,12 @@ pub async fn create(
     let folder = catalog::new_folder(root, cluster_id, began_at);
     let run =
         Run { admin, cluster_id, folder: folder.clone(), options, progress, due: Mutex::new(Instant::now()) };
-    let groups = run.copy_all(silent_nodes.len()).await;
-    if groups.is_err() {
+    let contents = run.copy_all(silent_nodes.len()).await;
+    if contents.is_err() {
         // If this fails too, pruning removes it.
         let _ = folder.delete_folder().await;
     }
     let manifest = Manifest {
-        format: FORMAT,
         id: folder.name().to_owned(),
         cluster_id: cluster_id.to_owned(),
         restored_from: Some(backup_history(&nodes).restored_from).filter(|id| !id.is_empty()),
@@ -102,9 +111,9 @@ pub async fn create(
         began_at,
         ended_at: Timestamp::now(),
         key_id: options.key.as_ref().map(Key::id),
-        whole: options.groups.is_empty(),
+        whole: options.is_whole(),
         silent_nodes,
-        groups: groups?,
+        ..contents?
     };
     let backup = complete(&folder, &manifest, options.key.as_ref()).await?;
     if manifest.whole {
@@ -122,7 +131,7 @@ pub async fn create(
 pub(crate) async fn complete(folder: &Location, manifest: &Manifest, key: Option<&Key>) -> Result<Backup> {
     let sizes: BTreeMap<String, u64> =
         folder.files().await?.iter().map(|(file, meta)| (file.to_string(), meta.size)).collect();
-    for group in &manifest.groups {
+    for group in manifest.groups_and_shards() {
         for part in &group.parts {
             let file = folder.of_group(group.id).join(&part.name).to_string();
             if sizes.get(&file) != Some(&part.bytes) {
@@ -153,41 +162,39 @@ pub(crate) async fn write_part(file: Location, chunks: Vec<Bytes>, key: Option<K
 }
 
 impl Run<'_> {
-    async fn copy_all(&self, silent: usize) -> Result<Vec<Group>> {
+    /// Returns a manifest with only the contents.
+    async fn copy_all(&self, silent: usize) -> Result<Manifest> {
         self.folder.make_private().await?;
-        let ids = if self.options.groups.is_empty() {
-            self.all_groups(silent).await?
+        let (mut ids, listed) = if self.options.is_whole() {
+            self.select_all(silent).await?
         } else {
-            self.options.groups.clone()
+            self.select_named().await?
         };
+        ids.extend(listed.keyspaces.iter().flat_map(v1::Keyspace::group_ids));
         self.progress.begin("copying", ids.len());
         let copies = stream::iter(ids).map(|id| self.copy_with_retries(id)).buffer_unordered(GROUPS_AT_ONCE);
-        let mut groups: Vec<Group> = copies.try_collect().await?;
-        groups.sort_by_key(|group| group.id);
-        Ok(groups)
-    }
-
-    /// Only the nodes of a group know that it exists, so silent nodes can hide one.
-    async fn all_groups(&self, silent: usize) -> Result<BTreeSet<u32>> {
-        let report = self.admin.groups().await?;
-        let ids: BTreeSet<u32> = report.groups.iter().map(|group| group.group_id).collect();
-        if silent > 0 || !report.unreachable.is_empty() {
-            let catalog = Catalog::read(&self.folder.parent()).await?;
-            let previous = catalog.backups.iter().rfind(|backup| backup.manifest.whole);
-            if report.is_partial
-                || previous.is_some_and(|backup| backup.groups.iter().any(|id| !ids.contains(id)))
-            {
-                let why = "groups may be missing, because nodes are down or empty (see dtkv status)";
+        let mut groups: BTreeMap<u32, Group> = copies.map_ok(|group| (group.id, group)).try_collect().await?;
+        let mut keyspaces = Vec::new();
+        for entry in listed.keyspaces {
+            let shards = entry.group_ids().filter_map(|id| groups.remove(&id)).collect();
+            let v1::Keyspace { name, number, kind, partition_depth, quota_bytes, .. } = entry;
+            let keyspace = Keyspace { name, number, kind, partition_depth, quota_bytes, shards };
+            if !keyspace.is_whole() {
                 return Err(Error::Failed(format!(
-                    "{why}; bring them back, restore those groups, or name the others"
+                    "the shards of {} do not match the catalog; try again",
+                    keyspace.name
                 )));
             }
+            keyspaces.push(keyspace);
         }
-        match (1..=self.options.expected_groups).find(|id| !ids.contains(id)) {
-            Some(id) => Err(Error::Failed(format!("g{id} is expected, but no node has it; see dtkv status"))),
-            None if ids.is_empty() => Err(Error::Refused("the cluster has no groups".into())),
-            None => Ok(ids),
-        }
+        keyspaces.sort_by_key(|keyspace| keyspace.number);
+        Ok(Manifest {
+            format: if keyspaces.is_empty() { FORMAT_GROUPS } else { FORMAT },
+            groups: groups.into_values().collect(),
+            keyspaces,
+            last_keyspace_number: listed.last_number,
+            ..Manifest::default()
+        })
     }
 
     async fn copy_with_retries(&self, id: u32) -> Result<Group> {
@@ -221,6 +228,7 @@ impl Run<'_> {
             futures::try_join!(self.receive(stream, sender), parts)?;
         Ok(Group {
             id,
+            shard: header.shard.map(Into::into),
             generation: format!("{:016x}", header.generation),
             term: header.term,
             index: header.index,
@@ -235,11 +243,7 @@ impl Run<'_> {
     }
 
     /// Begins the stream of the first replica that can deliver all that the leader has committed.
-    async fn open(
-        &self,
-        leader: &GroupStatus,
-        attempt: usize,
-    ) -> Result<(dtkv_client::v1::BackupHeader, BackupStream)> {
+    async fn open(&self, leader: &GroupStatus, attempt: usize) -> Result<(v1::BackupHeader, BackupStream)> {
         let mut error = broken("the leader has not been confirmed by a quorum");
         let min_index = leader.commit_index.max(leader.applied_index);
         for node in if leader.confirmed { sources(leader, attempt) } else { Vec::new() } {

@@ -6,8 +6,10 @@ use dtkv_client::v1;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The newest format of backups.
-pub const FORMAT: u32 = 1;
+/// The newest format of backups. It has keyspaces, which an earlier release would skip in a restore.
+pub const FORMAT: u32 = 2;
+/// The format of backups without keyspaces, which releases from 0.20.0 read.
+pub(crate) const FORMAT_GROUPS: u32 = 1;
 
 pub(crate) const FILE: &str = "manifest.json";
 /// Written last and deleted first. A folder without it is no backup.
@@ -34,13 +36,49 @@ pub struct Manifest {
     pub ended_at: Timestamp,
     /// [`Key::id`] if it is encrypted.
     pub key_id: Option<String>,
-    /// Whether it has all groups of the cluster.
+    /// Whether it has all groups and keyspaces of the cluster.
     pub whole: bool,
     /// The nodes that could not say which groups they have.
     #[serde(default)]
     pub silent_nodes: Vec<u64>,
-    /// By id.
+    /// The numbered groups, by id.
     pub groups: Vec<Group>,
+    /// By number. A restore rebuilds the catalog from them.
+    #[serde(default)]
+    pub keyspaces: Vec<Keyspace>,
+    /// The highest number that a keyspace had had.
+    #[serde(default)]
+    pub last_keyspace_number: u32,
+}
+
+/// An entry of the catalog, with all its shards.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Keyspace {
+    /// Its name.
+    pub name: String,
+    /// Its number.
+    pub number: u32,
+    /// 0: a tree.
+    pub kind: i32,
+    /// Number of segments of a partition.
+    pub partition_depth: u32,
+    /// 0: no limit.
+    pub quota_bytes: u64,
+    /// In order.
+    pub shards: Vec<Group>,
+}
+
+/// What a shard says that it is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shard {
+    /// The name of its keyspace.
+    pub keyspace: String,
+    /// Number of segments of a partition.
+    pub partition_depth: u32,
+    /// From 0.
+    pub number: u32,
+    /// Number of bits that the hashes of its partitions have in common.
+    pub level: u32,
 }
 
 /// The state of one group.
@@ -48,6 +86,9 @@ pub struct Manifest {
 pub struct Group {
     /// Id of the group.
     pub id: u32,
+    /// None for a numbered group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard: Option<Shard>,
     /// As hex digits, because many readers of JSON round such numbers.
     pub generation: String,
     /// The term of the last entry that it contains.
@@ -84,7 +125,44 @@ pub struct Part {
 impl Manifest {
     /// The size of all parts.
     pub fn stored_bytes(&self) -> u64 {
-        self.groups.iter().map(Group::stored_bytes).sum()
+        self.groups_and_shards().map(Group::stored_bytes).sum()
+    }
+
+    /// Everything that has records.
+    pub fn groups_and_shards(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().chain(self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards))
+    }
+}
+
+impl Keyspace {
+    /// Its entry in the catalog, as one that is being created.
+    pub(crate) fn entry(&self) -> v1::Keyspace {
+        let Keyspace { number, kind, partition_depth, quota_bytes, .. } = *self;
+        let (name, shards) = (self.name.clone(), self.shards.len() as u32);
+        v1::Keyspace { name, number, kind, partition_depth, quota_bytes, shards, ..Default::default() }
+    }
+
+    /// Whether the shards, by their own levels, have every partition exactly once.
+    pub(crate) fn is_whole(&self) -> bool {
+        let entry = self.entry();
+        entry.is_valid()
+            && self
+                .shards
+                .iter()
+                .zip(0..)
+                .all(|(group, number)| group.shard == Some(entry.shard(number).into()))
+    }
+}
+
+impl From<v1::Shard> for Shard {
+    fn from(v1::Shard { keyspace, partition_depth, number, level }: v1::Shard) -> Shard {
+        Shard { keyspace, partition_depth, number, level }
+    }
+}
+
+impl From<Shard> for v1::Shard {
+    fn from(Shard { keyspace, partition_depth, number, level }: Shard) -> v1::Shard {
+        v1::Shard { keyspace, partition_depth, number, level }
     }
 }
 

@@ -1,11 +1,12 @@
-//! Writes keys of a backup into a running group, as any client would: watches see them, and rules apply.
+//! Writes keys of a backup into a running group or keyspace, as any client would: watches see them, and rules apply.
 
 use crate::error::damaged;
 use crate::restore::check_format;
-use crate::{Backup, Error, Progress, Result};
+use crate::{Backup, Error, Progress, Result, manifest};
 use bytes::Bytes;
 use dtkv_client::v1::Code;
 use dtkv_client::{Group, MkdirOptions, PutOptions, explain};
+use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::records;
 use dtkv_node_base::disk_format::{StateKey, state_key_of};
@@ -22,6 +23,8 @@ const NAMED_MAX: u64 = 100;
 pub struct Options {
     /// The group in the backup.
     pub group: u32,
+    /// The keyspace in the backup, instead of that group.
+    pub keyspace: Option<String>,
     /// This key and all below it; empty: the root.
     pub prefix: Vec<u8>,
     /// The key that takes its place.
@@ -47,7 +50,7 @@ pub struct Outcome {
     pub left: Vec<(Vec<u8>, Code)>,
 }
 
-/// Puts permanent keys back, after it has checked the whole group in the backup. It is not atomic, and can be repeated.
+/// Puts permanent keys back, after it has checked their group or keyspace. It is not atomic, and can be repeated.
 ///
 /// # Errors
 /// When the backup is damaged or lacks the prefix, or a write fails.
@@ -61,13 +64,34 @@ pub async fn put_back(
         check_key_or_root(key)
             .map_err(|code| Error::Invalid(format!("{}: {}", key.escape_ascii(), explain(code))))?;
     }
-    let source = backup.group(options.group)?;
-    check_format(source, &backup.manifest)?;
-    backup.verify(&[source], progress).await?;
-    progress.begin("writing", 1);
-    let (mut chunks, mut outcome, mut temporary_dirs) =
-        (backup.chunks(source)?, Outcome::default(), HashSet::<Bytes>::new());
-    let mut is_found = options.prefix.is_empty();
+    let (name, sources) = match &options.keyspace {
+        Some(name) => (format!("keyspace {name}"), backup.keyspace(name)?.shards.iter().collect()),
+        None => (format!("g{}", options.group), vec![backup.group(options.group)?]),
+    };
+    sources.iter().try_for_each(|source| check_format(source, &backup.manifest))?;
+    backup.verify(&sources, progress).await?;
+    progress.begin("writing", sources.len());
+    let (mut outcome, mut is_found) = (Outcome::default(), options.prefix.is_empty());
+    for source in sources {
+        is_found |= copy(backup, source, target, options, progress, &mut outcome).await?;
+        progress.add_group();
+    }
+    let missing = || format!("{name} in the backup has no key {}", options.prefix.escape_ascii());
+    if is_found { Ok(outcome) } else { Err(Error::Refused(missing())) }
+}
+
+/// Writes the keys of one group or shard. Returns whether it has the prefix.
+async fn copy(
+    backup: &Backup,
+    source: &manifest::Group,
+    target: &Group,
+    options: &Options,
+    progress: &Progress,
+    outcome: &mut Outcome,
+) -> Result<bool> {
+    let (mut chunks, mut temporary_dirs, mut is_found) =
+        (backup.chunks(source)?, HashSet::<Bytes>::new(), false);
+    let depth = source.shard.as_ref().map_or(0, |shard| shard.partition_depth);
     while let Some(chunk) = chunks.try_next().await? {
         progress.add_bytes(chunk.len());
         let mut writes = Vec::new();
@@ -76,6 +100,11 @@ pub async fn put_back(
             let node = NodeRecord::decode(&record).map_err(|error| damaged(&backup.location, error))?;
             let parent = &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)];
             is_found = true;
+            // Every shard has such directories, and the keys below them bring them back.
+            if matches!(state_key_of(&key), Some(StateKey::Node(key)) if partition::of(key, depth).is_none())
+            {
+                continue;
+            }
             if node.ttl.is_some() || node.lock || temporary_dirs.contains(parent) {
                 outcome.temporary += 1;
                 temporary_dirs.extend(node.value.is_none().then(|| Bytes::copy_from_slice(&key)));
@@ -99,8 +128,7 @@ pub async fn put_back(
             }
         }
     }
-    let missing = || format!("g{} in the backup has no key {}", source.id, options.prefix.escape_ascii());
-    if is_found { Ok(outcome) } else { Err(Error::Refused(missing())) }
+    Ok(is_found)
 }
 
 /// The key that a record gets; None unless it is a tree node at or below the prefix.

@@ -1,7 +1,7 @@
 //! Reads a backup, and checks all that it reads.
 
 use crate::error::damaged;
-use crate::manifest::{self, COMPLETE_FILE, FORMAT, Group, Manifest, Part};
+use crate::manifest::{self, COMPLETE_FILE, FORMAT, Group, Keyspace, Manifest, Part};
 use crate::{Error, GROUPS_AT_ONCE, Key, Location, PARTS_AT_ONCE, Progress, Result, blocking, part, sha256};
 use bytes::Bytes;
 use dtkv_contract::records::{self, Hasher};
@@ -78,6 +78,12 @@ impl Backup {
             }
             _ => {}
         }
+        if let Some(keyspace) = manifest.keyspaces.iter().find(|keyspace| !keyspace.is_whole()) {
+            return Err(damaged(
+                &file,
+                format!("the shards of {:?} are not one whole keyspace", keyspace.name),
+            ));
+        }
         Ok(Some(Backup {
             location: location.clone(),
             manifest,
@@ -86,7 +92,7 @@ impl Backup {
         }))
     }
 
-    /// One of its groups.
+    /// One of its numbered groups.
     ///
     /// # Errors
     /// When it has no such group.
@@ -94,6 +100,20 @@ impl Backup {
         let missing =
             || Error::Refused(format!("{} has no g{id}; dtkv backup show lists its groups", self.location));
         self.manifest.groups.iter().find(|group| group.id == id).ok_or_else(missing)
+    }
+
+    /// One of its keyspaces.
+    ///
+    /// # Errors
+    /// When it has no such keyspace.
+    pub fn keyspace(&self, name: &str) -> Result<&Keyspace> {
+        let missing = || {
+            Error::Refused(format!(
+                "{} has no keyspace {name}; dtkv backup show lists its keyspaces",
+                self.location
+            ))
+        };
+        self.manifest.keyspaces.iter().find(|keyspace| keyspace.name == name).ok_or_else(missing)
     }
 
     /// Reads every byte of these groups.

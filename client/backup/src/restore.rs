@@ -1,10 +1,13 @@
-//! Restores groups from a backup. Nothing changes before the nodes and every byte of the backup have been checked, and a
-//! run that was interrupted later can be repeated.
+//! Restores groups and keyspaces from a backup. Nothing changes before the nodes and every byte of the backup have been
+//! checked, and a run that was interrupted later can be repeated.
+
+mod keyspaces;
 
 use crate::catalog::Catalog;
 use crate::manifest::{Group, Manifest};
 use crate::{Backup, Error, GROUPS_AT_ONCE, Location, Progress, Result};
 use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, NodeInfo, backup_history};
+use dtkv_client::keyspace::numbers_of;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, IdentityResponse};
 use dtkv_client::{Client, text};
@@ -23,8 +26,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// What to restore, and where.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Groups of the backup, each with the id that it gets. Empty: the whole cluster.
+    /// Groups of the backup, each with the id that it gets. Without any, and without keyspaces: the whole cluster.
     pub groups: BTreeMap<u32, u32>,
+    /// Names of keyspaces of the backup.
+    pub keyspaces: BTreeSet<String>,
     /// The nodes that get replicas. Empty: all that are not draining.
     pub nodes: BTreeSet<u64>,
     /// The nodes that need not answer, and are removed for good.
@@ -35,7 +40,25 @@ pub struct Options {
     pub is_copy: bool,
 }
 
-/// What becomes of one group.
+impl Options {
+    /// Whether it restores all that the backup has.
+    pub fn is_whole(&self) -> bool {
+        self.groups.is_empty() && self.keyspaces.is_empty()
+    }
+}
+
+/// What a run has restored.
+#[derive(Debug)]
+pub struct Outcome {
+    /// Number of numbered groups.
+    pub groups: usize,
+    /// Number of shards.
+    pub shards: usize,
+    /// Number of both that an earlier run had restored from this backup, whose data stays as it is.
+    pub earlier: usize,
+}
+
+/// What becomes of one group or shard.
 struct Task<'a> {
     source: &'a Group,
     id: u32,
@@ -45,8 +68,12 @@ struct Task<'a> {
     exists: bool,
 }
 
+fn name(manifest: &Manifest) -> String {
+    format!("{}/{}", manifest.cluster_id, manifest.id)
+}
+
 fn origin(manifest: &Manifest, group: u32) -> String {
-    format!("{}/{}/g{group}", manifest.cluster_id, manifest.id)
+    format!("{}/g{group}", name(manifest))
 }
 
 fn has_origin(group: &GroupInfo, origin: &str) -> bool {
@@ -60,16 +87,20 @@ fn has_origin(group: &GroupInfo, origin: &str) -> bool {
 /// # Errors
 /// When no node answers.
 pub async fn begun_from(admin: &Admin, catalog: &Catalog) -> Result<Option<Location>> {
-    let (nodes, report) = (admin.nodes().await?, admin.groups().await?);
-    let is_new = backup_history(nodes.iter().flat_map(|node| &node.identity)).newest_at_ms == 0;
-    let Some(group) = report.groups.first().filter(|_| is_new) else { return Ok(None) };
-    let found =
-        catalog.backups.iter().find(|backup| has_origin(group, &origin(&backup.manifest, group.group_id)));
+    let (nodes, report) = (admin.nodes().await?, admin.clone().with_shards().groups().await?);
+    if backup_history(nodes.iter().flat_map(|node| &node.identity)).newest_at_ms > 0 {
+        return Ok(None);
+    }
+    let entries = admin.keyspaces(false).await?.keyspaces;
+    let first = report.groups.iter().find(|group| group.is_numbered() || group.shard().is_some());
+    let found = catalog.backups.iter().find(|backup| {
+        first.is_some_and(|group| has_origin(group, &origin(&backup.manifest, group.group_id)))
+            || entries.iter().any(|entry| entry.backup == name(&backup.manifest))
+    });
     Ok(found.map(|backup| backup.location.clone()))
 }
 
-/// Restores groups, and waits until they have their voters. Nodes without a cluster first form a new one. Returns the
-/// groups that an earlier run had restored from this backup, whose data stays as it is.
+/// Restores groups and keyspaces, and waits until they have their voters. Nodes without a cluster first form a new one.
 ///
 /// # Errors
 /// When a group exists or does not fit, the backup is damaged, or a node or the storage fails.
@@ -79,9 +110,12 @@ pub async fn restore(
     backup: &Backup,
     options: &Options,
     progress: &Progress,
-) -> Result<Vec<u32>> {
+) -> Result<Outcome> {
+    let admin = &admin.clone().with_shards();
     let (nodes, existing) = survey(admin, &options.lost).await?;
-    let planned = plan(backup, options, &nodes, &existing)?;
+    let keyspaces =
+        keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
+    let planned = plan(backup, options, &keyspaces, &nodes, &existing)?;
     let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
     backup.verify(&sources, progress).await?;
     if nodes.iter().any(|node| node.cluster_id.is_empty()) {
@@ -89,24 +123,28 @@ pub async fn restore(
     }
     // The check may have taken long.
     let (nodes, existing) = survey(admin, &options.lost).await?;
-    let tasks = plan(backup, options, &nodes, &existing)?;
+    let keyspaces =
+        keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
+    let tasks = plan(backup, options, &keyspaces, &nodes, &existing)?;
 
     if !options.lost.is_empty() {
-        // Otherwise they could come back, and serve the same groups. An operator leaves this decision to people too.
-        let epoch = nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0);
-        admin.clone().with_epoch(epoch).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+        // Otherwise they could come back, and serve the same groups.
+        overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
     }
+    keyspaces.begin(&overruling(admin, &nodes)).await?;
     progress.begin("restoring", tasks.len());
     let seeds: Vec<_> = tasks.iter().map(|task| seed(client, admin, backup, task, progress)).collect();
     stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
     // Refuses if another run has created one of the groups on another node meanwhile.
-    plan(backup, options, &nodes, &survey(admin, &options.lost).await?.1)?;
+    let (current, existing) = survey(admin, &options.lost).await?;
+    plan(backup, options, &keyspaces, &nodes, &existing)?;
 
     progress.begin("adding voters", tasks.len());
     let growths: Vec<_> = tasks.iter().map(|task| grow(admin, task, progress)).collect();
     stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
+    keyspaces.finish(&overruling(admin, &current)).await?;
 
-    let (is_whole, old) = (options.groups.is_empty() && backup.manifest.whole, &backup.manifest.cluster_id);
+    let (is_whole, old) = (options.is_whole() && backup.manifest.whole, &backup.manifest.cluster_id);
     // A repetition that has read no records proves nothing about the backup.
     let recorded = Some(backup_history(&nodes).restored_at_ms).filter(|at| *at > 0 && sources.is_empty());
     let at_ms = recorded.unwrap_or(Timestamp::now().as_millisecond() as u64);
@@ -114,7 +152,19 @@ pub async fn restore(
         let replaces = (node.cluster_id != *old && !options.is_copy).then_some(old.as_str());
         admin.node(node.node_id).record_restore(at_ms, replaces).await?;
     }
-    Ok(tasks.iter().filter(|task| task.exists).map(|task| task.id).collect())
+    let new = |is_shard| {
+        tasks.iter().filter(|task| !task.exists && task.source.shard.is_some() == is_shard).count()
+    };
+    Ok(Outcome {
+        groups: new(false),
+        shards: new(true),
+        earlier: tasks.iter().filter(|task| task.exists).count(),
+    })
+}
+
+/// With the epoch of the operator, which leaves lost nodes and the entries of restored keyspaces to this program.
+fn overruling(admin: &Admin, nodes: &[IdentityResponse]) -> Admin {
+    admin.clone().with_epoch(nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0))
 }
 
 /// Every node that is not lost must answer, because it may have one of the groups.
@@ -153,6 +203,7 @@ async fn survey(admin: &Admin, lost: &BTreeSet<u64>) -> Result<(Vec<IdentityResp
 fn plan<'a>(
     backup: &'a Backup,
     options: &Options,
+    keyspaces: &keyspaces::Plan<'a>,
     nodes: &'a [IdentityResponse],
     existing: &[GroupInfo],
 ) -> Result<Vec<Task<'a>>> {
@@ -166,16 +217,24 @@ fn plan<'a>(
             "the restore needs {needed} nodes, but only these take replicas: {found}"
         )));
     }
-    let all = || backup.manifest.groups.iter().map(|group| (group.id, group.id)).collect();
+    let groups: Vec<(&Group, u32)> = match options.is_whole() {
+        true => backup.manifest.groups.iter().map(|group| (group, group.id)).collect(),
+        false => {
+            options.groups.iter().map(|(from, id)| Ok((backup.group(*from)?, *id))).collect::<Result<_>>()?
+        }
+    };
     let mut tasks = Vec::new();
-    for (from, id) in if options.groups.is_empty() { all() } else { options.groups.clone() } {
-        let (source, found) = (backup.group(from)?, existing.iter().find(|group| group.group_id == id));
+    for &(source, id) in groups.iter().chain(&keyspaces.shards) {
+        let (from, found) = (source.id, existing.iter().find(|group| group.group_id == id));
         check_format(source, &backup.manifest)?;
         if found.is_some_and(|group| !has_origin(group, &origin(&backup.manifest, from))) {
-            return Err(Error::Refused(format!(
-                "the cluster has another g{id}; restore it under a new id (--groups {from} --as ID), use put-back, or \
-                 destroy it first"
-            )));
+            let advice = match &source.shard {
+                Some(shard) => format!("destroy keyspace {}, and restore it again", shard.keyspace),
+                None => format!(
+                    "restore it under a new id (--groups {from} --as ID), use put-back, or destroy it first"
+                ),
+            };
+            return Err(Error::Refused(format!("the cluster has another g{id}; {advice}")));
         }
         let voters = found.map_or(&[][..], |group| &group.voters);
         // An operator refuses changes of members by others, and adds the voters itself.
@@ -183,11 +242,12 @@ fn plan<'a>(
             if nodes.iter().any(|node| node.operator_epoch > 0) { Some(1) } else { options.replicas };
         let lacking = replicas.unwrap_or(source.voters as usize).max(1).saturating_sub(voters.len());
         // By the id alone, so that a second run meets the first one at the same node.
+        let turn = source.shard.as_ref().and(numbers_of(id)).map_or(id, |(keyspace, shard)| keyspace + shard);
         let in_turn = takers
             .iter()
             .copied()
             .cycle()
-            .skip(id.saturating_sub(1) as usize % takers.len())
+            .skip(turn.saturating_sub(1) as usize % takers.len())
             .take(takers.len());
         let nodes = in_turn.filter(|node| !voters.contains(&node.node_id)).take(lacking).collect();
         tasks.push(Task { source, id, nodes, exists: found.is_some() });
@@ -255,13 +315,15 @@ async fn seed(
         tokio::time::sleep(PAUSE).await;
     }
     admin.group_status(task.id, true).await?;
-    match client.group(task.id).get("restored").await {
-        // The right to operate is enough for a restore.
-        Err(error) if error.reason() != Reason::Forbidden && error.code().is_none() => {
-            return Err(error.into());
-        }
-        _ => progress.add_group(),
+    // A shard serves only once its keyspace is ready, and the right to operate is enough for a restore.
+    if task.source.shard.is_none()
+        && let Err(error) = client.group(task.id).get("restored").await
+        && error.reason() != Reason::Forbidden
+        && error.code().is_none()
+    {
+        return Err(error.into());
     }
+    progress.add_group();
     Ok(())
 }
 
@@ -279,6 +341,7 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
             index: *index,
             data_format: *data_format,
             memory_bytes: *memory_bytes,
+            shard: task.source.shard.clone().map(Into::into),
             ..Default::default()
         }),
         sum: Some(task.source.sum()),

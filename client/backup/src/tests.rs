@@ -123,7 +123,9 @@ async fn unknown_fields_are_ignored_but_newer_foreign_and_inconsistent_backups_a
         verify(&folder, None).await
     };
     changed("\"whole\"", "\"keyspaces\": [{}], \"whole\"").await.unwrap();
-    refused(changed("\"format\": 1", "\"format\": 2").await, "has format 2");
+    refused(changed("\"format\": 1", "\"format\": 3").await, "has format 3");
+    let without_shards = r#""keyspaces": [{"name": "a", "number": 1, "kind": 0, "partition_depth": 0, "quota_bytes": 0, "shards": []}]"#;
+    refused(changed("\"keyspaces\": []", without_shards).await, "not one whole keyspace");
     refused(changed("\"format\"", "\"schema\"").await, "does not describe a backup");
     refused(changed("\"records\": 1", "\"records\": 2").await, "expected 2 records");
     refused(changed("\"a\"", "\"../g1/a\"").await, "missing");
@@ -163,7 +165,7 @@ async fn pruning_keeps_what_either_rule_wants_and_all_that_it_does_not_understan
     for kept in [of("other", 90), of("c", -300), Manifest { whole: false, ..of("c", 1) }] {
         write(&root, kept, &["a"], None).await;
     }
-    rewrite(&write(&root, of("c", 2), &["a"], None).await, "\"format\": 1", "\"format\": 2");
+    rewrite(&write(&root, of("c", 2), &["a"], None).await, "\"format\": 1", "\"format\": 3");
     root.join("c").join("photos").join("1").write(vec![1]).await.unwrap();
     let running = write(&root, of("c", 3), &["a"], None).await;
     running.join(manifest::COMPLETE_FILE).delete_file().await.unwrap();

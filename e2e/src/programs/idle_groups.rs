@@ -1,28 +1,33 @@
-//! Measures the cost of idle groups: starts nodes with many groups, sends no requests, and prints the CPU time and
-//! memory of each node.
+//! Measures the cost of idle groups or keyspaces: starts nodes with many of them, sends no requests, and prints the CPU
+//! time and memory of each node.
 
 use crate::cluster::{Cluster, ClusterOptions, NodeProcess};
 use anyhow::{Context, Result};
 use clap::Parser;
+use clap::builder::ArgPredicate;
+use dtkv_client::admin::NewKeyspace;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Measure how much CPU time and memory idle groups take.
+/// Measure how much CPU time and memory idle groups or keyspaces take.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: u64,
-    /// Number of groups, each with up to three replicas
-    #[arg(long, default_value_t = 1_000)]
+    /// Number of groups, each with up to three replicas; with --keyspaces, the default is 1
+    #[arg(long, default_value_t = 1_000, default_value_if("keyspaces", ArgPredicate::IsPresent, "1"))]
     groups: u32,
+    /// Number of keyspaces, each with one shard; also measures how long one more takes
+    #[arg(long)]
+    keyspaces: Option<u32>,
     /// Seconds to wait before measuring, so that groups can be parked
     #[arg(long, default_value_t = 20)]
     settle: u64,
     /// Duration of the measurement in seconds
     #[arg(long, default_value_t = 20)]
     seconds: u64,
-    /// Write one key to each group first
+    /// Write one key to each group and keyspace first
     #[arg(long)]
     write: bool,
 }
@@ -51,8 +56,20 @@ pub async fn main() -> Result<()> {
             cluster.client().group(group).put("key", "value").await?;
         }
     }
+    let admin = cluster.client().admin();
+    for name in (0..arguments.keyspaces.unwrap_or(0)).map(|number| format!("idle-{number}")) {
+        admin.keyspace_create(&NewKeyspace::new(&name)).await?;
+        if arguments.write {
+            cluster.client().keyspace(&name).put("key", "value").await?;
+        }
+    }
     tokio::time::sleep(Duration::from_secs(arguments.settle)).await;
     measure(&cluster, &arguments, &base).await?;
+    if let Some(keyspaces) = arguments.keyspaces {
+        let began = Instant::now();
+        cluster.dtkv(&["keyspace", "create", "one-more"]).await?.success()?;
+        println!("with {keyspaces} keyspaces, dtkv keyspace create took {} ms", began.elapsed().as_millis());
+    }
     cluster.finish()
 }
 

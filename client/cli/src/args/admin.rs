@@ -168,8 +168,8 @@ spread evenly. If the command is interrupted, repeat it to finish.
 Examples:
   dtkv -e 10.0.0.1:9332,10.0.0.2:9332,10.0.0.3:9332 cluster init --groups 8 --replicas 3")]
     Init {
-        /// Number of groups
-        #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+        /// Number of numbered groups; 0 if you use only keyspaces
+        #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(0..=100_000))]
         groups: u32,
         /// Number of voters of each group; default: 3, or all nodes if there are fewer
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=9))]

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 #[command(after_help = "\
 Backups are kept in a directory, or at s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
 Below that ROOT, each has the URL ROOT/CLUSTER_ID/ID. ROOT/latest and ROOT/CLUSTER_ID/latest name the
-newest backup of all groups.
+newest backup of the whole cluster.
 
 Credentials for object stores come from the environment, for example AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY. Without them, the error lists the variables.")]
@@ -40,12 +40,13 @@ pub struct BackupArgs {
 const SHARED: &str = "Options of all backup commands";
 
 impl BackupArgs {
-    /// Applies a -g on the command line. The default group of a user must not make a backup partial.
-    pub(super) fn select(&mut self, group: Option<u32>) {
-        if let BackupCommand::Create(CreateArgs { groups, .. })
-        | BackupCommand::Restore(RestoreArgs { groups, .. }) = &mut self.command
+    /// Applies a -g or -K on the command line. The defaults of a user must not make a backup partial.
+    pub(super) fn select(&mut self, group: Option<u32>, keyspace: Option<String>) {
+        if let BackupCommand::Create(CreateArgs { groups, keyspaces, .. })
+        | BackupCommand::Restore(RestoreArgs { groups, keyspaces, .. }) = &mut self.command
         {
             groups.extend(group);
+            keyspaces.extend(keyspace);
         }
     }
 }
@@ -55,12 +56,13 @@ pub enum BackupCommand {
     /// Take a backup while the cluster serves
     #[command(after_help = "\
 The backup has every write that was acknowledged before the command began. It needs the right to
-read all keys. With --keep-last or --keep-days, the backups of this cluster are pruned afterwards.
+read all keys, also those of keyspaces. With --keep-last or --keep-days, the backups of this
+cluster are pruned afterwards.
 
 Examples:
   dtkv backup create /var/backups/dtkv
   dtkv backup create s3://bucket/dtkv --key-file backup.key --keep-last 7
-  dtkv backup create s3://bucket/dtkv --groups 1,2 --rate 100MiB")]
+  dtkv backup create s3://bucket/dtkv --keyspaces carts --groups 1,2 --rate 100MiB")]
     Create(CreateArgs),
     /// List the complete backups, oldest first
     #[command(
@@ -70,7 +72,7 @@ Examples:
         /// Where the backups are, or those of one cluster
         root: String,
     },
-    /// Show a backup and its groups
+    /// Show a backup with its keyspaces and groups
     #[command(after_help = "Examples:\n  dtkv backup show s3://bucket/dtkv/latest")]
     Show {
         /// The backup
@@ -101,23 +103,28 @@ Examples:
         #[arg(long)]
         dry_run: bool,
     },
-    /// Restore a cluster, or some groups
+    /// Restore a cluster, or some keyspaces or groups
     #[command(after_help = "\
 It never replaces a group. To restore a cluster, start empty nodes and name all of them with
 --endpoints. The whole backup is checked first. If the command is interrupted, repeat it.
 
+A keyspace is restored as a whole, under its name. If it still exists, only those of its shards are
+restored that have no replica left.
+
 Examples:
   dtkv -e 10.0.0.1:9332,10.0.0.2:9332,10.0.0.3:9332 backup restore s3://bucket/dtkv/latest
-  dtkv backup restore /var/backups/dtkv/latest -g 3 --as 9")]
+  dtkv backup restore /var/backups/dtkv/latest -g 3 --as 9
+  dtkv backup restore /var/backups/dtkv/latest -K carts")]
     Restore(RestoreArgs),
-    /// Write keys from a backup into a running group
+    /// Write keys from a backup into a running keyspace or group
     #[command(after_help = "\
 These are ordinary writes, so watches see them and rules apply. Temporary nodes and locks stay out.
 Values that exist are named and left as they are, unless --overwrite is given. The exit code is 1 if
-a key was refused for another reason.
+a key was refused for another reason. -K or -g names both where the keys come from and where they go.
 
 Examples:
-  dtkv backup put-back s3://bucket/dtkv/latest -g 1 --prefix user.alice
+  dtkv backup put-back s3://bucket/dtkv/latest -K carts --prefix cart.alice
+  dtkv backup put-back s3://bucket/dtkv/latest -K carts --from-group 1 --prefix cart
   dtkv backup put-back s3://bucket/dtkv/latest -g 1 --prefix user.alice --to old.alice")]
     PutBack(PutBackArgs),
 }
@@ -139,6 +146,9 @@ pub struct CreateArgs {
     /// Only these groups; -g names one
     #[arg(long, value_delimiter = ',', value_name = "ID")]
     pub groups: Vec<u32>,
+    /// Only these keyspaces; -K names one
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    pub keyspaces: Vec<String>,
     /// Fail unless the groups from 1 to N are among those of the cluster
     #[arg(long, value_name = "N")]
     pub expect_groups: Option<u32>,
@@ -156,6 +166,9 @@ pub struct RestoreArgs {
     /// Only these groups; -g names one
     #[arg(long, value_delimiter = ',', value_name = "ID")]
     pub groups: Vec<u32>,
+    /// Only these keyspaces; -K names one
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    pub keyspaces: Vec<String>,
     /// Restore the one group under this id
     #[arg(long = "as", value_name = "ID", value_parser = value_parser!(u32).range(1..))]
     pub new_id: Option<u32>,
@@ -186,6 +199,12 @@ pub struct PutBackArgs {
     /// This key and all below it; . is the root
     #[arg(long, value_name = "KEY")]
     pub prefix: Rooted,
+    /// Take them from this group of the backup instead
+    #[arg(long, value_name = "ID")]
+    pub from_group: Option<u32>,
+    /// Take them from this keyspace of the backup instead
+    #[arg(long, value_name = "NAME", conflicts_with = "from_group")]
+    pub from_keyspace: Option<String>,
     /// Write them under this key instead
     #[arg(long, value_name = "KEY")]
     pub to: Option<Rooted>,

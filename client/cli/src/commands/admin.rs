@@ -1,9 +1,10 @@
-//! The commands for groups, nodes and the cluster, and `limits`.
+//! The commands for keyspaces, groups, nodes and the cluster, and `limits`.
 
 mod cluster;
 mod confirm;
 mod digest;
 mod external;
+mod keyspace;
 mod loss;
 mod repair;
 mod report;
@@ -12,6 +13,7 @@ mod set_aside;
 
 pub use cluster::cluster;
 pub use digest::digest;
+pub use keyspace::keyspace;
 pub use set_aside::set_aside;
 
 use crate::args::{GroupCommand, NodeCommand};
@@ -38,9 +40,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const CLEAN_UP_ATTEMPTS: u32 = 10;
 const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
-/// An admin client with a longer timeout, for changes. Queries keep the user's timeout.
+/// An admin client with a longer timeout, for changes. Queries keep the user's timeout. It sees shards too.
 pub fn patient(context: &Context) -> Admin {
-    context.admin().with_change_timeout(step_timeout(context))
+    context.admin().with_shards().with_change_timeout(step_timeout(context))
 }
 
 fn step_timeout(context: &Context) -> Duration {
@@ -268,7 +270,7 @@ async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, Comm
 }
 
 pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
-    let admin = context.admin();
+    let admin = context.admin().with_shards();
     let outcome = match command {
         NodeCommand::Drain { id } => draining(&admin, id, true).await?,
         NodeCommand::Undrain { id } => draining(&admin, id, false).await?,
@@ -317,7 +319,7 @@ async fn tombstone(admin: &Admin, id: u64) -> Result<Confirmation, CommandError>
     };
     if let Some(group) = groups.iter().find(has_member) {
         let message =
-            format!("n{id} is still a member of g{}; move its replicas to other nodes first", group.group_id);
+            format!("n{id} is still a member of {}; move its replicas to other nodes first", group.name());
         return Err(CommandError::refused(message));
     }
     let tombstoned = join_all(others.iter().map(|node| async move {

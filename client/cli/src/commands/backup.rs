@@ -72,7 +72,7 @@ async fn dispatch(settings: &Settings, args: &BackupArgs, progress: &Progress) -
         BackupCommand::Show { url } => report::details(&run.open(url, None).await?),
         BackupCommand::Verify { url } => {
             let backup = run.open(url, None).await?;
-            backup.verify(&Vec::from_iter(&backup.manifest.groups), progress).await?;
+            backup.verify(&Vec::from_iter(backup.manifest.groups_and_shards()), progress).await?;
             report::verified(&backup)
         }
         BackupCommand::Prune { root, keep, dry_run } => {
@@ -128,6 +128,7 @@ impl Run<'_> {
         }
         let options = create::Options {
             groups: args.groups.iter().copied().collect(),
+            keyspaces: args.keyspaces.iter().cloned().collect(),
             expected_groups: args.expect_groups.unwrap_or(0),
             rate: args.rate.0 as u64,
             key: self.key.clone(),
@@ -162,9 +163,17 @@ impl Run<'_> {
         if args.new_id.is_some() && args.groups.len() != 1 {
             return Err(CommandError::usage("--as needs exactly one group; name it with -g"));
         }
+        let options = restore::Options {
+            groups: args.groups.iter().map(|id| (*id, args.new_id.unwrap_or(*id))).collect(),
+            keyspaces: args.keyspaces.iter().cloned().collect(),
+            nodes: args.nodes.iter().copied().collect(),
+            replicas: if args.seeds_only { Some(1) } else { args.replicas.map(usize::from) },
+            lost: args.lost.iter().copied().collect(),
+            is_copy: args.copy,
+        };
         let context = self.connect().await?;
         let admin = patient(&context);
-        let backup = self.open(&args.url, args.groups.is_empty().then_some(&admin)).await?;
+        let backup = self.open(&args.url, options.is_whole().then_some(&admin)).await?;
         let groups = &backup.manifest.groups;
         if let Some(count) = args.group_count
             && !(backup.manifest.whole
@@ -178,25 +187,24 @@ impl Run<'_> {
                 groups.last().map_or(0, |group| group.id)
             )));
         }
-        let options = restore::Options {
-            groups: args.groups.iter().map(|id| (*id, args.new_id.unwrap_or(*id))).collect(),
-            nodes: args.nodes.iter().copied().collect(),
-            replicas: if args.seeds_only { Some(1) } else { args.replicas.map(usize::from) },
-            lost: args.lost.iter().copied().collect(),
-            is_copy: args.copy,
-        };
         let restored = restore::restore(&context.client, &admin, &backup, &options, self.progress).await;
-        let earlier = restored.map_err(|error| interrupted(error, "Some groups may have been restored"))?;
-        let count = if options.groups.is_empty() { groups.len() } else { options.groups.len() };
-        Ok(report::restored(&backup, count - earlier.len(), earlier.len()))
+        let outcome = restored.map_err(|error| interrupted(error, "Some groups may have been restored"))?;
+        Ok(report::restored(&backup, &outcome))
     }
 
     async fn put_back(&self, args: &PutBackArgs) -> Outcome {
-        let (backup, group) = (self.open(&args.url, None).await?, self.settings.group);
+        let (backup, Settings { group, keyspace, .. }) = (self.open(&args.url, None).await?, self.settings);
         let [prefix, to] =
             [&args.prefix, args.to.as_ref().unwrap_or(&args.prefix)].map(|key| key.0.clone().into_bytes());
-        let options = put_back::Options { group, prefix, to, overwrite: args.overwrite };
-        let target = self.connect().await?.client.group(args.to_group.unwrap_or(group));
+        let options = put_back::Options {
+            group: args.from_group.unwrap_or(*group),
+            keyspace: args.from_keyspace.clone().or(keyspace.clone()).filter(|_| args.from_group.is_none()),
+            prefix,
+            to,
+            overwrite: args.overwrite,
+        };
+        let context = self.connect().await?;
+        let target = args.to_group.map_or_else(|| context.group(), |id| context.client.group(id));
         let outcome = put_back::put_back(&backup, &target, &options, self.progress).await;
         let outcome = outcome.map_err(|error| interrupted(error, "Some keys may have been written"))?;
         Ok((report::put_back(&outcome), if outcome.refused == 0 { Exit::Done } else { Exit::Refused }))

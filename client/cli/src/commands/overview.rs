@@ -8,7 +8,9 @@ use crate::context::Context;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::admin::health::{self, Finding, Reports};
-use dtkv_client::admin::{BackupsView, GroupInfo, GroupView, GroupsReport, NodeInfo};
+use dtkv_client::admin::{BackupsView, GroupInfo, GroupView, GroupsReport, KeyspaceView, NodeInfo};
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::ListKeyspacesResponse;
 pub use members::MembersTable;
 use node::NodeDetails;
 use report::{GroupsTable, NodesPage, StatusPage};
@@ -19,7 +21,10 @@ use std::time::SystemTime;
 pub struct Overview {
     pub cluster_id: String,
     pub nodes: Vec<NodeDetails>,
+    /// The numbered ones.
     pub groups: Vec<GroupView>,
+    pub keyspaces: Vec<KeyspaceView>,
+    pub catalog: Option<GroupView>,
     /// One for each cause.
     pub findings: Vec<Finding>,
     /// The same in short: one for each node and group that a cause affects.
@@ -29,25 +34,40 @@ pub struct Overview {
 
 impl Overview {
     fn of(nodes: Vec<NodeInfo>, report: GroupsReport) -> Overview {
-        let health = health::assess(&Reports::new(&nodes, &report).at(SystemTime::now()));
+        Overview::with_keyspaces(nodes, report, ListKeyspacesResponse::default())
+    }
+
+    fn with_keyspaces(nodes: Vec<NodeInfo>, report: GroupsReport, listed: ListKeyspacesResponse) -> Overview {
+        let reports = Reports::new(&nodes, &report).with_keyspaces(listed).at(SystemTime::now());
+        let health = health::assess(&reports);
         let now_ms = jiff::Timestamp::now().as_millisecond().cast_unsigned();
         let backups = BackupsView::new(nodes.iter().flat_map(|node| &node.identity), now_ms);
         let nodes: Vec<_> = nodes.into_iter().map(|node| NodeDetails::new(node, &health)).collect();
-        let groups: Vec<_> = report.groups.into_iter().map(|group| GroupView::new(group, &health)).collect();
+        let (numbered, others): (Vec<_>, Vec<_>) =
+            report.groups.into_iter().partition(GroupInfo::is_numbered);
+        let view = |group| GroupView::new(group, &health);
+        let groups = numbered.into_iter().map(view).collect();
+        let catalog = others.into_iter().find(|group| group.group_id == CATALOG_GROUP).map(view);
+        let keyspaces = KeyspaceView::all(&reports, &health);
         let cluster_id = nodes.iter().map(|node| &node.cluster_id).find(|id| !id.is_empty()).cloned();
         let of_nodes = nodes.iter().flat_map(|node| {
             node.warnings
                 .iter()
                 .map(|warning| format!("n{} at {} {warning}", node.node_id, node.client_address))
         });
-        let of_groups = groups
-            .iter()
-            .flat_map(|group| group.warnings.iter().map(|warning| format!("g{}: {warning}", group.group_id)));
+        let of_groups = reports.groups.iter().flat_map(|group| {
+            health.groups[&group.group_id]
+                .warnings
+                .iter()
+                .map(|warning| format!("{}: {warning}", group.name()))
+        });
         let warnings = of_nodes.chain(health.cluster_warnings).chain(of_groups).collect();
         Overview {
             cluster_id: cluster_id.unwrap_or_default(),
             nodes,
             groups,
+            keyspaces,
+            catalog,
             findings: health.findings,
             warnings,
             backups,
@@ -88,7 +108,7 @@ pub async fn members(context: &Context, id: u32) -> Result<Exit, CommandError> {
 }
 
 pub async fn find_group(context: &Context, id: u32) -> Result<GroupInfo, CommandError> {
-    let report = context.admin().groups().await?;
+    let report = context.admin().with_shards().groups().await?;
     report.groups.iter().find(|group| group.group_id == id).cloned().ok_or_else(|| no_group(id, &report))
 }
 
@@ -105,8 +125,8 @@ pub fn no_group(id: u32, report: &GroupsReport) -> CommandError {
 }
 
 pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, CommandError> {
-    let admin = context.admin();
-    let (nodes, report) = tokio::join!(admin.nodes(), admin.groups());
+    let admin = context.admin().with_shards();
+    let (nodes, report, listed) = tokio::join!(admin.nodes(), admin.groups(), admin.keyspaces(false));
     let (nodes, report) = (nodes?, report?);
     // An endpoint that is not a node of the cluster says nothing about the cluster's health.
     let is_node = |address: &str| nodes.iter().any(|node| node.address.client_address == address);
@@ -116,7 +136,7 @@ pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, Command
             error.message()
         );
     }
-    let overview = Overview::of(nodes, report);
+    let overview = Overview::with_keyspaces(nodes, report, listed?);
     let exit = if overview.findings.is_empty() { Exit::Done } else { Exit::Refused };
     context.print(&StatusPage { overview: &overview, all_groups })?;
     Ok(exit)

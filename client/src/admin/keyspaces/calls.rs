@@ -1,4 +1,4 @@
-//! The requests for keyspaces to one node. Any node takes writes of the catalog, and forwards them.
+//! The requests for keyspaces to one node.
 
 use super::refused;
 use crate::admin::NodeAdmin;
@@ -41,7 +41,7 @@ impl NodeAdmin {
     }
 
     /// Adds, changes or removes an entry of the catalog, but no shard. Returns false unless the entry is as `before`, and a
-    /// new number is above all earlier ones.
+    /// new number is above all earlier ones. The node forwards the write to the leader.
     ///
     /// # Errors
     /// `Precondition` if the cluster would exceed a limit, or the operator epoch is outdated.
@@ -51,28 +51,44 @@ impl NodeAdmin {
         before: Option<&Keyspace>,
         after: Option<&Keyspace>,
     ) -> Result<bool, Error> {
+        match self.prepare_swap(before, after).await? {
+            Some(change) => self.write_catalog(change, FORWARD_ON).await,
+            None => Ok(false),
+        }
+    }
+
+    /// None if the new number has been used.
+    pub(super) async fn prepare_swap(
+        &self,
+        before: Option<&Keyspace>,
+        after: Option<&Keyspace>,
+    ) -> Result<Option<Change>, Error> {
         check_epoch(&self.identity().await?, self.admin.epoch)?;
-        let Some(Keyspace { name, .. }) = after.or(before) else { return Ok(true) };
+        let Keyspace { name, .. } = after.or(before).ok_or_else(|| Error::invalid("no entry was given"))?;
         let mut change = Change::default().if_entry(name, before).set_entry(name, after);
         if let Some(new) = after.filter(|after| before.is_none_or(|before| before.number != after.number)) {
             let listed = self.list_keyspaces(true).await?;
             if new.number <= listed.last_number {
-                return Ok(false);
+                return Ok(None);
             }
             check_limits(&listed, std::slice::from_ref(new))?;
             // Every addition raises that number, so none can come between the check and the write.
             change = change.if_last_number(listed.last_number).set_last_number(new.number);
         }
-        self.write_catalog(change).await
+        Ok(Some(change))
     }
 
     /// Returns whether the conditions held.
-    pub(super) async fn write_catalog(&self, Change(txn): Change) -> Result<bool, Error> {
+    pub(super) async fn write_catalog(
+        &self,
+        Change(txn): Change,
+        forward: &'static str,
+    ) -> Result<bool, Error> {
         let address = self.address(Instant::now() + self.admin.timeout).await?;
         let kv = self.admin.shared().channels.kv(&address)?;
         let answer =
             self.change(v1::TxnRequest { group_id: CATALOG_GROUP, ..txn }, async move |_, mut request| {
-                request.metadata_mut().insert(FORWARD, MetadataValue::from_static(FORWARD_ON));
+                request.metadata_mut().insert(FORWARD, MetadataValue::from_static(forward));
                 kv.clone().txn(request).await
             });
         let answer = answer.await?;
@@ -81,7 +97,7 @@ impl NodeAdmin {
 }
 
 /// A transaction on the catalog.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Change(v1::TxnRequest);
 
 impl Change {

@@ -1,12 +1,13 @@
 //! The catalog and the replicas of a cluster at one time: what every change of keyspaces starts from.
 
 use super::calls::{Change, check_epoch, check_limits};
-use super::{not_yet, refused, unlisted};
+use super::{Run, not_yet, refused, unlisted};
 use crate::admin::init::GROUPS_AT_ONCE;
 use crate::admin::survey::merge_groups;
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
+use crate::metadata::FORWARD_OFF;
 use crate::text;
 use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse};
 use futures::future::join_all;
@@ -118,7 +119,8 @@ impl Catalog {
     /// # Errors
     /// `GroupNotReady` if another change came first, `Precondition` at a limit.
     pub async fn swap(&self, before: Option<&Keyspace>, after: Option<&Keyspace>) -> Result<(), Error> {
-        unless_overtaken(self.admin.node(self.via).swap_keyspace(before, after).await?)
+        let change = self.admin.node(self.via).prepare_swap(before, after).await?;
+        self.write(change.ok_or_else(overtaken)?).await
     }
 
     /// Makes sure that no later keyspace gets a number up to this one.
@@ -133,7 +135,20 @@ impl Catalog {
     }
 
     pub(super) async fn write(&self, change: Change) -> Result<(), Error> {
-        unless_overtaken(self.admin.node(self.via).write_catalog(change).await?)
+        if self.try_write(change).await? { Ok(()) } else { Err(overtaken()) }
+    }
+
+    /// Returns whether the conditions held. Calls the leader itself, because the right of local callers to operate does not
+    /// apply to a forwarded call.
+    pub(super) async fn try_write(&self, change: Change) -> Result<bool, Error> {
+        let mut run = Run::new(&self.admin, String::new());
+        loop {
+            let leader = self.admin.group_status(CATALOG_GROUP, false).await?.node_id;
+            match self.admin.node(leader).write_catalog(change.clone(), FORWARD_OFF).await {
+                Err(error) if error.is_definite() => run.pause_after(error).await?,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Has every node update its copy, so that a change applies everywhere when its call returns.
@@ -230,6 +245,6 @@ pub(super) async fn run_all(steps: Vec<impl Future<Output = Result<(), Error>>>)
     stream::iter(steps).buffer_unordered(GROUPS_AT_ONCE).try_collect().await
 }
 
-fn unless_overtaken(has_happened: bool) -> Result<(), Error> {
-    if has_happened { Ok(()) } else { Err(not_yet("another change of the catalog of keyspaces came first")) }
+fn overtaken() -> Error {
+    not_yet("another change of the catalog of keyspaces came first")
 }

@@ -95,15 +95,15 @@ impl Catalog {
 
     /// Writes the newest copy into a new catalog. Nodes keep their copies until it has its last number, so that comes last.
     async fn refill(&self) -> Result<Vec<Keyspace>, Error> {
-        let (node, copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
-        let (node, if_new) = (self.admin.node(node), || Change::default().if_last_number(0));
+        let (_, copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
+        let if_new = || Change::default().if_last_number(0);
         for entries in copy.keyspaces.chunks(ENTRIES_AT_ONCE) {
             let change =
                 entries.iter().fold(if_new(), |change, entry| change.set_entry(&entry.name, Some(entry)));
-            node.write_catalog(change).await?;
+            self.try_write(change).await?;
         }
         let is_refilled =
-            copy.last_number > 0 && node.write_catalog(if_new().set_last_number(copy.last_number)).await?;
+            copy.last_number > 0 && self.try_write(if_new().set_last_number(copy.last_number)).await?;
         Ok(if is_refilled { copy.keyspaces } else { Vec::new() })
     }
 

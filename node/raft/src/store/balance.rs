@@ -119,7 +119,10 @@ impl Store {
         }
         let may_move =
             |group: &Group| group.is_leader() && group.led_for() >= calm && group.pinned_for().is_zero();
-        for group in self.groups().into_iter().filter(may_move) {
+        let mut movable: Vec<Group> = self.groups().into_iter().filter(may_move).collect();
+        // Shards go last, so that the leaders of a keyspace stay as even as they were placed.
+        movable.sort_by_cached_key(|group| group.shard().is_some());
+        for group in movable {
             let successors = group.successors();
             let fits = |node: &NodeId| {
                 successors.contains(node)

@@ -28,7 +28,7 @@ Please report this, with the logs of all nodes.
 ";
 
 pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, CommandError> {
-    let report = context.admin().groups().await?;
+    let report = context.admin().with_shards().groups().await?;
     if let Some(&id) = args.groups.iter().find(|id| !report.groups.iter().any(|g| g.group_id == **id)) {
         return Err(no_group(id, &report));
     }

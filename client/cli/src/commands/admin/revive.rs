@@ -9,6 +9,7 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::admin::revival::{Proposal, Revival};
 use dtkv_client::admin::{Admin, GroupInfo};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::NodeAddress;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -84,6 +85,11 @@ async fn carry_out(admin: &Admin, proposal: &Proposal, lines: &mut Vec<String>) 
     admin.remove_lost(lost).await?;
     lines.push(format!("Removed for good: {}.", nodes(lost)));
     admin.revive(proposal).await?;
+    if proposal.revivals.iter().any(|revival| revival.source.group_id == CATALOG_GROUP) {
+        lines.push(
+            "The catalog may have lost changes; run dtkv keyspace repair, and check the quotas.".into(),
+        );
+    }
     left.retain(|node| node.identity.as_ref().is_ok_and(|identity| !identity.draining));
     for GroupInfo { group_id: id, voters, learners, replicas, leader, .. } in admin.groups().await?.groups {
         let mut origins = replicas.into_iter().filter_map(|replica| replica.origin);

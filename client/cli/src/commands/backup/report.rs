@@ -2,9 +2,9 @@
 
 use crate::output::{count, count_of, pairs, show, size, table};
 use dtkv_backup::catalog::{Catalog, Listed};
-use dtkv_backup::manifest::{Group, Manifest};
+use dtkv_backup::manifest::{Group, Keyspace, Manifest};
 use dtkv_backup::put_back::Outcome;
-use dtkv_backup::{Backup, Location};
+use dtkv_backup::{Backup, Location, restore};
 use dtkv_cli::report::Confirmation;
 use dtkv_client::explain;
 use dtkv_client::v1::Code;
@@ -14,7 +14,7 @@ fn summary(location: &Location, manifest: &Manifest, groups: usize, bytes: u64) 
     json!({
         "id": manifest.id, "cluster_id": manifest.cluster_id, "url": location.to_string(), "groups": groups,
         "whole": manifest.whole, "bytes": bytes, "key_id": manifest.key_id, "version": manifest.version,
-        "began_at": manifest.began_at, "ended_at": manifest.ended_at,
+        "began_at": manifest.began_at, "ended_at": manifest.ended_at, "keyspaces": manifest.keyspaces.len(),
     })
 }
 
@@ -28,7 +28,20 @@ fn about<const N: usize>(backup: &Backup, text: &str, fields: [(&str, Value); N]
 }
 
 fn extent(manifest: &Manifest) -> String {
-    format!("{}, {}", count(manifest.groups.len(), "group"), size(manifest.stored_bytes()))
+    format!(
+        "{}, {}",
+        groups_and(manifest.groups.len(), manifest.keyspaces.len(), "keyspace"),
+        size(manifest.stored_bytes())
+    )
+}
+
+/// `8 groups`, `2 keyspaces`, or both.
+fn groups_and(groups: usize, others: usize, noun: &str) -> String {
+    match (groups, others) {
+        (_, 0) => count(groups, "group"),
+        (0, _) => count(others, noun),
+        _ => format!("{} and {}", count(groups, "group"), count(others, noun)),
+    }
 }
 
 pub fn created(backup: &Backup, pruned: Result<usize, String>) -> Confirmation {
@@ -49,21 +62,43 @@ pub fn verified(backup: &Backup) -> Confirmation {
     about(backup, &format!("{} is undamaged: {}", backup.location, extent(&backup.manifest)), [])
 }
 
-pub fn restored(backup: &Backup, new: usize, earlier: usize) -> Confirmation {
-    let mut text = format!("{} restored from {}", count(new, "group"), backup.location);
+pub fn restored(
+    backup: &Backup,
+    &restore::Outcome { groups, shards, earlier }: &restore::Outcome,
+) -> Confirmation {
+    let mut text = format!("{} restored from {}", groups_and(groups, shards, "shard"), backup.location);
     if earlier > 0 {
         text += &format!("\n{} left unchanged, restored from it by an earlier run", count(earlier, "group"));
     }
-    about(backup, &text, [("restored", json!(new)), ("restored_earlier", json!(earlier))])
+    about(
+        backup,
+        &text,
+        [
+            ("restored", json!(groups)),
+            ("restored_shards", json!(shards)),
+            ("restored_earlier", json!(earlier)),
+        ],
+    )
 }
 
 pub fn list(catalog: &Catalog) -> Confirmation {
     let row = |Listed { location, manifest, groups, bytes }: &Listed| {
         let groups = format!("{} {}", if manifest.whole { "all" } else { "only" }, groups.len());
         let key = manifest.key_id.clone().unwrap_or("-".into());
-        [format!("{:.0}", manifest.began_at), groups, size(*bytes), key, location.to_string()]
+        [
+            format!("{:.0}", manifest.began_at),
+            groups,
+            manifest.keyspaces.len().to_string(),
+            size(*bytes),
+            key,
+            location.to_string(),
+        ]
     };
-    let text = table(&["BEGAN", "GROUPS", "SIZE", "KEY", "URL"], &[2], catalog.backups.iter().map(row));
+    let text = table(
+        &["BEGAN", "GROUPS", "KEYSPACES", "SIZE", "KEY", "URL"],
+        &[2, 3],
+        catalog.backups.iter().map(row),
+    );
     let json =
         catalog.backups.iter().map(|it| summary(&it.location, &it.manifest, it.groups.len(), it.bytes));
     Confirmation::new(if catalog.backups.is_empty() { "no backups" } else { text.trim_end() }, json.collect())
@@ -71,7 +106,7 @@ pub fn list(catalog: &Catalog) -> Confirmation {
 
 pub fn details(backup: &Backup) -> Confirmation {
     let manifest = &backup.manifest;
-    let head = pairs(&[
+    let mut text = pairs(&[
         ("backup", backup.location.to_string()),
         ("cluster", manifest.cluster_id.clone()),
         ("began", format!("{:.0}", manifest.began_at)),
@@ -86,8 +121,31 @@ pub fn details(backup: &Backup) -> Confirmation {
         numbers.into_iter().chain([group.memory_bytes, group.stored_bytes()].map(size))
     };
     let header = ["GROUP", "INDEX", "VOTERS", "RECORDS", "MEMORY", "SIZE"];
-    let groups = table(&header, &[0, 1, 2, 3, 4, 5], manifest.groups.iter().map(row));
-    about(backup, &format!("{head}\n{groups}"), [("manifest", json!(manifest))])
+    if !manifest.keyspaces.is_empty() {
+        text += &format!("\n{}", keyspaces_table(&manifest.keyspaces));
+    }
+    if !manifest.groups.is_empty() {
+        text += &format!("\n{}", table(&header, &[0, 1, 2, 3, 4, 5], manifest.groups.iter().map(row)));
+    }
+    about(backup, &text, [("manifest", json!(manifest))])
+}
+
+fn keyspaces_table(keyspaces: &[Keyspace]) -> String {
+    let row = |Keyspace { name, partition_depth, quota_bytes, shards, .. }: &Keyspace| {
+        let sum = |of: fn(&Group) -> u64| shards.iter().map(of).sum::<u64>();
+        let quota = if *quota_bytes == 0 { "-".into() } else { size(*quota_bytes) };
+        [
+            name.clone(),
+            partition_depth.to_string(),
+            shards.len().to_string(),
+            quota,
+            sum(|shard| shard.records).to_string(),
+            size(sum(|shard| shard.memory_bytes)),
+            size(sum(Group::stored_bytes)),
+        ]
+    };
+    let header = ["KEYSPACE", "DEPTH", "SHARDS", "QUOTA", "RECORDS", "MEMORY", "SIZE"];
+    table(&header, &[1, 2, 3, 4, 5, 6], keyspaces.iter().map(row))
 }
 
 pub fn pruned(folders: &[Location], is_dry: bool) -> Confirmation {

@@ -3,8 +3,8 @@
 use super::Overview;
 use super::node::NodeDetails;
 use crate::output::{Report, age, count, nodes, size, table};
-use dtkv_client::admin::GroupView;
 use dtkv_client::admin::health::Finding;
+use dtkv_client::admin::{GroupView, KeyspaceView};
 use serde::Serialize;
 
 /// `status` shows this number of groups with the same state, and sums up the others.
@@ -69,6 +69,17 @@ fn short_groups_table(groups: &[GroupView]) -> String {
     text
 }
 
+/// Up to `shown_max` keyspaces; first those with warnings.
+fn keyspaces_table(keyspaces: &[KeyspaceView], shown_max: usize) -> String {
+    let mut sorted = Vec::from_iter(keyspaces);
+    sorted.sort_by_key(|keyspace| keyspace.warnings.is_empty());
+    let text = KeyspaceView::table(sorted.into_iter().take(shown_max));
+    match keyspaces.len().saturating_sub(shown_max) {
+        0 => text,
+        more => format!("{text}{} (dtkv keyspace ls lists them)\n", count(more, "more keyspace")),
+    }
+}
+
 /// The output of `nodes`.
 #[derive(Serialize)]
 #[serde(transparent)]
@@ -123,12 +134,27 @@ impl Report for StatusPage<'_> {
         let up = overview.nodes.iter().filter(|node| !matches!(node.state, "down" | "tombstone")).count();
         let total = overview.nodes.iter().filter(|node| node.state != "tombstone").count();
         let leaders = overview.groups.iter().filter(|group| group.leader.is_some()).count();
-        let keys: u64 = overview.groups.iter().map(|group| group.keys).sum();
+        let keys: u64 = overview
+            .groups
+            .iter()
+            .map(|group| group.keys)
+            .chain(overview.keyspaces.iter().map(|it| it.keys))
+            .sum();
         let mut text = format!("cluster {id}: {up} of {} up, ", count(total, "node"));
+        if !overview.keyspaces.is_empty() {
+            text += &format!("{}, ", count(overview.keyspaces.len(), "keyspace"));
+        }
         text +=
             &format!("{leaders} of {} with a leader, {keys} keys\n", count(overview.groups.len(), "group"));
         text += &format!("{}\n\n", overview.backups.text);
         text += &nodes_table(&overview.nodes);
+        if !overview.keyspaces.is_empty() {
+            text += "\n";
+            text += &keyspaces_table(
+                &overview.keyspaces,
+                if self.all_groups { usize::MAX } else { SAME_STATE_MAX },
+            );
+        }
         if !overview.groups.is_empty() {
             text += "\n";
             let table = if self.all_groups {
@@ -250,6 +276,8 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
             groups: (1..=300).map(of).collect(),
             warnings: Vec::new(),
             findings: Vec::new(),
+            keyspaces: Vec::new(),
+            catalog: None,
         };
         let lines = |all_groups| {
             let text = StatusPage { overview: &overview, all_groups }.text();

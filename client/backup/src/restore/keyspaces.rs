@@ -1,0 +1,129 @@
+//! The catalog's part of a restore. An entry names the backup until all its shards have their records, so nobody creates
+//! them empty, and no client sees a part of a keyspace.
+
+use super::{Options, name, origin};
+use crate::manifest::{self, Group, Manifest};
+use crate::{Backup, Error, Result};
+use dtkv_client::admin::{Admin, Catalog, GroupInfo};
+use dtkv_client::v1::keyspace::State;
+use dtkv_client::v1::{IdentityResponse, Keyspace};
+
+/// What becomes of the keyspaces.
+#[derive(Default)]
+pub(super) struct Plan<'a> {
+    /// The shards to restore, each with the id that it gets.
+    pub shards: Vec<(&'a Group, u32)>,
+    /// The entries to add, by number.
+    new: Vec<Keyspace>,
+    /// Those and the ones that an earlier run has added.
+    unfinished: Vec<Keyspace>,
+    /// No later keyspace gets a number up to this one.
+    last_number: u32,
+}
+
+impl<'a> Plan<'a> {
+    pub async fn new(
+        admin: &Admin,
+        backup: &'a Backup,
+        options: &Options,
+        nodes: &[IdentityResponse],
+        existing: &[GroupInfo],
+    ) -> Result<Plan<'a>> {
+        let (manifest, mut plan) = (&backup.manifest, Plan::default());
+        options.keyspaces.iter().try_for_each(|name| backup.keyspace(name).map(drop))?;
+        let sources: Vec<_> = manifest
+            .keyspaces
+            .iter()
+            .filter(|it| options.is_whole() || options.keyspaces.contains(&it.name))
+            .collect();
+        if sources.is_empty() {
+            return Ok(plan);
+        }
+        let catalog = match nodes.iter().any(|node| node.knows_catalog) {
+            // An earlier run may have created only a part of it.
+            true => Catalog::open_or_create(admin).await?,
+            false => Catalog::open(admin).await?,
+        };
+        let is_same_cluster = nodes.iter().any(|node| node.cluster_id == manifest.cluster_id);
+        let mut number = catalog.last_number();
+        for source in sources {
+            let entry = match catalog.entry(&source.name) {
+                None => {
+                    number = source.number.max(number.saturating_add(1));
+                    let entry = Keyspace { number, backup: name(manifest), ..source.entry() };
+                    plan.new.push(entry.clone());
+                    entry
+                }
+                Some(begun) if begun.state() == State::Creating && begun.backup == name(manifest) => {
+                    begun.clone()
+                }
+                Some(other) => {
+                    plan.shards.extend(lost_shards(other, source, manifest, is_same_cluster, existing)?);
+                    continue;
+                }
+            };
+            plan.shards.extend(source.shards.iter().zip(entry.group_ids()));
+            plan.unfinished.push(entry);
+        }
+        catalog.check_new(&plan.new)?;
+        plan.last_number = if options.is_whole() { manifest.last_keyspace_number } else { 0 };
+        Ok(plan)
+    }
+
+    /// Takes the names.
+    pub async fn begin(&self, admin: &Admin) -> Result<()> {
+        if !self.unfinished.is_empty() {
+            let catalog = Catalog::open_or_create(admin).await?;
+            for entry in &self.new {
+                catalog.swap(None, Some(entry)).await?;
+            }
+            catalog.skip_numbers(self.last_number).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets the keyspaces serve.
+    pub async fn finish(&self, admin: &Admin) -> Result<()> {
+        if !self.unfinished.is_empty() {
+            let catalog = Catalog::open_or_create(admin).await?;
+            for entry in &self.unfinished {
+                catalog.mark_ready(entry).await?;
+            }
+            catalog.publish().await;
+        }
+        Ok(())
+    }
+}
+
+/// For a keyspace that exists: its shards that have no replica left, or that an earlier run has restored. The others have
+/// newer keys than the backup, and stay.
+fn lost_shards<'a>(
+    entry: &Keyspace,
+    source: &'a manifest::Keyspace,
+    manifest: &Manifest,
+    is_same_cluster: bool,
+    existing: &[GroupInfo],
+) -> Result<Vec<(&'a Group, u32)>> {
+    let found = |id: u32| existing.iter().find(|group| group.group_id == id);
+    let is_restored = |(shard, id): &(&Group, u32)| {
+        let mut origins =
+            found(*id).into_iter().flat_map(|group| &group.replicas).flat_map(|replica| &replica.origin);
+        origins.any(|its| its.backup == origin(manifest, shard.id))
+    };
+    let shards: Vec<_> = source
+        .shards
+        .iter()
+        .zip(entry.group_ids())
+        .filter(|it| found(it.1).is_none() || is_restored(it))
+        .collect();
+    let is_same = is_same_cluster && entry.number == source.number || shards.iter().any(is_restored);
+    let has_same_map =
+        (entry.partition_depth, entry.shards as usize) == (source.partition_depth, source.shards.len());
+    if entry.state() == State::Ready && is_same && has_same_map && !shards.is_empty() {
+        return Ok(shards);
+    }
+    Err(Error::Refused(format!(
+        "the cluster has a keyspace {}; use put-back, or destroy it first",
+        entry.name
+    )))
+}

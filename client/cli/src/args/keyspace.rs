@@ -1,0 +1,101 @@
+//! Arguments of the commands for keyspaces.
+
+use clap::{Subcommand, value_parser};
+use dtkv_backup::create::ByteSize;
+
+#[derive(Debug, Subcommand)]
+pub enum KeyspaceCommand {
+    /// Create a keyspace
+    #[command(after_help = "\
+By default, a keyspace is one tree on one shard. With --partition-depth N, the first N segments of a
+key are its partition. Partitions are spread over the shards, and a transaction or a lock stays
+within one. Neither the depth nor the number of shards can be changed later.
+
+A cluster has at most 1,024 keyspaces with 4,096 shards together. You can repeat the command safely.
+It fails if the keyspace exists with another depth, quota or number of shards.
+
+Examples:
+  dtkv keyspace create config
+  dtkv keyspace create carts --shards 16 --partition-depth 2 --quota 8GiB")]
+    Create {
+        /// Up to 128 lower-case letters, digits, - and ., with a letter or digit at both ends
+        name: String,
+        /// Number of leading segments that keep keys together, up to 8; 0: all keys
+        #[arg(long, default_value_t = 0, value_name = "N")]
+        partition_depth: u32,
+        /// Number of shards: 1, 2, 4, 8, 16, 32 or 64
+        #[arg(long, default_value_t = 1, value_name = "N")]
+        shards: u32,
+        /// Limit for the size of all shards together, like 8GiB
+        #[arg(long, default_value = "none", value_parser = parse_quota, value_name = "SIZE")]
+        quota: u64,
+        /// Number of voters of each shard; default: 3, or all nodes if there are fewer
+        #[arg(short, long, value_parser = value_parser!(u8).range(1..=9))]
+        replicas: Option<u8>,
+    },
+    /// List the keyspaces with their usage
+    #[command(alias = "list", after_help = "Examples:\n  dtkv keyspace ls\n  dtkv keyspace ls -o json")]
+    Ls,
+    /// Show a keyspace, with the size, nodes and leader of each shard
+    #[command(after_help = "Examples:\n  dtkv keyspace show carts")]
+    Show {
+        /// Name of the keyspace; default: that of -K
+        name: Option<String>,
+    },
+    /// Change the quota of a keyspace
+    #[command(after_help = "\
+At its quota, a keyspace refuses writes that grow; nothing is deleted. Its partition depth and its
+number of shards are fixed.
+
+Examples:
+  dtkv keyspace set carts --quota 16GiB
+  dtkv keyspace set carts --quota none")]
+    Set {
+        /// Name of the keyspace
+        name: String,
+        /// Limit for the size of all shards together, like 8GiB, or none
+        #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present = "shards")]
+        quota: Option<u64>,
+        /// Only explains that it cannot be changed
+        #[arg(long, alias = "partition-depth", hide = true)]
+        shards: Option<u32>,
+    },
+    /// Destroy a keyspace with all its data, on every node
+    #[command(after_help = "\
+This cannot be undone. If a node does not answer, the keyspace stops serving but its name stays
+taken; repeat the command when the node is back, or has been removed for good.
+
+Examples:
+  dtkv keyspace destroy carts
+  dtkv keyspace destroy carts --yes")]
+    Destroy {
+        /// Name of the keyspace
+        name: String,
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Rebuild the catalog of keyspaces after it was lost, or has lost writes
+    #[command(after_help = "\
+A catalog without any replica is rebuilt from the copies that the nodes keep. One that has only lost
+its quorum needs dtkv group revive first. Shards that the catalog does not list get their entry
+back, without a quota. The command never deletes a key, and also works under an operator.
+
+Examples:
+  dtkv keyspace repair
+  dtkv keyspace repair --lost 1,2,3")]
+    Repair {
+        /// Remove these nodes for good, because their data is gone; all others must answer
+        #[arg(long, value_delimiter = ',', value_name = "NODE")]
+        lost: Vec<u64>,
+    },
+}
+
+fn parse_quota(text: &str) -> Result<u64, &'static str> {
+    match text.parse::<ByteSize>() {
+        _ if text == "none" => Ok(0),
+        // People may take 0 for a quota that allows nothing.
+        Ok(ByteSize(bytes @ 1..)) => Ok(bytes as u64),
+        _ => Err("expected a whole number above 0 with a unit, like 512MiB or 8GiB, or none"),
+    }
+}

@@ -1,0 +1,136 @@
+//! Keyspaces in backups: none is left out in silence, and a restore brings back keys, settings and numbers.
+
+use super::admin::{admin, shards, wait_healthy};
+use crate::cluster::backups::command::Shell;
+use crate::cluster::security::callers::rules;
+use anyhow::{Result, ensure};
+use dtkv_client::admin::{Catalog, ClusterInit};
+use dtkv_client::v1::Keyspace;
+use dtkv_client::v1::keyspace::State;
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+const FILL: &str = "
+    dtkv keyspace create gone; dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB
+    dtkv keyspace create config; dtkv keyspace create last; dtkv keyspace destroy gone -y; dtkv keyspace destroy last -y
+    seq 40 | sed 's/.*/put cart.&.book &/' | dtkv -K carts batch -p
+    dtkv -K config put -p db.url here; dtkv -g 1 put -p cart.old.pen 7; dtkv -g 1 put top 1";
+const READ: &str = "dtkv -K carts ls -r; dtkv -K config ls -r; dtkv -g 1 ls -r";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
+    let old =
+        Cluster::start("keyspace-backup", "it has rules", ClusterOptions::new(1, 1).with_rules()).await?;
+    let mut shell = Shell::new(&old)?;
+    shell.run(FILL).await?;
+    let (keys, catalog) = (shell.run(READ).await?, admin(&old).keyspaces(true).await?);
+    let reads = |who, keyspace| {
+        format!(
+            "[[allow]]\nwho = ['token:{who}']\nkeyspaces = ['{keyspace}']\nprefix = ''\nverbs = ['read']\n"
+        )
+    };
+    let of_groups = rules(
+        "enforce",
+        &[("token:all", "", "read"), ("token:team", "", "read")],
+        &[&old.keys().token("all")?, &old.keys().token("team")?],
+    );
+    old.set_rules(&(of_groups + &reads("all", "*") + &reads("team", "carts"))).await?;
+    let create = |name, rest| {
+        format!("DTKV_KEYSPACE=config dtkv --credentials {:?} backup create {rest}", old.keys().path(name))
+    };
+    shell.fails(&create("team", "b"), 1, "may not read 1 keyspace").await?;
+    shell.fails(&create("team", "b -K config"), 1, "may not be read").await?;
+    shell.fails(&create("all", "b -g 1000002000"), 2, "name whole keyspaces").await?;
+    shell.run(&create("team", "parts -K carts")).await?;
+    ensure!(shell.json(&create("all", "parts -K config --keep-last 1")).await?["pruned"] == 0);
+    shell.run(&create("team", "plain -g 1")).await?;
+    let whole = shell.json(&create("all", "b")).await?;
+    promise!(whole["groups"] == 1 && whole["keyspaces"] == 2 && whole["whole"] == true, "{whole}");
+    shell.run("dtkv status | grep 'newest backup'").await?;
+    for (root, format) in [("plain", 1), ("b", 2)] {
+        ensure!(shell.json(&format!("dtkv backup show {root}/*/*")).await?["manifest"]["format"] == format);
+    }
+    shell
+        .fails(
+            "cp -r b cut; truncate -s -1 cut/*/*/g1000002003/*; dtkv backup verify cut/latest",
+            1,
+            "damaged",
+        )
+        .await?;
+
+    // Only a lost shard goes back to the backup.
+    let carts = &catalog.keyspaces[0];
+    shell.fails("dtkv backup restore b/latest -K carts", 1, "has a keyspace carts").await?;
+    shell.run("dtkv -K carts put cart.newer 1").await?;
+    let other = carts.shard_of(b"cart.newer").unwrap_or(0) ^ 1;
+    old.admin(1).destroy_group(carts.group_id(other), old.cluster_id()).await?;
+    shell.run("dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB").await?;
+    shell.fails("dtkv status", 1, "1 of 4 shards of keyspace carts").await?;
+    ensure!(shell.json("dtkv backup restore b/latest -K carts").await?["restored_shards"] == 1);
+    shell.run("dtkv -K carts rm cart.newer; dtkv keyspace destroy config -y; dtkv backup restore b/latest -K config").await?;
+    promise!(shell.run(READ).await? == keys, "keys differ");
+    promise!(shell.json("dtkv keyspace show config").await?["number"] == 5, "a number was used again");
+
+    shell.run("dtkv -K carts rm -r cart.7").await?;
+    let back = shell.json("dtkv backup put-back b/latest -K carts --prefix cart").await?;
+    ensure!(back["values"] == 1 && back["existing"] == 39 && back["directories"] == 40, "{back}");
+    ensure!(
+        shell.json("dtkv backup put-back b/latest -K config --from-keyspace carts --prefix .").await?["values"]
+            == 40
+    );
+    shell
+        .fails(
+            "dtkv backup put-back b/latest -K carts --from-group 1 --prefix .",
+            1,
+            "top: the key has fewer",
+        )
+        .await?;
+    ensure!(shell.run("dtkv -K carts get cart.old.pen; dtkv -K config get cart.7.book").await? == "7\n7\n");
+    // A newer backup, which the interrupted restore must not switch to.
+    shell.run("dtkv backup create b").await?;
+    let backup = format!("{}/{}", old.cluster_id(), whole["id"].as_str().unwrap_or_default());
+    old.finish()?;
+
+    let new =
+        Cluster::start("keyspace-restore", "it needs empty nodes", ClusterOptions::new(3, 0).in_plaintext())
+            .await?;
+    shell.set("DTKV_ENDPOINTS", new.endpoints().join(","));
+    shell.set("DTKV_CREDENTIALS", "");
+    admin(&new).cluster_init(ClusterInit::new(0, 1), drop).await?;
+    let begun = Keyspace { state: State::Creating.into(), backup, ..carts.clone() };
+    Catalog::open_or_create(&admin(&new)).await?;
+    // As the operator writes entries: through any node.
+    ensure!(
+        new.admin(2).swap_keyspace(None, Some(&begun)).await?
+            && !new.admin(3).swap_keyspace(None, Some(&begun)).await?
+    );
+    shell
+        .fails("dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB", 1, "being restored")
+        .await?;
+    shell.fails("dtkv backup create b", 3, "being restored").await?;
+    shell.run("dtkv backup restore b/latest --replicas 3").await?;
+    ensure!(shell.json("dtkv backup restore b/latest").await?["restored_earlier"] == 6);
+    promise!(
+        shell.run(READ).await? == keys && admin(&new).keyspaces(true).await? == catalog,
+        "the restore differs"
+    );
+    ensure!(shards(&new, carts).await?.iter().all(|shard| shard.voters.len() == 3));
+    wait_healthy(&shell).await?;
+    new.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_format_2_is_restored_under_an_operator() -> Result<()> {
+    let cluster =
+        Cluster::start("keyspace-fixture", "it needs an empty node", ClusterOptions::new(1, 0)).await?;
+    let shell = Shell::new(&cluster)?;
+    admin(&cluster).with_epoch(7).cluster_init(ClusterInit::new(0, 1), drop).await?;
+    std::fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/backup-2.tar.gz"), shell.path("fixture"))?;
+    shell.run("tar -xzf fixture; dtkv backup restore plain/latest --seeds-only --group-count 1").await?;
+    let values = shell
+        .run("for n in $(seq 8); do dtkv -K carts get cart.$n.book; done; dtkv -K config get db.url")
+        .await?;
+    promise!(values.replace('\n', "") == "12345678here", "{values}");
+    ensure!(shell.json("dtkv keyspace show carts").await?["quota_bytes"] == 1 << 30);
+    cluster.finish()
+}

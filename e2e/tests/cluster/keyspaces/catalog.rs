@@ -1,0 +1,52 @@
+//! A catalog that was begun twice, is lost, or has lost writes.
+
+use super::admin::{admin, begin_group, wait_healthy};
+use crate::cluster::backups::command::Shell;
+use anyhow::{Result, ensure};
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_copies_and_shards() -> Result<()>
+{
+    let mut cluster = Cluster::start("catalog", "the test loses nodes", ClusterOptions::new(3, 1)).await?;
+    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    begin_group(&cluster, CATALOG_GROUP, &[1, 2, 3]).await?;
+    begin_group(&cluster, CATALOG_GROUP, &[2, 3]).await?;
+    shell.fails("dtkv keyspace create a", 1, "begun twice").await?;
+    shell.run("dtkv keyspace repair; dtkv keyspace create a --quota 1GiB; dtkv -K a put key 1").await?;
+    shell.run("dtkv keyspace create gone; dtkv keyspace destroy gone --yes").await?;
+
+    let before = admin.keyspaces(true).await?;
+    for node in cluster.node_ids() {
+        cluster.admin(node).destroy_group(CATALOG_GROUP, cluster.cluster_id()).await?;
+    }
+    shell.fails("dtkv keyspace create b", 1, "dtkv keyspace repair").await?;
+    shell.fails("dtkv status", 1, "No node reports a replica of the catalog").await?;
+    shell.fails("dtkv backup create backups", 3, "keyspaces may be missing").await?;
+    shell.run("dtkv keyspace show a; dtkv -K a get key; dtkv keyspace repair").await?;
+    promise!(admin.keyspaces(true).await? == before, "the rebuilt catalog differs");
+
+    // As if the only survivor had the shards of b, but had missed its entry.
+    shell.run("dtkv keyspace create b --shards 2 --partition-depth 1; dtkv -K b put key 2").await?;
+    shell.run("dtkv -g 1000000000 rm names.b; dtkv -g 1000000000 put last-number 2").await?;
+    for group in admin.groups().await?.groups {
+        cluster.same_digest(group.group_id, &group.voters).await?;
+    }
+    cluster.node_mut(2).kill()?;
+    cluster.node_mut(3).kill()?;
+    let revive = "dtkv group revive --lost 2,3";
+    shell
+        .run(&format!(
+            "until {revive} --approve $({revive} | grep -oE '[0-9a-f]{{16}}$'); do sleep 0.5; done"
+        ))
+        .await?;
+    shell.fails("dtkv keyspace create b", 1, "has lost its entry").await?;
+    shell.fails("dtkv backup create backups", 3, "has keys, but the catalog").await?;
+    promise!(shell.json("dtkv keyspace create c").await?["number"] == 4, "the number of b was used again");
+    ensure!(shell.run("dtkv keyspace repair").await?.contains("b is back, with 2 shards"));
+    promise!(shell.run("dtkv -K a get key; dtkv -K b get key").await? == "1\n2\n", "keys are lost");
+    wait_healthy(&shell).await?;
+    cluster.finish()
+}
