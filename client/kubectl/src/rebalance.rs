@@ -7,7 +7,6 @@ use crate::error::{CommandError, Exit, from_api};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
 use crate::store::ShardNames;
-use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_crds::{
     Approval, ClusterRef, DtKvRebalance, DtKvRebalanceSpec, Proposal, RebalanceKind, RebalancePhase,
 };
@@ -64,14 +63,15 @@ pub async fn run(
     }
 }
 
-/// A proposal has only group ids, which are shown alone if the store does not answer.
 async fn shard_names(kubernetes: &Kubernetes, global: &Global, object: &DtKvRebalance) -> ShardNames {
-    let mut planned = object.status.iter().flat_map(|status| &status.proposal).flat_map(|it| &it.first);
-    if planned.all(|one| one.group < CATALOG_GROUP) {
-        return ShardNames::new();
-    }
-    let read = crate::status::read(kubernetes, global, Some(&object.spec.cluster_ref.name)).await;
-    read.map(|(_, answers)| answers.shards).unwrap_or_default()
+    let planned = object.status.iter().flat_map(|status| &status.proposal).flat_map(|it| &it.first);
+    crate::status::shard_names(
+        kubernetes,
+        global,
+        &object.spec.cluster_ref.name,
+        planned.map(|one| one.group),
+    )
+    .await
 }
 
 async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Result<Exit, CommandError> {

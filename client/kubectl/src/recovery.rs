@@ -4,6 +4,8 @@ use crate::args::{Global, NodeName, RecoveryCommand};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
+use crate::status::shard_names;
+use crate::store::ShardNames;
 use dtkv_client::text::nodes;
 use dtkv_crds::{DtKvUnsafeRecovery, DtKvUnsafeRecoveryStatus, RecoveryPhase};
 use kube::ResourceExt;
@@ -27,8 +29,10 @@ pub async fn run(
         RecoveryCommand::Show { name } => kubernetes.get(&name).await?,
         RecoveryCommand::Approve { name, hash } => approve(kubernetes, &name, &hash).await?,
     };
+    let ids = status(&object).proposal.into_iter().flat_map(|proposal| proposal.groups).map(|it| it.group);
+    let shards = shard_names(kubernetes, global, &object.spec.cluster_ref.name, ids).await;
     let plain = json!({ "name": object.metadata.name, "spec": object.spec, "status": object.status });
-    output::print(&Confirmation::new(page(&object), plain), global.output)?;
+    output::print(&Confirmation::new(page(&object, &shards), plain), global.output)?;
     Ok(Exit::Done)
 }
 
@@ -82,7 +86,7 @@ fn status(object: &DtKvUnsafeRecovery) -> DtKvUnsafeRecoveryStatus {
     object.status.clone().unwrap_or_default()
 }
 
-fn page(object: &DtKvUnsafeRecovery) -> String {
+fn page(object: &DtKvUnsafeRecovery, shards: &ShardNames) -> String {
     let (name, spec, status) = (object.name_any(), &object.spec, status(object));
     let phase = status.phase.unwrap_or(RecoveryPhase::Pending);
     let message = status.message.filter(|_| status.observed_generation == object.metadata.generation);
@@ -96,7 +100,8 @@ fn page(object: &DtKvUnsafeRecovery) -> String {
     let Some(proposal) = status.proposal else { return text };
     text += &format!("\n\nproposal {}:", proposal.hash);
     for group in &proposal.groups {
-        text += &format!("\n  {}{}", if group.revived { "Done: " } else { "" }, group.given_up);
+        let shard = shards.get(&group.group).map(|name| format!("{name}: ")).unwrap_or_default();
+        text += &format!("\n  {}{shard}{}", if group.revived { "Done: " } else { "" }, group.given_up);
     }
     if spec.approved_proposal.as_ref() != Some(&proposal.hash) {
         text += &format!("\n\nto approve it: kubectl dtkv recovery approve {name} {}", proposal.hash);

@@ -8,9 +8,10 @@ use crate::error::{CommandError, Exit};
 use crate::kubernetes::{Kubernetes, Objects};
 use crate::nodes::nodes_table;
 use crate::output::{self, Report, render};
-use crate::store::{Answers, Store};
+use crate::store::{Answers, ShardNames, Store};
 use crate::view::{ClusterView, ConditionView, GroupRow, MoveView, OperationView, label};
 use dtkv_client::admin::KeyspaceView;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::text::{age, count, nodes, size, table};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -46,6 +47,19 @@ pub async fn read_store(
     let Some(silence) = answers.silence else { return Ok((objects, answers)) };
     let advice = format!("kubectl dtkv status {} shows what the operator last saw.", objects.name());
     Err(CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice))
+}
+
+/// For proposals, which have only group ids. Empty if the store does not answer, or none of them can be a shard.
+pub async fn shard_names(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    cluster: &str,
+    mut ids: impl Iterator<Item = u32>,
+) -> ShardNames {
+    if ids.all(|id| id < CATALOG_GROUP) {
+        return ShardNames::new();
+    }
+    read(kubernetes, global, Some(cluster)).await.map(|(_, answers)| answers.shards).unwrap_or_default()
 }
 
 /// Shows the status once, or repeatedly with `--watch`.
