@@ -64,6 +64,14 @@ impl Admin for Service {
         }))
     }
 
+    async fn get_keyspace(&self, request: Request<GetKeyspaceRequest>) -> Rpc<Keyspace> {
+        self.0.listen().await;
+        self.0.world.lookups.fetch_add(1, Ordering::SeqCst);
+        let found =
+            self.0.world.keyspaces.lock().iter().find(|it| it.name == request.get_ref().name).cloned();
+        found.map(Response::new).ok_or_else(|| status(failure(Reason::KeyspaceNotFound)))
+    }
+
     async fn limits(&self, _: Request<LimitsRequest>) -> Rpc<LimitsResponse> {
         Ok(Response::new(LimitsResponse {
             key_bytes_max: limits::KEY_BYTES_MAX as u32,
