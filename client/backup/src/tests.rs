@@ -122,7 +122,7 @@ async fn unknown_fields_are_ignored_but_newer_foreign_and_inconsistent_backups_a
         rewrite(&folder, from, to);
         verify(&folder, None).await
     };
-    changed("\"whole\"", "\"keyspaces\": [{}], \"whole\"").await.unwrap();
+    changed("\"whole\"", "\"later\": [{}], \"whole\"").await.unwrap();
     refused(changed("\"format\": 1", "\"format\": 3").await, "has format 3");
     let without_shards = r#""keyspaces": [{"name": "a", "number": 1, "kind": 0, "partition_depth": 0, "quota_bytes": 0, "shards": []}]"#;
     refused(changed("\"keyspaces\": []", without_shards).await, "not one whole keyspace");
