@@ -183,3 +183,15 @@ fn refused(message: impl Into<String>) -> Error {
 fn not_yet(message: &str) -> Error {
     Error::did_not_happen(Reason::GroupNotReady, message)
 }
+
+/// Programs run these steps in tasks.
+#[cfg(test)]
+const _: fn(&Admin, &NewKeyspace) = |admin, new| {
+    fn is_send(_: impl Send) {}
+    is_send(admin.node(1).swap_keyspace(None, None));
+    is_send(admin.keyspaces(true));
+    is_send(admin.keyspace_create(new));
+    is_send(admin.keyspace_set_quota("", 0));
+    is_send(admin.keyspace_destroy(""));
+    is_send(admin.catalog_repair());
+};

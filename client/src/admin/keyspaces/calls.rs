@@ -11,8 +11,8 @@ use crate::v1::txn_op::Op;
 use crate::v1::{self, Code, Compare, IdentityResponse, Keyspace, ListKeyspacesResponse, TxnOp};
 use prost::Message;
 use tokio::time::Instant;
-use tonic::Response;
 use tonic::metadata::MetadataValue;
+use tonic::{Request, Response};
 
 impl NodeAdmin {
     /// Returns the node's copy of the catalog; with `fresh`, the node updates it first. Nodes before 0.22.0 have no keyspaces.
@@ -86,11 +86,16 @@ impl NodeAdmin {
     ) -> Result<bool, Error> {
         let address = self.address(Instant::now() + self.admin.timeout).await?;
         let kv = self.admin.shared().channels.kv(&address)?;
-        let answer =
-            self.change(v1::TxnRequest { group_id: CATALOG_GROUP, ..txn }, async move |_, mut request| {
-                request.metadata_mut().insert(FORWARD, MetadataValue::from_static(forward));
-                kv.clone().txn(request).await
-            });
+        let forward = MetadataValue::from_static(forward);
+        // With an async closure that captures, the compiler cannot prove that callers are `Send`.
+        let answer = self.change(
+            v1::TxnRequest { group_id: CATALOG_GROUP, ..txn },
+            move |_, mut request: Request<_>| {
+                request.metadata_mut().insert(FORWARD, forward.clone());
+                let mut kv = kv.clone();
+                async move { kv.txn(request).await }
+            },
+        );
         let answer = answer.await?;
         if answer.code() == Code::Success { Ok(answer.succeeded) } else { Err(Error::refused(answer.code())) }
     }
