@@ -86,3 +86,26 @@ async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
     }
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_that_an_older_copy_lacks_comes_back_as_a_shard() -> Result<()> {
+    let options = ClusterOptions::new(3, 1).in_plaintext();
+    let mut cluster = Cluster::start("older-copy-shard", "a disk goes back in time", options).await?;
+    cluster.node_mut(2).kill()?;
+    copy(&cluster.node(2).data_path(), &copy_of_n2(&cluster)).await?;
+    cluster.restart(2).await?;
+    cluster.wait_ready().await?;
+    cluster.dtkv(&["keyspace", "create", "carts"]).await?.success()?;
+    cluster.node_mut(2).kill()?;
+    cluster.node(2).wipe()?;
+    std::fs::rename(copy_of_n2(&cluster), cluster.node(2).data_path())?;
+    cluster.restart(2).await?;
+    let n2 = cluster.client().admin().with_shards().node(cluster.node(2).client_address());
+    let replicas = wait_until("n2 to have the catalog and the shard again", PATIENCE, async || {
+        let replicas = n2.list_groups().await.unwrap_or_default().groups;
+        Ok(if replicas.len() == 3 { Ok(replicas) } else { Err(replicas.len()) })
+    })
+    .await?;
+    promise!(replicas.iter().all(|it| it.of_keyspaces == (it.group_id != 1)), "{replicas:?}");
+    cluster.finish()
+}

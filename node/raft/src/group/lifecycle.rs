@@ -112,7 +112,7 @@ impl Group {
         let lease = election_timeout.mul_f64(LEASE_PART);
         let network = GroupNetwork::new(
             parts.transport.clone(),
-            (id, parts.generation),
+            (id, parts.generation, parts.is_of_keyspaces),
             quorum.clone(),
             leader_view.clone(),
             catch_up.clone(),

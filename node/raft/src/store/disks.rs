@@ -3,6 +3,7 @@
 use crate::group::Group;
 use crate::store::admin::io_failure;
 use crate::store::{Inner, Store, records};
+use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -107,10 +108,17 @@ impl Store {
     }
 
     /// Creates the replica that a leader is sending entries to, which has committed up to this index.
-    pub(super) async fn create_lost_replica(self, group_id: u32, generation: u64, committed: u64) {
+    pub(super) async fn create_lost_replica(
+        self,
+        group_id: u32,
+        generation: u64,
+        is_of_keyspaces: bool,
+        committed: u64,
+    ) {
         let _changing = self.0.changing.lock().await;
         if matches!(records::descriptor(&self.0.engine, GroupId(group_id)), Ok(None)) {
-            let descriptor = pb::Descriptor { group_id, generation, ..Default::default() };
+            let layout_hash = if is_of_keyspaces { LAYOUT_PREFIX } else { "" }.to_owned();
+            let descriptor = pb::Descriptor { group_id, generation, layout_hash, ..Default::default() };
             // After a removal in this era, nothing was lost, and the entries are merely late.
             let tombstone = records::replica_tombstone(&self.0.engine, GroupId(group_id));
             let may_be_outdated =

@@ -69,7 +69,12 @@ impl Inbound for StoreInbound {
                     && store.may_have_lost_replicas()
                 {
                     let committed = append.leader_commit.unwrap_or_default().index;
-                    tokio::spawn(store.create_lost_replica(message.group_id, message.generation, committed));
+                    tokio::spawn(store.create_lost_replica(
+                        message.group_id,
+                        message.generation,
+                        append.of_keyspaces,
+                        committed,
+                    ));
                 }
                 refuse(&message, &reply, failure.message);
             }

@@ -42,6 +42,7 @@ pub struct GroupNetwork {
     transport: Transport,
     group: GroupId,
     generation: u64,
+    is_of_keyspaces: bool,
     me: NodeId,
     quorum: Arc<QuorumClock>,
     leader_view: Arc<LeaderView>,
@@ -55,7 +56,7 @@ impl GroupNetwork {
     /// requests, and sends followers the progress in `leader_view` and how long its leases are.
     pub fn new(
         transport: Transport,
-        (group, generation): (GroupId, u64),
+        (group, generation, is_of_keyspaces): (GroupId, u64, bool),
         quorum: Arc<QuorumClock>,
         leader_view: Arc<LeaderView>,
         catch_up: Arc<CatchUp>,
@@ -67,6 +68,7 @@ impl GroupNetwork {
             transport,
             group,
             generation,
+            is_of_keyspaces,
             me,
             quorum,
             leader_view,
@@ -163,7 +165,7 @@ impl NetworkClient {
         let sent = Sent::of(&rpc, false);
         let shown = *self.shown.lock();
         let progress = shown.and_then(|(clock_ms, at)| self.network.leader_view.progress_for(clock_ms, at));
-        let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, self.network.lease_ms) });
+        let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, &self.network) });
         match self.ask(RPCTypes::AppendEntries, body, option.soft_ttl()).await? {
             Body::AppendReply(reply) => {
                 *self.shown.lock() = reply.clock_ms.map(|clock_ms| (clock_ms, clock::now()));

@@ -145,7 +145,7 @@ where
                         self.progress = clock::now();
                     }
                     let sent = Sent::of(&rpc, self.has_sent && rpc.entries.is_empty());
-                    self.session.send(append_to_pb(&rpc, self.client.network.lease_ms))?;
+                    self.session.send(append_to_pb(&rpc, &self.client.network))?;
                     self.has_sent = true;
                     self.sent.push_back(sent);
                 }
@@ -224,7 +224,10 @@ where
 }
 
 /// The request as a message.
-pub(super) fn append_to_pb(rpc: &AppendEntriesRequest<TypeConfig>, lease_ms: u32) -> pb::AppendRequest {
+pub(super) fn append_to_pb(
+    rpc: &AppendEntriesRequest<TypeConfig>,
+    network: &super::GroupNetwork,
+) -> pb::AppendRequest {
     assert!(!rpc.entries.iter().any(is_outline), "an outline must be filled in before it is sent");
     pb::AppendRequest {
         vote: Some(vote_to_pb(&rpc.vote)),
@@ -232,7 +235,8 @@ pub(super) fn append_to_pb(rpc: &AppendEntriesRequest<TypeConfig>, lease_ms: u32
         leader_commit: rpc.leader_commit.as_ref().map(log_id_to_pb),
         entries: rpc.entries.iter().map(entry_to_pb).collect(),
         progress: None,
-        lease_ms,
+        lease_ms: network.lease_ms,
+        of_keyspaces: network.is_of_keyspaces,
     }
 }
 

@@ -299,7 +299,7 @@ impl Node {
         let leader_view = Arc::new(LeaderView::default());
         let network = GroupNetwork::new(
             transport.clone(),
-            (GroupId(1), 5),
+            (GroupId(1), 5, false),
             quorum.clone(),
             leader_view.clone(),
             Arc::default(),
