@@ -100,7 +100,10 @@ impl Admin {
     }
 
     async fn try_destroy(&self, name: &str, run: &mut Run) -> Result<(), Error> {
-        let catalog = Catalog::open(self).await?;
+        let catalog = Catalog::survey(self).await?;
+        // An interrupted first create may have left the catalog without a quorum.
+        let catalog = if catalog.group().is_some() { catalog.found(false).await? } else { catalog };
+        let catalog = catalog.read().await?;
         let Some(before) = run.entry(&catalog, name) else { return Ok(()) };
         let marked = Keyspace { state: State::Destroying.into(), ..before.clone() };
         run.swap(&catalog, Some(before), Some(&marked)).await?;
