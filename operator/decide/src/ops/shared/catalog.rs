@@ -5,8 +5,8 @@ use crate::facts::Facts;
 use crate::keyspace::{Change, Wanted};
 use crate::observed::{Cluster, GroupId, Node, NodeId};
 use crate::step::Step;
-use dtkv_client::keyspace::{CATALOG_GROUP, catalog::LAYOUT_PREFIX};
-use dtkv_client::placement::{GroupPlacement, layout_hash};
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
 use dtkv_client::v1::Keyspace;
 use std::collections::BTreeSet;
 
@@ -73,7 +73,7 @@ pub fn bootstrap(draft: &mut Draft, node: NodeId, group: GroupId, members: &BTre
             members: members.iter().copied().collect(),
             preferred_leader: first,
         };
-        let layout_hash = format!("{LAYOUT_PREFIX}{}", layout_hash(cluster_id, &placement, 0));
+        let layout_hash = keyspace_layout_hash(cluster_id, &placement, 0);
         draft.take(Step::Bootstrap {
             node,
             group,
