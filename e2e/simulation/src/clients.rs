@@ -3,24 +3,27 @@
 mod accounts;
 pub(crate) mod admin;
 mod imports;
+pub(crate) mod keyspaces;
 mod leases;
 mod locks;
+mod place;
 pub(crate) mod probes;
 mod recovery;
 mod registers;
 mod repeats;
 mod watches;
 
-use crate::plan::{Load, Setup, WORK_END};
+use crate::plan::{Load, Setup, WORK_END, pick_group, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, CLIENTS, ProcessId};
+use anyhow::Context;
 use dtkv_client::v1::kv_client::KvClient;
-use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group, metadata};
+use dtkv_client::{Client, ClientBuilder, Error, ErrorKind};
+use place::Place;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::task::spawn_local;
-use tonic::Request;
 use tonic::transport::Channel;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -40,6 +43,7 @@ pub(crate) struct Records {
     pub outages: RefCell<BTreeMap<u32, Vec<(Ms, Ms)>>>,
     pub probes: RefCell<probes::Probes>,
     pub admin: RefCell<admin::State>,
+    pub lives: RefCell<keyspaces::Lives>,
     registers: RefCell<registers::Registers>,
     watches: RefCell<watches::Watches>,
     leases: RefCell<Vec<leases::Lease>>,
@@ -57,6 +61,7 @@ impl Records {
             outages: RefCell::default(),
             probes: RefCell::default(),
             admin: RefCell::default(),
+            lives: RefCell::default(),
             registers: RefCell::default(),
             watches: RefCell::default(),
             leases: RefCell::default(),
@@ -99,16 +104,28 @@ impl Program {
         &self.records.setup
     }
 
-    fn any_group(&self) -> Group {
-        self.client.group(rand::random_range(1..=self.setup().groups()))
+    fn place(&self, group: u32) -> Place {
+        Place::new(&self.client, self.setup().keyspace.as_ref(), group)
+    }
+
+    fn first_group(&self) -> Place {
+        self.place(self.setup().first_group())
+    }
+
+    fn any_group(&self) -> Place {
+        self.place(pick_group(&mut rand::rng(), self.setup().used()))
+    }
+
+    fn shards(&self) -> Vec<Place> {
+        self.setup().shards().map(|id| self.place(id)).collect()
     }
 
     /// Waits for up to this long, and then until a group is in use. None when the work is over.
-    async fn next_turn(&self, pause_max: Ms, choose: impl Fn() -> Group) -> Option<Group> {
+    async fn next_turn(&self, pause_max: Ms, choose: impl Fn() -> Place) -> Option<Place> {
         let mut pause = rand::random_range(0..=pause_max);
         loop {
             time::sleep(pause).await;
-            let is_used = |group: &Group| {
+            let is_used = |group: &Place| {
                 let phase = [group.id().into(), time::now() / PHASE].map(u64::to_le_bytes);
                 xxh3_64_with_seed(phase.as_flattened(), self.setup().seed) % 100 < self.setup().activity
             };
@@ -137,12 +154,24 @@ fn noted<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
     })
 }
 
-/// A plain request, as clients in other languages send it.
-fn plain_request<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(time::ms(5_000));
-    request.metadata_mut().insert(metadata::FORWARD, metadata::FORWARD_ON.parse().expect("ASCII"));
-    request
+/// Runs a command, which may be killed. After a failure it pauses.
+async fn attempt<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> Option<T> {
+    let patience = if rand::random_bool(0.3) { spread(&mut rand::rng(), 50, 3_000) } else { 40_000 };
+    match tokio::time::timeout(time::ms(patience), command()).await.context("it was killed").flatten() {
+        Ok(result) => return Some(result),
+        Err(error) => trace::event(&format!("{what} failed: {error}")),
+    }
+    time::sleep(rand::random_range(0..2_000)).await;
+    None
+}
+
+/// Repeats a command until it succeeds.
+async fn insist<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> T {
+    loop {
+        if let Some(result) = attempt(what, &command).await {
+            return result;
+        }
+    }
 }
 
 /// Starts all programs of a client process. The first one keeps its id through restarts.
@@ -165,8 +194,15 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
     spawn_local(accounts::work(program.clone(), 8 * pause_max));
     spawn_local(repeats::work(program.clone()));
     spawn_local(watches::watch_state(program.clone()));
-    for _ in 0..2 {
+    spawn_local(watches::watch_events(program.clone()));
+    if program.setup().keyspace.is_some() {
+        spawn_local(watches::watch_shards(program.clone()));
+        spawn_local(registers::list_shards(program.clone(), 16 * pause_max));
+    } else {
         spawn_local(watches::watch_events(program.clone()));
+    }
+    if program.setup().has_passing_keyspace {
+        spawn_local(keyspaces::work(program.clone()));
     }
     if program.setup().has_leases {
         spawn_local(locks::work(program.clone()));
@@ -179,7 +215,7 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
 
 /// Reads everything once more, and makes sure that the cluster still takes new data and grants locks. Must run after all other calls.
 pub(crate) async fn read_all(program: Program) {
-    while program.records.admin.borrow().is_recovering {
+    while program.records.admin.borrow().is_recovering || program.records.lives.borrow().is_running {
         time::sleep(200).await;
     }
     registers::read_all(&program).await;

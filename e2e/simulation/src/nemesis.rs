@@ -9,13 +9,13 @@ use crate::checks::Replicas;
 use crate::clients::probes;
 use crate::cluster::Cluster;
 use crate::machine::network::{self, ProcessSet};
-use crate::plan::{FAULTS_END, FAULTS_FREEZE, Fault, Kind};
+use crate::plan::{FAULTS_END, FAULTS_FREEZE, Fault, Kind, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, ADMIN, NODES_MAX, ProcessId};
 use older_copy::OlderCopy;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{RngExt, SeedableRng};
 use std::collections::VecDeque;
 
 /// A fault waits this long for its moment, and then begins without it.
@@ -112,7 +112,7 @@ fn repair(cluster: &mut Cluster, what: &str, is_chosen: impl Fn(usize) -> bool) 
 /// those of the last node that was struck.
 fn freeze(cluster: &mut Cluster, replicas: &Replicas, last_struck: Option<ProcessId>) {
     let mut rng = SmallRng::seed_from_u64(cluster.records.setup.seed);
-    let group = rng.random_range(1..=cluster.records.setup.groups());
+    let group = pick_group(&mut rng, cluster.records.setup.groups());
     let mut majority = ProcessSet::default();
     for voters in replicas.electorates(group) {
         let mut voters: Vec<ProcessId> = voters.iter().collect();

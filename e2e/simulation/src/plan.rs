@@ -45,6 +45,12 @@ pub(crate) fn pick<T: Clone>(rng: &mut impl RngExt, choices: &[T]) -> T {
     choices[rng.random_range(0..choices.len())].clone()
 }
 
+/// One of some groups.
+pub(crate) fn pick_group(rng: &mut impl RngExt, mut groups: impl Iterator<Item = u32> + Clone) -> u32 {
+    let position = rng.random_range(0..groups.clone().count() as u32);
+    groups.nth(position as usize).expect("it was counted")
+}
+
 /// A number for which every order of magnitude is as likely as any other.
 pub(crate) fn spread(rng: &mut impl RngExt, low: u64, high: u64) -> u64 {
     // Without floating point, whose functions differ between machines.

@@ -18,12 +18,11 @@ const ENTRY_BYTES_MAX: usize = 128 << 10;
 const APPEND_BYTES_MAX: usize = 1 << 20;
 /// A replica that loads its state looks at the memory after this much.
 const LOADED_AT_ONCE: usize = 64 << 10;
-/// Gauges of a node after the last call. Each of the two clients still has three watches.
-const LEFT_AT_MOST: [(&str, usize); 4] = [
+/// Gauges of a node after the last call.
+const LEFT_AT_MOST: [(&str, usize); 3] = [
     ("dtkv_service_inflight_bytes", 0),
     ("dtkv_engine_queue_bytes", 0),
     ("dtkv_transport_queue_bytes", 1 << 10),
-    ("dtkv_watch_watches", 6),
 ];
 /// A node with a working disk stops within this time.
 const STOPPED_WITHIN: Ms = 20_000;
@@ -72,7 +71,7 @@ impl Bounds {
                 "n{node} has queued {queued} bytes"
             );
             check_memory(node, machine, setup, replicas);
-            for group in (1..=setup.groups()).filter(|_| !machine.disk.has(|_| true)) {
+            for group in setup.groups().filter(|_| !machine.disk.has(|_| true)) {
                 let Some(status) = replicas.get(group, node).filter(|status| may_purge(status)) else {
                     continue;
                 };
@@ -98,30 +97,34 @@ impl Bounds {
 
 fn check_memory(node: ProcessId, machine: &Machine, setup: &Setup, replicas: &Replicas) {
     let limit = machine.memory.map(|(_, limit)| limit).or(setup.config(node).node.memory_bytes);
-    let loaded = (1..=setup.groups()).filter_map(|group| replicas.get(group, node)).map(|it| it.tree_bytes);
+    let loaded = setup.groups().filter_map(|group| replicas.get(group, node)).map(|it| it.tree_bytes);
     let (loaded, limit) = (loaded.sum::<u64>() as usize, limit.expect("every node has one").0);
     require!(
-        loaded <= limit + ENTRY_BYTES_MAX + setup.groups() as usize * LOADED_AT_ONCE,
+        loaded <= limit + ENTRY_BYTES_MAX + setup.groups().count() * LOADED_AT_ONCE,
         "the data fits into memory",
         "n{node} has {loaded} of {limit} bytes"
     );
 }
 
 /// Requests, messages and watches that nobody waits for any more.
-fn leak_of(machine: &Machine) -> Option<String> {
+fn leak_of(machine: &Machine, setup: &Setup) -> Option<String> {
     let gauges = machine.gauges();
-    let (name, _) =
-        LEFT_AT_MOST.iter().find(|(name, most)| gauges.get(*name).is_none_or(|left| left > most))?;
+    // Each of the two clients still has three watches, one of them on all shards.
+    let watches = ("dtkv_watch_watches", 2 * (2 + setup.shards().count().max(1)));
+    let (name, _) = LEFT_AT_MOST
+        .iter()
+        .chain([&watches])
+        .find(|(name, most)| gauges.get(*name).is_none_or(|left| left > most))?;
     Some(format!("{name} at {:?}", gauges.get(*name)))
 }
 
 pub(super) fn unsettled(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
     let setup = &cluster.records.setup;
     for (node, machine) in cluster.nodes() {
-        if let Some(leak) = leak_of(machine) {
+        if let Some(leak) = leak_of(machine, setup) {
             return Some(format!("n{node} keeps {leak}"));
         }
-        for group in (1..=setup.groups()).chain([setup.recovered_group()]) {
+        for group in setup.groups().chain([setup.recovered_group()]) {
             let status = replicas.get(group, node);
             if status.is_none() && group != setup.recovered_group() {
                 continue;

@@ -92,7 +92,7 @@ impl Progress {
         self.check_ready_nodes(cluster, replicas);
         self.check_followers(cluster, replicas);
         self.check_leaders(cluster, replicas);
-        (1..=cluster.records.setup.groups()).for_each(|group| self.check_outage(cluster, replicas, group));
+        cluster.records.setup.groups().for_each(|group| self.check_outage(cluster, replicas, group));
     }
 
     fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas) {
@@ -147,7 +147,7 @@ impl Progress {
 
     fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas) {
         let (now, before) = (time::tick(), std::mem::take(&mut self.starving));
-        for group in 1..=cluster.records.setup.groups() {
+        for group in cluster.records.setup.groups() {
             let ready = || replicas.of(group).filter(|(node, it)| it.ready && replicas.seen.contains(*node));
             let Some((_, leader)) = ready().find(|(node, _)| Some(*node) == replicas.leader(group)) else {
                 continue;
@@ -188,7 +188,7 @@ impl Progress {
                     && replicas.get(*group, node).is_some_and(|it| !it.parked)
             };
             let is_reached = |other| network::with(|network| network.rules.is_clean(node, other));
-            for group in (1..=cluster.records.setup.groups()).filter(leads) {
+            for group in cluster.records.setup.groups().filter(leads) {
                 let majorities = working_majorities(cluster, replicas, group).into_iter();
                 for nodes in majorities.filter(|nodes| nodes.iter().all(is_reached)) {
                     let since = before.get(&(group, node, nodes)).copied().unwrap_or(now);

@@ -2,10 +2,12 @@
 
 use super::INTERVAL;
 use super::messages::{self, Life};
+use crate::clients::keyspaces;
 use crate::cluster::{Cluster, Machine};
 use crate::machine::network::ProcessSet;
 use crate::time;
 use crate::trace::{self, Detail, ProcessId, reach, require};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::{GroupStatus, Integrity, Role};
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
@@ -62,6 +64,15 @@ impl Replicas {
                 self.last.retain(|(id, of), _| *of != node || groups.iter().any(|group| group.id().0 == *id));
                 for group in groups {
                     self.check(node, machine, store, &group);
+                    let shard = self.get(group.id().0, node).and_then(|status| status.shard.as_ref());
+                    let is_left = shard.is_some_and(|shard| shard.keyspace == keyspaces::NAME)
+                        && cluster.records.lives.borrow().is_free;
+                    require!(
+                        !is_left || machine.has_gone_back,
+                        "a free name has no replicas",
+                        "{} on n{node}",
+                        group.id()
+                    );
                     if takes_digests {
                         self.compare(&group);
                     }
@@ -91,6 +102,11 @@ impl Replicas {
         require!(
             !status.ready || status.role() != Role::Shutdown,
             "a replica that has stopped is not ready",
+            "g{id} on n{node}"
+        );
+        require!(
+            status.of_keyspaces == (id >= CATALOG_GROUP),
+            "no shard becomes a numbered group",
             "g{id} on n{node}"
         );
         let was_damaged = self.get(id, node).is_some_and(|before| before.integrity() == Integrity::Damaged);
@@ -156,7 +172,7 @@ impl Replicas {
 
     /// Why not all members of all groups are ready, with the same state.
     pub(super) fn unsettled(&mut self, cluster: &Cluster) -> Option<String> {
-        for group in 1..=cluster.records.setup.groups() {
+        for group in cluster.records.setup.groups() {
             let Some(leader) = self.leader(group).and_then(|node| self.get(group, node)).cloned() else {
                 return Some(format!("g{group} has no leader"));
             };

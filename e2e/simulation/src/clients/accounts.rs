@@ -1,10 +1,10 @@
 //! Moves amounts between two keys in transactions, whose sum must never change.
 
-use super::Program;
+use super::{Place, Program};
 use crate::time::Ms;
 use crate::trace::require;
 use dtkv_client::v1::Code;
-use dtkv_client::{Compare, Error, Group, PutOptions, Relation, TxnOp};
+use dtkv_client::{Compare, Error, PutOptions, Relation, TxnOp};
 use std::collections::BTreeSet;
 
 const RULE: &str = "transactions are atomic and isolated";
@@ -15,8 +15,9 @@ const SUM: u32 = 1_000;
 #[derive(Default)]
 pub(super) struct Accounts(BTreeSet<(u32, u64)>);
 
-pub(super) async fn open(group: &Group) -> Result<(), Error> {
-    group.batch_put([(KEYS[0], SUM.to_string()), (KEYS[1], 0.to_string())]).await.map(drop)
+pub(super) async fn open(group: &Place) -> Result<(), Error> {
+    let keys = KEYS.map(|key| group.key(key));
+    group.batch_put([(&keys[0], SUM.to_string()), (&keys[1], 0.to_string())]).await.map(drop)
 }
 
 pub(super) async fn work(program: Program, pause_max: Ms) {
@@ -25,8 +26,9 @@ pub(super) async fn work(program: Program, pause_max: Ms) {
     }
 }
 
-async fn transfer(program: &Program, group: &Group) -> Result<(), Error> {
-    let (id, nodes) = (group.id(), group.batch_get(KEYS).await?.nodes);
+async fn transfer(program: &Program, group: &Place) -> Result<(), Error> {
+    let keys = KEYS.map(|key| group.key(key));
+    let (id, nodes) = (group.id(), group.batch_get(&keys).await?.nodes);
     let amounts = nodes
         .iter()
         .flatten()
@@ -35,11 +37,11 @@ async fn transfer(program: &Program, group: &Group) -> Result<(), Error> {
     let (index, amount) =
         (nodes[0].as_ref().map_or(0, |node| node.update_index), rand::random_range(0..=SUM));
     let [first, second] =
-        [(KEYS[0], amount), (KEYS[1], SUM - amount)].map(|(key, it)| TxnOp::put(key, it.to_string()));
+        [(&keys[0], amount), (&keys[1], SUM - amount)].map(|(key, it)| TxnOp::put(key, it.to_string()));
     if rand::random_ratio(1, 4) {
         let (value, expect_index) = (nodes[0].as_ref().and_then(|node| node.value.clone()), Some(index));
         return match group
-            .put_with(KEYS[0], value.unwrap_or_default(), PutOptions { expect_index, ..Default::default() })
+            .put_with(&keys[0], value.unwrap_or_default(), PutOptions { expect_index, ..Default::default() })
             .await
         {
             Err(error) if error.code() == Some(Code::CasMismatch) => Ok(()),
@@ -48,11 +50,18 @@ async fn transfer(program: &Program, group: &Group) -> Result<(), Error> {
     }
     let (txn, refusal) = match rand::random_range(0..3) {
         0 => (
-            group.txn().when(Compare::update_index(KEYS[0], Relation::Equal, index)).then(first).then(second),
+            group
+                .txn()
+                .when(Compare::update_index(&keys[0], Relation::Equal, index))
+                .then(first)
+                .then(second),
             None,
         ),
         1 => (group.txn().then(second).then(first.expect_index(index)), Some(Code::CasMismatch)),
-        _ => (group.txn().then(first).then(TxnOp::put("missing.key", "v")), Some(Code::ParentDirNotExists)),
+        _ => (
+            group.txn().then(first).then(TxnOp::put(group.key("missing.key"), "v")),
+            Some(Code::ParentDirNotExists),
+        ),
     };
     match txn.commit().await {
         Ok(done) if done.succeeded => note_replaced(program, id, index),

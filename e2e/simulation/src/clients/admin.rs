@@ -1,10 +1,11 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
-use super::{Program, accounts, imports, leases, locks, noted, probes, recovery, registers};
+use super::{Program, accounts, imports, keyspaces, leases, locks, noted, probes, recovery, registers};
 use crate::machine::network::address;
 use crate::plan::pick;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach, require};
+use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::NodeAddress;
 use dtkv_client::{Error, RemoveOptions};
 use futures::future::{join_all, try_join_all};
@@ -80,6 +81,9 @@ impl Program {
         if self.setup().has_disasters {
             tokio::task::spawn_local(recovery::work(self.clone()));
         }
+        if self.setup().has_passing_keyspace {
+            tokio::task::spawn_local(keyspaces::administer(self.clone()));
+        }
         probes::run(self).await;
     }
 
@@ -97,16 +101,32 @@ impl Program {
         }
         let create = async |(id, voters): (u32, &Vec<u64>)| {
             self.bootstrap(id, voters, "first").await?;
-            let group = self.client.group(id);
-            group.mkdir(registers::DIRECTORY).await?;
-            group.mkdir(leases::DIRECTORY).await?;
-            accounts::open(&group).await
+            self.prepare(id).await
         };
         try_join_all((1..).zip(&setup.layout).map(create)).await?;
+        if let Some(keyspace) = &setup.keyspace {
+            // No seed reaches the quota, but nodes add up the sizes of the shards for it.
+            let new = NewKeyspace::new(&keyspace.name)
+                .partition_depth(keyspace.partition_depth)
+                .shards(keyspace.shards)
+                .quota_bytes(pick(&mut rand::rng(), &[0, 1 << 30]));
+            self.client.admin().keyspace_create(&new).await?;
+            try_join_all(setup.shards().map(|id| self.prepare(id))).await?;
+        }
         if setup.has_disasters {
             self.bootstrap(setup.recovered_group(), &[1, 2, 3], "first").await?;
         }
         imports::add_ballast(self).await
+    }
+
+    async fn prepare(&self, group: u32) -> Result<(), Error> {
+        let group = self.place(group);
+        for directory in
+            group.partitions().chain(&[registers::DIRECTORY, leases::DIRECTORY].map(|key| group.key(key)))
+        {
+            group.mkdir(directory).await?;
+        }
+        accounts::open(&group).await
     }
 
     async fn bootstrap(&self, group: u32, voters: &[u64], layout: &str) -> Result<(), Error> {
@@ -207,9 +227,12 @@ impl Program {
     /// Removes what may keep a replica from fitting into memory, and lets all nodes reach the newest format.
     pub async fn clean_up(self) {
         let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
-        for group in (1..=self.setup().groups()).map(|id| self.client.group(id)) {
-            while noted("the removal of imports", group.remove_with(imports::DIRECTORY, recursive).await)
-                .is_err()
+        for group in self.setup().groups().map(|id| self.place(id)) {
+            while noted(
+                "the removal of imports",
+                group.remove_with(group.key(imports::DIRECTORY), recursive).await,
+            )
+            .is_err()
             {
                 time::sleep(200).await;
             }

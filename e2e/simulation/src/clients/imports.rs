@@ -1,10 +1,10 @@
 //! Fills large directories, counts their keys, and removes them.
 
-use super::{Program, noted};
+use super::{Place, Program, noted};
 use crate::plan::{FAULTS_END, spread};
 use crate::time::{self, Ms};
 use crate::trace::require;
-use dtkv_client::{Error, Group, ListOptions, PutOptions, RemoveOptions};
+use dtkv_client::{Error, ListOptions, PutOptions, RemoveOptions};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -14,7 +14,7 @@ const BALLAST: &str = "ballast";
 const RULE: &str = "directories keep their keys until they are removed";
 
 pub(super) async fn add_ballast(program: &Program) -> Result<(), Error> {
-    fill(&program.client.group(1), BALLAST, program.setup().ballast_keys, 2_000).await
+    fill(&program.first_group(), BALLAST, program.setup().ballast_keys, 2_000).await
 }
 
 pub(super) async fn count_ballast(program: &Program) {
@@ -23,7 +23,7 @@ pub(super) async fn count_ballast(program: &Program) {
         return;
     }
     loop {
-        match noted("a list of the ballast", count(&program.client.group(1), BALLAST).await) {
+        match noted("a list of the ballast", count(&program.first_group(), BALLAST).await) {
             Ok(found) => return require!(found == keys, RULE, "{BALLAST} has {found} of {keys}"),
             Err(_) => time::sleep(200).await,
         }
@@ -36,7 +36,7 @@ pub(super) async fn import(
     lasts: Ms,
     rng: &mut SmallRng,
 ) -> Result<(), Error> {
-    let (group, directory) = (program.client.group(group), format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
+    let (group, directory) = (program.place(group), format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
     let keys = spread(rng, 32, 400) as usize;
     let filled = fill(&group, &directory, keys, spread(rng, 100, 6_000) as usize).await;
     time::sleep(lasts).await;
@@ -45,17 +45,19 @@ pub(super) async fn import(
     {
         require!(found == keys || time::now() >= FAULTS_END, RULE, "{directory} has {found} of {keys}");
     }
-    group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
+    group
+        .remove_with(group.key(&directory), RemoveOptions { recursive: true, ..RemoveOptions::default() })
+        .await?;
     // A write that has failed may still happen.
     filled?;
     let key = format!("{directory}.{}", rng.random_range(0..keys));
-    let found = program.answered("a read of a removed key", group.get(&key).await)?;
+    let found = program.answered("a read of a removed key", group.get(group.key(&key)).await)?;
     require!(found.is_none(), RULE, "{key} is still there");
     Ok(())
 }
 
-async fn fill(group: &Group, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
-    let keys: Vec<String> = (0..keys).map(|key| format!("{directory}.{key}")).collect();
+async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
+    let keys: Vec<String> = (0..keys).map(|key| group.key(&format!("{directory}.{key}"))).collect();
     let (value, options) =
         (vec![b'x'; value_bytes], PutOptions { create_parents: true, ..PutOptions::default() });
     for some in keys.chunks(20) {
@@ -64,6 +66,10 @@ async fn fill(group: &Group, directory: &str, keys: usize, value_bytes: usize) -
     Ok(())
 }
 
-async fn count(group: &Group, directory: &str) -> Result<usize, Error> {
-    Ok(group.list(directory, ListOptions { keys_only: true, ..ListOptions::default() }).await?.nodes.len())
+async fn count(group: &Place, directory: &str) -> Result<usize, Error> {
+    Ok(group
+        .list(group.key(directory), ListOptions { keys_only: true, ..ListOptions::default() })
+        .await?
+        .nodes
+        .len())
 }

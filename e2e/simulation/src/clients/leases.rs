@@ -1,11 +1,11 @@
 //! Creates temporary nodes, renews them for a while, and checks when they expire.
 
-use super::Program;
-use crate::plan::spread;
+use super::{Place, Program};
+use crate::plan::{pick_group, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, reach, require};
+use dtkv_client::ListOptions;
 use dtkv_client::v1::Code;
-use dtkv_client::{Group, ListOptions};
 use std::collections::BTreeMap;
 
 pub(super) const DIRECTORY: &str = "leases";
@@ -27,10 +27,12 @@ pub(super) struct Lease {
 }
 
 pub(super) async fn work(program: Program, ttl_min: Ms) {
-    let choose = || program.client.group(rand::random_range(1..=program.setup().groups().min(2)));
+    let choose = || program.place(pick_group(&mut rand::rng(), program.setup().used().take(2)));
     while let Some(group) = program.next_turn(3_000, choose).await {
-        let (key, ttl) =
-            (format!("{DIRECTORY}.{:08x}", rand::random::<u32>()), spread(&mut rand::rng(), ttl_min, 20_000));
+        let (key, ttl) = (
+            group.key(&format!("{DIRECTORY}.{:08x}", rand::random::<u32>())),
+            spread(&mut rand::rng(), ttl_min, 20_000),
+        );
         let sent = time::now();
         if program.answered("a temporary put", group.put_temp(&key, "v", time::ms(ttl)).await).is_ok() {
             let lease =
@@ -43,7 +45,7 @@ pub(super) async fn work(program: Program, ttl_min: Ms) {
 }
 
 /// Renews it a few times, often at the last moment, and then reads it until it is gone.
-async fn follow(program: &Program, group: &Group, mut lease: Lease, ttl: Ms) -> Lease {
+async fn follow(program: &Program, group: &Place, mut lease: Lease, ttl: Ms) -> Lease {
     for _ in 0..rand::random_range(0..3) {
         let ahead = if rand::random() { rand::random_range(0..ttl) } else { 0 };
         time::sleep((lease.safe_until - ahead + rand::random_range(0..20)).saturating_sub(time::now())).await;
@@ -68,8 +70,12 @@ async fn follow(program: &Program, group: &Group, mut lease: Lease, ttl: Ms) -> 
 /// Waits until all temporary nodes are gone.
 pub(super) async fn await_expiry(program: &Program) {
     trace::event("waiting for all TTLs to expire");
-    for group in (1..=program.setup().groups().min(2)).map(|id| program.client.group(id)) {
-        while !group.list(DIRECTORY, ListOptions::default()).await.is_ok_and(|page| page.nodes.is_empty()) {
+    for group in program.setup().used().take(2).map(|id| program.place(id)) {
+        while !group
+            .list(group.key(DIRECTORY), ListOptions::default())
+            .await
+            .is_ok_and(|page| page.nodes.is_empty())
+        {
             time::sleep(1_000).await;
         }
     }

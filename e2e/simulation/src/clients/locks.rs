@@ -33,8 +33,8 @@ impl Drop for Holding<'_> {
 }
 
 pub(super) async fn work(program: Program) {
-    let lock = program.client.group(1).lock("lock").expect("it is the only one");
-    while let Some(group) = program.next_turn(2_000, || program.client.group(1)).await {
+    let lock = program.first_group().lock(program.first_group().key("lock")).expect("it is the only one");
+    while let Some(group) = program.next_turn(2_000, || program.first_group()).await {
         let (hold, wait) = (spread(&mut rand::rng(), 500, 10_000), rand::random_range(0..3) * 4_000);
         let granted = lock.try_lock(time::ms(hold), time::ms(wait)).await;
         let Ok(Some(token)) = program.answered("a request for the lock", granted) else { continue };
@@ -44,7 +44,7 @@ pub(super) async fn work(program: Program) {
         let holding = Holding(&program, grant);
         for _ in 0..2 {
             time::sleep(rand::random_range(0..hold * 3 / 4)).await;
-            match group.guarded(&token).put("guarded", "v").await {
+            match group.guarded(&token).put(group.key("guarded"), "v").await {
                 Err(error) if error.code() == Some(Code::Fenced) => trace::reach(reach::FENCED),
                 result => {
                     if let Ok(written) = program.answered("a guarded put", result) {
@@ -68,7 +68,7 @@ pub(super) async fn take_once(program: &Program) {
     trace::event("waiting for the lock");
     // This process has competed too, and a client has one object for a lock.
     let lock = loop {
-        match program.client.group(1).lock("lock") {
+        match program.first_group().lock(program.first_group().key("lock")) {
             Ok(lock) => break lock,
             Err(_) => time::sleep(200).await,
         }

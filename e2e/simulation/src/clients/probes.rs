@@ -3,8 +3,8 @@
 //! While a node is full they only remove, which no limit refuses. They follow each fault, and are otherwise rare, so that
 //! groups can be parked.
 
-use super::{Program, noted, plain_request};
-use crate::plan::{FAULTS_FREEZE, WORK_END, pick};
+use super::{Program, noted};
+use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::ProcessId;
 use dtkv_client::{Error, v1};
@@ -30,11 +30,11 @@ pub(super) async fn run(program: Program) {
     let probe = |group| begin(&program, group, rand::random_range(1..=program.plain.len()));
     let mut has_frozen = false;
     while time::now() < WORK_END {
-        probe(rand::random_range(1..=groups));
-        let pause = rand::random_range(0..30_000 / Ms::from(groups.min(10)));
+        probe(pick_group(&mut rand::rng(), groups.clone()));
+        let pause = rand::random_range(0..30_000 / groups.clone().take(10).count() as Ms);
         if !has_frozen && time::now() + pause > FAULTS_FREEZE {
             time::sleep((FAULTS_FREEZE + RETRY_AFTER).saturating_sub(time::now())).await;
-            (1..=groups).for_each(probe);
+            groups.clone().for_each(probe);
             has_frozen = true;
         }
         time::sleep(pause).await;
@@ -49,15 +49,15 @@ pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
 
 /// Creates a key with a value of this size, if any, and removes it.
 async fn write(program: &Program, group: u32, bytes: Option<usize>) -> Result<(), Error> {
-    let group = program.client.group(group);
+    let group = program.place(group);
     if let Some(bytes) = bytes {
-        group.put(KEY, vec![b'v'; bytes]).await?;
+        group.put(group.key(KEY), vec![b'v'; bytes]).await?;
     }
-    group.remove(KEY).await.map(drop)
+    group.remove(group.key(KEY)).await.map(drop)
 }
 
 pub(super) async fn grow_all(program: &Program) {
-    for group in 1..=program.setup().groups() {
+    for group in program.setup().groups() {
         while noted(
             "the last write",
             write(program, group, program.setup().has_room().then_some(VALUE_BYTES[1])).await,
@@ -87,7 +87,14 @@ async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
     let (probes, mut kv) = (&program.records.probes, program.plain[node - 1].clone());
     if !probes.borrow().of_nodes.contains_key(&(group_id, node)) {
         probes.borrow_mut().of_nodes.insert((group_id, node), time::now());
-        let request = || plain_request(v1::RemoveRequest { group_id, key: KEY.into(), ..Default::default() });
+        let group = program.place(group_id);
+        let request = || {
+            group.plain(|group_id| v1::RemoveRequest {
+                group_id,
+                key: group.key(KEY).into(),
+                ..Default::default()
+            })
+        };
         let what = format!("the probe of g{group_id} on n{node}");
         while program
             .answered(&what, kv.remove(request()).await.map_err(|status| Error::from(&status)))

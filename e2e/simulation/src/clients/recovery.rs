@@ -1,8 +1,8 @@
 //! Backs a group up, takes its quorum and revives it, destroys and restores it, again and again, with the code of
 //! `dtkv backup` and `dtkv group revive`. Commands are killed at random, and repeated.
 
-use super::Program;
 use super::admin::{CLUSTER, node_address};
+use super::{Program, insist};
 use crate::plan::{FAULTS_FREEZE, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach, require};
@@ -31,18 +31,6 @@ struct Recovery {
     /// The highest index or fencing token of the earlier generations, and of all.
     highest_before: Cell<u64>,
     highest: Cell<u64>,
-}
-
-/// Repeats a command until it succeeds.
-async fn insist<T>(what: &str, command: impl AsyncFn() -> Result<T>) -> T {
-    loop {
-        let patience = if rand::random_bool(0.3) { spread(&mut rand::rng(), 50, 3_000) } else { 40_000 };
-        match tokio::time::timeout(time::ms(patience), command()).await.context("it was killed").flatten() {
-            Ok(result) => return result,
-            Err(error) => trace::event(&format!("{what} failed: {error}")),
-        }
-        time::sleep(rand::random_range(0..2_000)).await;
-    }
 }
 
 pub(super) async fn work(program: Program) {
@@ -105,20 +93,26 @@ impl Recovery {
         self.highest.update(|highest| highest.max(index));
     }
 
-    /// Takes a group of the other clients too, for its sessions, TTLs and changes of members.
+    /// Takes a group or the keyspace of the other clients too, for its sessions, TTLs and changes of members.
     async fn back_up(&self) -> Result<Backup> {
         let other = self.program.any_group();
         let acknowledged = [
-            (other.id(), other.read("any").await?.index),
+            (other.id(), other.read(other.key("any")).await?.index),
             (self.group.id(), self.written.borrow().values().copied().max().unwrap_or(0)),
         ];
         let key = Key::parse(&[7; 32]).filter(|_| rand::random());
-        let options =
-            create::Options { groups: acknowledged.map(|(id, _)| id).into(), key, ..Default::default() };
+        let groups = acknowledged
+            .iter()
+            .skip(usize::from(other.keyspace_name().is_some()))
+            .map(|(id, _)| *id)
+            .collect();
+        let keyspaces = other.keyspace_name().into_iter().map(str::to_owned).collect();
+        let options = create::Options { groups, keyspaces, key, ..Default::default() };
         let backup =
             create::create(&self.admin, &Location::in_memory(), &options, &Progress::default()).await?;
         for (id, index) in acknowledged {
-            let group = backup.group(id)?;
+            let group =
+                backup.manifest.groups_and_shards().find(|group| group.id == id).expect("it was asked for");
             require!(
                 group.index >= index,
                 "a backup has all earlier writes",
@@ -148,9 +142,10 @@ impl Recovery {
                     .await?;
             }
         }
-        if !restore::restore(&self.program.client, &self.admin, backup, options, &Progress::default())
+        if restore::restore(&self.program.client, &self.admin, backup, options, &Progress::default())
             .await?
-            .is_empty()
+            .earlier
+            > 0
         {
             trace::reach(reach::RESTORE_RESUMED);
         }

@@ -1,12 +1,12 @@
 //! Reads and writes a few keys of each group, and checks that the history is linearizable.
 
-use super::{Program, plain_request};
+use super::{Place, Program, place::WIDE};
 use crate::plan::{pick, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, reach, require};
 use dtkv_checker::history::{Action, Answer, History, Key, Operation, Outcome, Value};
 use dtkv_client::v1::{self, Code};
-use dtkv_client::{CasOutcome, Consistency, Error, Expect, Group, New, Node};
+use dtkv_client::{CasOutcome, Consistency, Error, Expect, ListOptions, New, Node};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const DIRECTORY: &str = "registers";
@@ -42,8 +42,8 @@ struct StaleRead {
     complete_before: Ms,
 }
 
-pub(super) fn name(key: Key) -> String {
-    format!("{DIRECTORY}.{key}")
+pub(super) fn name(group: &Place, key: Key) -> String {
+    group.key(&format!("{DIRECTORY}.{key}"))
 }
 
 /// Some values do not fit into a small packet.
@@ -65,7 +65,7 @@ pub(super) async fn work(program: Program, client: u32, pause_max: Ms) {
     }
 }
 
-async fn operate(program: &Program, group: &Group, client: u32) {
+async fn operate(program: &Program, group: &Place, client: u32) {
     let key = rand::random_range(0..KEYS);
     let (value, expect) = {
         let mut registers = program.records.registers.borrow_mut();
@@ -83,7 +83,7 @@ async fn operate(program: &Program, group: &Group, client: u32) {
 }
 
 /// Returns whether it was answered.
-pub(super) async fn call(program: &Program, group: &Group, client: u32, key: Key, action: Action) -> bool {
+pub(super) async fn call(program: &Program, group: &Place, client: u32, key: Key, action: Action) -> bool {
     let (id, registers) = (group.id(), &program.records.registers);
     let mut operation = Operation { client, key, action, invoked_ns: time::now() * NS_PER_MS, answer: None };
     let position = {
@@ -94,7 +94,7 @@ pub(super) async fn call(program: &Program, group: &Group, client: u32, key: Key
     };
     let result = match action {
         Action::Put(_) | Action::Get if rand::random_ratio(1, 8) => {
-            call_plainly(program, id, key, action).await
+            call_plainly(program, group, key, action).await
         }
         _ => perform(group, key, action).await,
     };
@@ -104,6 +104,9 @@ pub(super) async fn call(program: &Program, group: &Group, client: u32, key: Key
         Ok((index, outcome)) => {
             operation.answer =
                 Some(Answer { at_ns: time::now() * NS_PER_MS, index: Some(*index), outcome: *outcome });
+            if action.is_write() && group.keyspace_name().is_some() {
+                trace::reach(reach::SHARD_WRITTEN);
+            }
             trace::mix([time::now(), *index, position as u64]);
             registers.last_written.extend(action.written().map(|value| ((id, key), value)));
         }
@@ -127,18 +130,18 @@ fn any_consistency() -> Consistency {
     pick(&mut rand::rng(), &[Consistency::Linearizable, Consistency::Lease])
 }
 
-async fn perform(group: &Group, key: Key, action: Action) -> Result<(u64, Outcome), Error> {
+async fn perform(group: &Place, key: Key, action: Action) -> Result<(u64, Outcome), Error> {
     Ok(match action {
         Action::Get => {
-            let read = group.clone().with_consistency(any_consistency()).read(name(key)).await?;
+            let read = (**group).clone().with_consistency(any_consistency()).read(name(group, key)).await?;
             (read.index, read_outcome(read.node))
         }
         Action::Put(value) => {
-            let written = group.put(name(key), encode(value)).await?;
+            let written = group.put(name(group, key), encode(value)).await?;
             (written.index, Outcome::Put { created: written.created })
         }
         Action::Remove => {
-            let removed = group.remove(name(key)).await?;
+            let removed = group.remove(name(group, key)).await?;
             (removed.index, Outcome::Removed { existed: removed.existed })
         }
         Action::CompareAndSet { expect, new } => {
@@ -146,7 +149,7 @@ async fn perform(group: &Group, key: Key, action: Action) -> Result<(u64, Outcom
             let (expect, new) = (expect.as_deref(), new.as_deref());
             let (expect, new) =
                 (expect.map_or(Expect::Absent, Expect::Value), new.map_or(New::Delete, New::Value));
-            match group.compare_and_set(name(key), expect, new).await? {
+            match group.compare_and_set(name(group, key), expect, new).await? {
                 CasOutcome::Swapped { index } => (index, Outcome::CompareAndSet { swapped: true }),
                 CasOutcome::Mismatch { index } => (index, Outcome::CompareAndSet { swapped: false }),
             }
@@ -157,18 +160,19 @@ async fn perform(group: &Group, key: Key, action: Action) -> Result<(u64, Outcom
 /// A put or a get on any node, without a retry.
 async fn call_plainly(
     program: &Program,
-    group_id: u32,
+    group: &Place,
     key: Key,
     action: Action,
 ) -> Result<(u64, Outcome), Error> {
-    let (mut kv, key) = (pick(&mut rand::rng(), &program.plain), name(key).into());
+    let (mut kv, key) = (pick(&mut rand::rng(), &program.plain), name(group, key).into());
     let Action::Put(value) = action else {
-        let request = v1::GetRequest { group_id, key, consistency: any_consistency().into() };
-        let read = kv.get(plain_request(request)).await.map_err(|status| Error::from(&status))?.into_inner();
+        let request = |group_id| v1::GetRequest { group_id, key, consistency: any_consistency().into() };
+        let read = kv.get(group.plain(request)).await.map_err(|status| Error::from(&status))?.into_inner();
         return Ok((read.index, read_outcome(read.node.map(Node::from))));
     };
-    let request = v1::PutRequest { group_id, key, value: encode(value).into(), ..Default::default() };
-    let written = kv.put(plain_request(request)).await.map_err(|status| Error::from(&status))?.into_inner();
+    let request =
+        |group_id| v1::PutRequest { group_id, key, value: encode(value).into(), ..Default::default() };
+    let written = kv.put(group.plain(request)).await.map_err(|status| Error::from(&status))?.into_inner();
     match written.code() {
         code @ (Code::Success | Code::SuccessOverwrite) => {
             Ok((written.index, Outcome::Put { created: code == Code::Success }))
@@ -177,9 +181,9 @@ async fn call_plainly(
     }
 }
 
-async fn read_stale(program: &Program, group: &Group, key: Key) {
+async fn read_stale(program: &Program, group: &Place, key: Key) {
     let asked = time::now();
-    let read = group.clone().with_consistency(Consistency::Stale).read(name(key)).await;
+    let read = (**group).clone().with_consistency(Consistency::Stale).read(name(group, key)).await;
     let Ok(read) = program.answered("a stale read", read) else { return };
     let (group, index, mut registers) = (group.id(), read.index, program.records.registers.borrow_mut());
     let value = read.node.and_then(|node| node.value).map(|bytes| decode(&bytes));
@@ -189,16 +193,55 @@ async fn read_stale(program: &Program, group: &Group, key: Key) {
     registers.stale_reads.extend(read.lag_ms.map(aged));
 }
 
+/// Lists the registers of all shards. A listing counts as a read of each of them.
+pub(super) async fn list_shards(program: Program, pause_max: Ms) {
+    while let Some(keyspace) = program.next_turn(pause_max, || program.first_group()).await {
+        let (client, invoked_ns) = (trace::running() as u32 * WORKERS_MAX, time::now() * NS_PER_MS);
+        let Ok(nodes) = program.answered("a listing across shards", list(&keyspace).await) else { continue };
+        require!(nodes.is_sorted_by(|a, b| a.key < b.key), "listings are sorted", "{nodes:?}");
+        for shard in program.shards() {
+            let read = |key| {
+                let name = name(&shard, key);
+                let outcome = read_outcome(nodes.iter().find(|node| node.key == name).cloned());
+                let answer = Some(Answer { at_ns: time::now() * NS_PER_MS, index: None, outcome });
+                Some(Operation { client, key, action: Action::Get, invoked_ns, answer })
+            };
+            program
+                .records
+                .registers
+                .borrow_mut()
+                .calls
+                .entry(shard.id())
+                .or_default()
+                .extend((0..KEYS).map(read));
+        }
+        trace::reach(reach::WIDE_LISTED);
+    }
+}
+
+async fn list(keyspace: &Place) -> Result<Vec<Node>, Error> {
+    let (limit, mut nodes, mut continuation) = (pick(&mut rand::rng(), &[0, 7, 13]), Vec::new(), None);
+    loop {
+        let page = keyspace
+            .list(WIDE, ListOptions { limit, continuation, recursive: true, keys_only: false })
+            .await?;
+        nodes.extend(page.nodes);
+        continuation = page.continuation;
+        if continuation.is_none() {
+            return Ok(nodes);
+        }
+    }
+}
+
 pub(super) async fn read_all(program: &Program) {
-    let read_group = async |group: Group| {
+    let read_group = async |group: Place| {
         for key in 0..KEYS {
             while !call(program, &group, 0, key, Action::Get).await {
                 time::sleep(100).await;
             }
         }
     };
-    futures::future::join_all((1..=program.setup().groups()).map(|id| read_group(program.client.group(id))))
-        .await;
+    futures::future::join_all(program.setup().used().map(|id| read_group(program.place(id)))).await;
 }
 
 /// The index, key and new value of a call that is known to have changed something.

@@ -1,6 +1,6 @@
 //! Numbers its plain writes, sends them in any order, and repeats them late and on other nodes.
 
-use super::{Program, plain_request};
+use super::{Place, Program};
 use crate::plan::{pick, spread};
 use crate::time;
 use crate::trace::{self, reach, require};
@@ -14,7 +14,7 @@ const WRITES_PER_ROUND: u64 = 3;
 
 pub(super) async fn work(program: Program) {
     let (client_id, mut first) = (rand::random::<[u8; 16]>(), 1);
-    while let Some(group) = program.next_turn(10_000, || program.client.group(1)).await {
+    while let Some(group) = program.next_turn(10_000, || program.first_group()).await {
         let mut sequences: Vec<u64> = (first..first + WRITES_PER_ROUND).flat_map(|it| [it, it]).collect();
         sequences.shuffle(&mut rand::rng());
         // For each write that has been sent, the index of its first success.
@@ -25,7 +25,7 @@ pub(super) async fn work(program: Program) {
             let (client_id, retry) =
                 (client_id.to_vec().into(), indexes.contains_key(&sequence) != retries_overtake);
             let session = Session { client_id, sequence, acknowledged_below: first, retry, generation: 0 };
-            let index = put(&program, group.id(), session).await;
+            let index = put(&program, &group, session).await;
             let known = indexes.entry(sequence).or_default();
             if let Some((known, index)) = known.zip(index) {
                 trace::reach(reach::WRITE_REPEATED);
@@ -39,15 +39,15 @@ pub(super) async fn work(program: Program) {
 }
 
 /// The index of the write, if it has succeeded.
-async fn put(program: &Program, group_id: u32, session: Session) -> Option<u64> {
-    let request = PutRequest {
+async fn put(program: &Program, group: &Place, session: Session) -> Option<u64> {
+    let request = |group_id| PutRequest {
         group_id,
-        key: "repeated".into(),
+        key: group.key("repeated").into(),
         value: "v".into(),
         session: Some(session),
         ..Default::default()
     };
-    let answer = pick(&mut rand::rng(), &program.plain).put(plain_request(request)).await;
+    let answer = pick(&mut rand::rng(), &program.plain).put(group.plain(request)).await;
     let answer = program.answered("a numbered write", answer.map_err(|status| Error::from(&status))).ok()?;
     match answer.get_ref().code() {
         Code::Success | Code::SuccessOverwrite => return Some(answer.get_ref().index),

@@ -1,12 +1,13 @@
 //! Watches the registers, and compares what arrives with what was written.
 
 use super::registers::{self, DIRECTORY, KEYS, Registers, change_of};
-use super::{Program, noted};
+use super::{Place, Program, noted, place::WIDE};
 use crate::plan::{WORK_END, spread};
 use crate::time;
 use crate::trace::{self, reach, require};
 use dtkv_checker::history::{Action, Key, Value};
-use dtkv_client::{Change, Event, EventKind};
+use dtkv_client::keyspace::cursor::Cursor;
+use dtkv_client::{Change, Event, EventKind, EventWatch};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
@@ -42,8 +43,8 @@ impl Seen {
         self.runs.last().map_or(0, |(after, events)| events.last().map_or(*after, |event| event.index))
     }
 
-    fn add(&mut self, event: &Event) {
-        let Some(key) = (0..KEYS).find(|key| registers::name(*key) == event.key) else { return };
+    fn add(&mut self, group: &Place, event: &Event) {
+        let Some(key) = (0..KEYS).find(|key| registers::name(group, *key) == event.key) else { return };
         let value = event.value.as_deref().filter(|_| event.kind == EventKind::Put).map(registers::decode);
         let seeing = Seeing { index: event.index, key, value, prev_index: event.prev_index };
         self.runs.last_mut().expect("it has begun").1.push(seeing);
@@ -54,12 +55,12 @@ impl Seen {
 pub(super) async fn watch_events(program: Program) {
     loop {
         let group = program.any_group();
-        let read = program.answered("a read before a watch", group.read(DIRECTORY).await);
+        let read = program.answered("a read before a watch", group.read(group.key(DIRECTORY)).await);
         let from = read
             .ok()
             .filter(|_| rand::random())
             .map(|read| read.index.saturating_sub(rand::random_range(0..50)));
-        let builder = group.watch_events(DIRECTORY);
+        let builder = group.watch_events(group.key(DIRECTORY));
         let mut watch = if let Some(from) = from { builder.from(from + 1).start() } else { builder.start() };
         let Ok(begun) = noted("a watch", watch.begun().await) else {
             time::sleep(1_000).await;
@@ -73,7 +74,7 @@ pub(super) async fn watch_events(program: Program) {
         let ends = time::now() + spread(&mut rand::rng(), 4_000, 400_000);
         while time::now() < ends || time::now() >= WORK_END {
             match noted("a watch", watch.next().await) {
-                Ok(Change::Event(event)) => seen.borrow_mut().add(&event),
+                Ok(Change::Event(event)) => seen.borrow_mut().add(&group, &event),
                 Ok(Change::Resynced(resync)) => {
                     trace::reach(reach::WATCH_RESYNCED);
                     seen.borrow_mut().runs.push((resync.index, Vec::new()));
@@ -87,10 +88,52 @@ pub(super) async fn watch_events(program: Program) {
     }
 }
 
+/// Watches all shards at once, and often continues from the cursor with a new watch. It counts as a watch of each shard.
+pub(super) async fn watch_shards(program: Program) {
+    let shards = program.shards();
+    loop {
+        let mut watch = shards[0].watch_events(WIDE).start();
+        if noted("a watch across shards", watch.begun().await).is_err() {
+            time::sleep(1_000).await;
+            continue;
+        }
+        let seen: Vec<_> = shards
+            .iter()
+            .map(|shard| Rc::new(RefCell::new(Seen { group: shard.id(), runs: Vec::new() })))
+            .collect();
+        program.records.watches.borrow_mut().events.extend(seen.clone());
+        let cursor = |watch: &EventWatch| watch.cursor().expect("it has begun");
+        let begin_runs = |watch: &EventWatch| {
+            let positions = Cursor::read(&cursor(watch)).unwrap_or_default().positions;
+            require!(positions.len() == seen.len(), RULE, "a cursor has the positions {positions:?}");
+            for (at, seen) in positions.iter().zip(&seen) {
+                seen.borrow_mut().runs.push((at.index - u64::from(at.skip == 0), Vec::new()));
+            }
+        };
+        begin_runs(&watch);
+        while let Ok(change) = noted("a watch across shards", watch.next().await) {
+            match change {
+                Change::Event(event) => {
+                    trace::reach(reach::WIDE_WATCHED);
+                    shards.iter().zip(&seen).for_each(|(shard, seen)| seen.borrow_mut().add(shard, &event));
+                }
+                Change::Resynced(_) => {
+                    trace::reach(reach::WIDE_RESYNCED);
+                    begin_runs(&watch);
+                }
+            }
+            if rand::random_ratio(1, 50) && time::now() < WORK_END {
+                time::sleep(spread(&mut rand::rng(), 1, 5_000)).await;
+                watch = shards[0].watch_events(WIDE).after(cursor(&watch)).start();
+            }
+        }
+    }
+}
+
 pub(super) async fn watch_state(program: Program) {
     loop {
         let (group, key) = (program.any_group(), rand::random_range(0..KEYS));
-        let (mut watch, mut index) = (group.watch(registers::name(key)), None);
+        let (mut watch, mut index) = (group.watch(registers::name(&group, key)), None);
         let last = Rc::new((group.id(), key, Cell::new(None)));
         program.records.watches.borrow_mut().states.push(Rc::downgrade(&last));
         while let Ok(state) = noted("a state watch", watch.next().await) {
@@ -110,20 +153,23 @@ pub(super) async fn catch_up(program: &Program) {
     let watches = &program.records.watches;
     let running = watches.borrow().events.iter().filter(|seen| Rc::strong_count(seen) > 1).count();
     trace::event(&format!("waiting for {running} watches"));
-    for id in 1..=program.setup().groups() {
-        let group = program.client.group(id);
+    for id in program.setup().used() {
+        let group = program.place(id);
         // A watch may skip a change if a later one replaces it, so this comes before any other write.
         let states: Vec<_> = watches.borrow().states.iter().filter_map(Weak::upgrade).collect();
         for (_, key, seen) in states.iter().map(|state| &**state).filter(|(group, ..)| *group == id) {
             let value = |node: dtkv_client::Node| node.value.map(|bytes| registers::decode(&bytes));
-            while !group.get(registers::name(*key)).await.is_ok_and(|node| node.and_then(value) == seen.get())
+            while !group
+                .get(registers::name(&group, *key))
+                .await
+                .is_ok_and(|node| node.and_then(value) == seen.get())
             {
                 trace::event(&format!("g{id}: the state watch of key {key} still shows {:?}", seen.get()));
                 time::sleep(500).await;
             }
         }
         let directory = loop {
-            match group.get(DIRECTORY).await {
+            match group.get(group.key(DIRECTORY)).await {
                 Ok(directory) => break directory.expect("it is never removed"),
                 Err(_) => time::sleep(200).await,
             }

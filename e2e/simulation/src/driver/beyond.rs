@@ -5,7 +5,10 @@ use dtkv_node_base::planted::Mistake::{self, *};
 /// None if seeds should find it.
 pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
     Some(match mistake {
-        RelayDropsCaller | WatchNotJudgedAgain => "seeds run without TLS and rules",
+        RelayDropsCaller | WatchNotJudgedAgain | OldRuleOpensKeyspace => "seeds run without TLS and rules",
+        PageCutTooLate | GuardAcrossPartitions => {
+            "it needs no fault, but calls that only the model of keyspaces makes"
+        }
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored
         | CatchUpNotPaced

@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::machine;
 use crate::machine::disk::{DiskFault, Part};
 use crate::machine::network::{self, Effect, ProcessSet, Route};
-use crate::plan::{Fault, Kind, pick, spread};
+use crate::plan::{Fault, Kind, pick, pick_group, spread};
 use crate::time;
 use crate::trace::{self, CLIENTS, ProcessId};
 use dtkv_node_base::config::ByteSize;
@@ -36,7 +36,7 @@ impl<'a> Strike<'a> {
         moment: Option<ProcessId>,
     ) -> Self {
         let (mut rng, setup) = (SmallRng::seed_from_u64(fault.seed), &cluster.records.setup);
-        let group = if rng.random() { 1 } else { rng.random_range(1..=setup.groups()) };
+        let group = if rng.random() { setup.first_group() } else { pick_group(&mut rng, setup.groups()) };
         let any = rng.random_range(1..=setup.configs.len());
         let (moment, leader) = (moment.filter(|_| rng.random_bool(0.7)), replicas.leader(group));
         let node = moment.or(leader.filter(|_| rng.random_bool(0.5))).unwrap_or(any);

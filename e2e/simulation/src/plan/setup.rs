@@ -5,6 +5,8 @@ use super::pick;
 use crate::machine::network::address;
 use crate::time::Ms;
 use crate::trace::ProcessId;
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::Keyspace;
 use dtkv_node_base::config::{ByteSize, Config};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -30,8 +32,12 @@ pub struct Setup {
     pub(crate) sync_max: Ms,
     /// The settings of each node.
     pub(crate) configs: Vec<Config>,
-    /// The first voters of each group.
+    /// The first voters of each numbered group.
     pub(crate) layout: Vec<Vec<u64>>,
+    /// A keyspace that exists from the start. Its shards take the place of numbered groups.
+    pub(crate) keyspace: Option<Keyspace>,
+    /// Whether a further keyspace is created and destroyed. Without the first one, the catalog is created under faults.
+    pub(crate) has_passing_keyspace: bool,
     /// Whether the nodes stay on the first data format until a fault releases them.
     pub(crate) holds_format: bool,
     /// Whether n1 has little memory, and faults lower the limits of nodes.
@@ -83,7 +89,9 @@ impl Setup {
             members.shuffle(rng);
             members[..pick(rng, &[3, 3, 5]).min(nodes)].to_vec()
         };
-        Setup {
+        let mut setup = Setup {
+            keyspace: None,
+            has_passing_keyspace: matches!(seed % 8, 1 | 2),
             layout: (0..groups).map(voters).collect(),
             tick: pick(rng, if load == Load::Light { &[10, 20, 20, 25] } else { &[2, 5, 10, 10] }),
             latency_max: pick(rng, &[0, 0, 3, 20]),
@@ -99,7 +107,19 @@ impl Setup {
             seed,
             load,
             configs,
+        };
+        if seed % 4 == 1 && !holds_format {
+            let shards = if setup.layout.len() < 4 { 2 } else { 4 };
+            setup.layout.truncate(setup.layout.len().saturating_sub(shards as usize + 1));
+            setup.keyspace = Some(Keyspace {
+                name: "lasting".into(),
+                number: 1,
+                partition_depth: 2,
+                shards,
+                ..Keyspace::default()
+            });
         }
+        setup
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = ProcessId> + Clone + use<> {
@@ -117,17 +137,31 @@ impl Setup {
 
     /// The group that is destroyed and created again. Clients do not use it, because no history outlasts that.
     pub(crate) fn spare_group(&self) -> u32 {
-        self.groups() + 1
+        self.layout.len() as u32 + 1
     }
 
     /// The group that is backed up, lost and recovered.
     pub(crate) fn recovered_group(&self) -> u32 {
-        self.groups() + 2
+        self.spare_group() + 1
     }
 
-    /// The groups that clients use have the ids up to this one.
-    pub(crate) fn groups(&self) -> u32 {
-        self.layout.len() as u32
+    pub(crate) fn shards(&self) -> impl Iterator<Item = u32> + Clone {
+        self.keyspace.iter().flat_map(Keyspace::group_ids)
+    }
+
+    /// The groups that clients use.
+    pub(crate) fn used(&self) -> impl Iterator<Item = u32> + Clone {
+        self.shards().chain(1..=self.layout.len() as u32)
+    }
+
+    /// The one with the lock, the repeated writes and the ballast.
+    pub(crate) fn first_group(&self) -> u32 {
+        self.used().next().expect("every seed has one")
+    }
+
+    /// The groups that exist throughout the run.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = u32> + Clone {
+        self.used().chain(self.keyspace.is_some().then_some(CATALOG_GROUP))
     }
 }
 
@@ -162,9 +196,10 @@ impl fmt::Display for Setup {
         let Config { node, raft, engine, watch, .. } = self.config(1);
         write!(
             f,
-            "{} nodes, voters {layout:?}, {load:?} load, ticks of {tick} ms; log {} with a tail of {}, queue {}, history {}, \
+            "{} nodes, {} shards, voters {layout:?}, {load:?} load, ticks of {tick} ms; log {} with a tail of {}, queue {}, history {}, \
              parking after {} ms, n1 with {} of memory; groups in use {activity} % of the time, {} TTLs and locks",
             self.configs.len(),
+            self.shards().count(),
             raft.log_bytes_max,
             raft.log_tail_bytes,
             engine.queue_bytes_max,

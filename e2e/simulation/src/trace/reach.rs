@@ -32,6 +32,15 @@ pub(crate) const RESTORE_RESUMED: &str = "restore continued by a second run";
 pub(crate) const REVIVED: &str = "revived group checked";
 pub(crate) const REVIVAL_LOST_WRITES: &str = "revival that lost writes";
 pub(crate) const BARE_MAJORITY: &str = "write by a bare majority";
+pub(crate) const KEYSPACE_CREATED: &str = "keyspace created";
+pub(crate) const KEYSPACE_RESUMED: &str = "keyspace finished by a second run";
+pub(crate) const KEYSPACE_DESTROYED: &str = "keyspace destroyed";
+pub(crate) const KEYSPACE_GIVEN_UP: &str = "unfinished keyspace destroyed";
+pub(crate) const KEYSPACE_RECREATED: &str = "keyspace created again";
+pub(crate) const SHARD_WRITTEN: &str = "register of a shard written";
+pub(crate) const WIDE_LISTED: &str = "listing across shards checked";
+pub(crate) const WIDE_WATCHED: &str = "event of a watch across shards";
+pub(crate) const WIDE_RESYNCED: &str = "watch across shards lost its history";
 
 /// Paths that the log of a node shows, each with a part of its line.
 pub(super) const LOGGED: [(&str, &str); 18] = [
@@ -55,7 +64,7 @@ pub(super) const LOGGED: [(&str, &str); 18] = [
     ("disk nearly full", "the disk is nearly full: refusing"),
 ];
 
-const OBSERVED: [&str; 25] = [
+const OBSERVED: [&str; 34] = [
     RESTORED,
     RESTORE_RESUMED,
     REVIVED,
@@ -81,6 +90,15 @@ const OBSERVED: [&str; 25] = [
     TTL_IN_OUTAGE,
     FENCED,
     BARE_MAJORITY,
+    KEYSPACE_CREATED,
+    KEYSPACE_RESUMED,
+    KEYSPACE_DESTROYED,
+    KEYSPACE_GIVEN_UP,
+    KEYSPACE_RECREATED,
+    SHARD_WRITTEN,
+    WIDE_LISTED,
+    WIDE_WATCHED,
+    WIDE_RESYNCED,
 ];
 
 /// All paths.

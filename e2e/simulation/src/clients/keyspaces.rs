@@ -1,0 +1,112 @@
+//! Creates and destroys keyspaces of one name again and again, with the code of `dtkv keyspace`, while clients that know
+//! nothing of that use the name. Commands are killed at random, and repeated.
+
+use super::{Program, attempt, insist};
+use crate::plan::{FAULTS_END, WORK_END, pick, spread};
+use crate::time;
+use crate::trace::{self, reach, require};
+use dtkv_client::admin::NewKeyspace;
+use dtkv_client::{ListOptions, PutOptions};
+use std::collections::BTreeMap;
+
+pub(crate) const NAME: &str = "passing";
+
+#[derive(Default)]
+pub(crate) struct Lives {
+    pub(super) is_running: bool,
+    /// From the success of a destroy until the next create.
+    pub is_free: bool,
+    /// The number of the keyspace, from the success of its create until its destroy.
+    ready: Option<u32>,
+    /// The keys whose writes began and succeeded within one such time, with its number.
+    written: BTreeMap<String, u32>,
+}
+
+pub(super) async fn administer(program: Program) {
+    let (admin, lives, mut last) = (program.client.admin(), &program.records.lives, 0);
+    lives.borrow_mut().is_running = true;
+    time::sleep(rand::random_range(0..60_000)).await;
+    while time::now() < FAULTS_END {
+        lives.borrow_mut().is_free = false;
+        if let Some(number) = create(&program).await {
+            require!(number > last, "no number of a keyspace is used again", "{number} after {last}");
+            trace::reach(if last == 0 { reach::KEYSPACE_CREATED } else { reach::KEYSPACE_RECREATED });
+            (last, lives.borrow_mut().ready) = (number, Some(number));
+            visit(&program).await;
+            time::sleep(spread(&mut rand::rng(), 2_000, 30_000)).await;
+            visit(&program).await;
+        }
+        let was_ready = lives.borrow_mut().ready.take().is_some();
+        if insist("the destroy of a keyspace", async || Ok(admin.keyspace_destroy(NAME).await?)).await {
+            trace::reach(if was_ready { reach::KEYSPACE_DESTROYED } else { reach::KEYSPACE_GIVEN_UP });
+        }
+        lives.borrow_mut().is_free = true;
+        time::sleep(spread(&mut rand::rng(), 500, 60_000).min(FAULTS_END.saturating_sub(time::now()))).await;
+    }
+    lives.borrow_mut().is_running = false;
+}
+
+/// Returns its number; None if the command is given up.
+async fn create(program: &Program) -> Option<u32> {
+    let (depth, shards) = pick(&mut rand::rng(), &[(0, 1), (2, 1), (2, 2), (2, 2)]);
+    let new = NewKeyspace::new(NAME)
+        .partition_depth(depth)
+        .shards(shards)
+        .quota_bytes(pick(&mut rand::rng(), &[0, 1 << 30]));
+    let (admin, persists) = (program.client.admin(), rand::random_bool(0.7));
+    loop {
+        if let Some((keyspace, is_new)) =
+            attempt("the create of a keyspace", async || Ok(admin.keyspace_create(&new).await?)).await
+        {
+            if !is_new {
+                trace::reach(reach::KEYSPACE_RESUMED);
+            }
+            return Some(keyspace.number);
+        }
+        // A node without memory may never take a shard.
+        if !persists || time::now() >= FAULTS_END && !program.setup().has_room() {
+            return None;
+        }
+    }
+}
+
+pub(super) async fn work(program: Program) {
+    while time::now() < WORK_END {
+        visit(&program).await;
+        time::sleep(rand::random_range(0..15_000)).await;
+    }
+}
+
+/// Writes a new key and lists all, in any order, so that either can meet an old map.
+async fn visit(program: &Program) {
+    let (keyspace, lives) = (program.client.keyspace(NAME), &program.records.lives);
+    for writes in pick(&mut rand::rng(), &[[true, false], [false, true]]) {
+        let (life, written) = (lives.borrow().ready, lives.borrow().written.clone());
+        let lasting = || life.filter(|_| life == lives.borrow().ready);
+        if writes {
+            let (key, options) = (
+                format!("keys.{:016x}", rand::random::<u64>()),
+                PutOptions { create_parents: true, ..PutOptions::default() },
+            );
+            let put = program
+                .answered("a write to a passing keyspace", keyspace.put_with(&key, "v", options).await);
+            if let Some(life) = put.ok().and(lasting()) {
+                lives.borrow_mut().written.insert(key, life);
+            }
+            continue;
+        }
+        let page = keyspace.list("", ListOptions { recursive: true, ..ListOptions::default() }).await;
+        let Some((page, life)) = program.answered("a list of a passing keyspace", page).ok().zip(lasting())
+        else {
+            continue;
+        };
+        for (key, of) in written {
+            let is_there = page.nodes.iter().any(|node| node.key == key);
+            require!(
+                is_there == (of == life),
+                "a keyspace has its own keys and no others",
+                "{key} of number {of} is in number {life}: {is_there}"
+            );
+        }
+    }
+}
