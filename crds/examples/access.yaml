@@ -10,6 +10,6 @@ spec:
     - certificate: {secretName: alice} # the operator creates both Secrets
     - token: {secretName: legacy}
   allow:
-    - {prefix: order, verbs: [read, write], keyspaces: [sales]}
+    - {prefix: order, verbs: [read, write], keyspaces: [default.sales]}
     - {prefix: order, verbs: [read, write]}
     - {prefix: price, verbs: [read], groups: [1, 2]}

@@ -6,3 +6,4 @@ spec:
   version: 0.22.0
   tls: {mode: Required}
   access: {mode: Enforce}
+  keyspaces: [{namespace: default}]
