@@ -215,7 +215,8 @@ impl Group {
     /// # Errors
     /// When the members are invalid or the replica stops.
     pub async fn initialize(&self, members: BTreeSet<NodeId>) -> Result<(), Failure> {
-        if !self.may_campaign() {
+        // A replica with entries may rest, and then openraft takes no calls.
+        if !self.may_campaign() || self.0.log.last_index() > 0 {
             return Ok(());
         }
         let members: std::collections::BTreeMap<_, _> =
