@@ -97,3 +97,19 @@ async fn groups_are_not_destroyed_or_created_by_mistake() -> Result<()> {
     ensure!(cluster.client().admin().groups().await?.groups.len() == 1, "a group was created");
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bootstrap_can_be_repeated_while_its_group_is_parked() -> Result<()> {
+    let options = ClusterOptions::new(1, 1).with("raft.park_after_ms", 50);
+    let cluster = Cluster::start("parked-bootstrap", "it parks groups early", options).await?;
+    let node = cluster.client().admin().node(cluster.node(1).client_address());
+    for _ in 0..3 {
+        node.bootstrap(cluster.cluster_id(), 2, vec![1], "layout", Some(1)).await?;
+        wait_until("all groups to be parked", Duration::from_secs(30), async || {
+            let groups = node.list_groups().await?.groups;
+            Ok(if groups.iter().all(|group| group.parked) { Ok(()) } else { Err(groups) })
+        })
+        .await?;
+    }
+    cluster.finish()
+}
