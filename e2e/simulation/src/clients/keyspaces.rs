@@ -53,7 +53,12 @@ async fn create(program: &Program) -> Option<u32> {
         .partition_depth(depth)
         .shards(shards)
         .quota_bytes(pick(&mut rand::rng(), &[0, 1 << 30]));
-    let (admin, persists) = (program.client.admin(), rand::random_bool(0.7));
+    let admin = program.client.admin();
+    if rand::random_bool(0.3) {
+        // About as long as it takes without faults.
+        let patience = time::ms(rand::random_range(1..60) * program.setup().tick);
+        return Some(tokio::time::timeout(patience, admin.keyspace_create(&new)).await.ok()?.ok()?.0.number);
+    }
     loop {
         if let Some((keyspace, is_new)) =
             attempt("the create of a keyspace", async || Ok(admin.keyspace_create(&new).await?)).await
@@ -64,7 +69,7 @@ async fn create(program: &Program) -> Option<u32> {
             return Some(keyspace.number);
         }
         // A node without memory may never take a shard.
-        if !persists || time::now() >= FAULTS_END && !program.setup().has_room() {
+        if time::now() >= FAULTS_END && !program.setup().has_room() {
             return None;
         }
     }
