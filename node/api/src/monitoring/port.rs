@@ -65,7 +65,9 @@ impl MonitoringPort {
         let mut notices = self.notices.clone();
         notices.extend(access.entrance.tls.problem().into_iter().chain(access.problem()));
         notices.extend(store.check_space().err().map(|failure| failure.message));
-        Page::new(&store.identity(), &nodes, &statuses(store), self.service.is_ready(), notices)
+        let catalog = store.catalog();
+        let keyspaces: Vec<_> = catalog.all().map(Arc::as_ref).collect();
+        Page::new(&store.identity(), &nodes, &statuses(store), &keyspaces, self.service.is_ready(), notices)
     }
 }
 
