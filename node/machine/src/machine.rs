@@ -224,6 +224,11 @@ impl Machine {
         scope.sequence < displaced.max(self.sessions.acknowledged_below(&scope.client_id))
     }
 
+    /// Whether this frame was applied, so that it will not be again.
+    pub fn remembers(&self, scope: &Scope) -> bool {
+        self.sessions.remembers(scope)
+    }
+
     /// The lowest sequence of the client that is not refused for being too low; None if none is.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
         self.sessions.lowest_sequence(id).max(self.displaced.acknowledged_below(id, &self.tree))

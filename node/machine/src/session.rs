@@ -309,6 +309,11 @@ impl Sessions {
         self.clients.get(id).map_or(0, |client| client.acknowledged_below)
     }
 
+    /// Whether the operations of this scope were applied, so that they will not be again.
+    pub fn remembers(&self, scope: &Scope) -> bool {
+        self.clients.get(&scope.client_id).is_some_and(|client| client.find(scope.sequence).is_some())
+    }
+
     /// Whether a session has made room within the idle time, or one may have to soon.
     pub fn is_crowded(&self, clock_ms: u64) -> bool {
         clock_ms < self.suspect_until_ms

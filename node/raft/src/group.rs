@@ -385,6 +385,11 @@ impl Group {
         replica.may_displace_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
     }
 
+    /// Whether this replica has applied the frame, so that another copy only gets the first answer.
+    pub fn remembers(&self, scope: &Scope) -> bool {
+        self.0.replica.state().is_ok_and(|state| state.machine.remembers(scope))
+    }
+
     /// The index of the last entry that this replica has applied.
     pub fn applied_index(&self) -> u64 {
         self.0.replica.applied_index()

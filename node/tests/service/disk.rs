@@ -87,3 +87,16 @@ async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
     assert_eq!(identity.disk_reserve_bytes, 1 << 60);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_can_be_destroyed_to_make_room() {
+    let node = Running::start().await;
+    let new = dtkv_client::admin::NewKeyspace::new("large").replicas(1);
+    node.client().await.admin().keyspace_create(&new).await.expect("there is space");
+    let mut config = node.config.clone();
+    config.node.disk_reserve_bytes = Some(TOO_MUCH);
+    let node = Running::again(node.stop().await, config).await;
+    eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
+    assert_refused(node.kv().await.put(put("a")).await.expect_err("it grows"));
+    assert!(node.client().await.admin().keyspace_destroy("large").await.expect("it needs no space"));
+}

@@ -5,6 +5,7 @@ use crate::admission::annotate::annotate;
 use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
@@ -124,7 +125,10 @@ impl Service {
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
         let in_flight = (hold.of_others() + expected.created_bytes) as u64;
         self.0.store.check_memory(group, proceeding, in_flight)?;
-        self.check_disk(&submission.ops).map_err(|failure| group.refuse_write(failure))?;
+        // The catalog is small, and destroying a keyspace to make room begins with a write to it.
+        let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
+        self.check_disk(if is_catalog { &[] } else { &submission.ops })
+            .map_err(|failure| group.refuse_write(failure))?;
         Ok(hold)
     }
 

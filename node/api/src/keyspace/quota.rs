@@ -3,7 +3,7 @@
 //! The leader of a shard decides, by the last known sizes of the other shards. The machine cannot: it knows only its own
 //! shard, and replicas free removed directories at their own pace. Sizes are fetched only for keyspaces in use.
 
-use crate::admission;
+use crate::admission::{self, scope};
 use crate::calls::decode;
 use crate::calls::forward::Hop;
 use crate::service::Service;
@@ -66,7 +66,8 @@ impl Service {
         let limited = catalog.of_group(group.id().0).filter(|keyspace| keyspace.quota_bytes > 0);
         let Some(keyspace) = limited.filter(|_| admission::grows(ops)) else { return Ok(()) };
         let (Keyspace { name, quota_bytes, .. }, used) = (&**keyspace, self.usage(keyspace, group));
-        if used < *quota_bytes {
+        // The write that has filled the keyspace must get its first answer, and not hear that it did not happen.
+        if used < *quota_bytes || scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
             return Ok(());
         }
         self.0.metrics.quota_refusals.with_label_values(&[name]).inc_by(group.is_leader().into());

@@ -110,7 +110,7 @@ impl Client {
         if is_doubtful { Verdict::Expired } else { Verdict::Fresh }
     }
 
-    fn find(&self, sequence: u64) -> Option<&StoredAnswer> {
+    pub(super) fn find(&self, sequence: u64) -> Option<&StoredAnswer> {
         if self.answers.back()?.sequence < sequence {
             return None;
         }
