@@ -18,6 +18,11 @@ pub(crate) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Fail
         cost.read_bytes = group.bytes_read_by(ops)?;
     }
     judge(cost, format).map_err(Failure::invalid)?;
+    // Clients do not count the directories above partitions, so these must not make a frame fail.
+    let implicit = group.shard().map_or(0, |it| it.shard.partition_depth.saturating_sub(1)) as usize;
+    if cost.created_bytes > 0 {
+        cost.created_bytes += implicit * (ops.len() + cost.created_bytes);
+    }
     if cost.created_bytes > CREATED_BYTES_SMALL {
         cost.created_bytes = cost.created_bytes.min(group.bytes_created_by(ops)?);
     }

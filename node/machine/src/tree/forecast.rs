@@ -2,6 +2,7 @@
 
 use super::Tree;
 use dtkv_contract::cost::{GET_OVERHEAD_BYTES, parent_bytes};
+use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::txn::Txn;
@@ -38,7 +39,7 @@ impl Tree {
         let nearest = self.nearest(op.key);
         let is_no_larger =
             **nearest.key() == *op.key && nearest.value().map_or(0, |value| value.len()) >= op.value.len();
-        let parents = if op.create_parents { parent_bytes(op.key, nearest.key().len() + 1) } else { 0 };
+        let parents = self.made_path(op).map_or(0, |path| parent_bytes(path, nearest.key().len() + 1));
         let is_registration =
             op.ttl_ms.is_some() && op.key.len() + op.value.len() + parents <= REGISTRATION_BYTES_MAX;
         let stays_small = is_no_larger || is_registration || op.kind == Kind::TryLock;
@@ -72,7 +73,7 @@ impl Tree {
 
     /// Memory of the missing parents that these operations create.
     pub fn bytes_of_missing_parents(&self, ops: &[u8]) -> usize {
-        let mut keys: Vec<&[u8]> = single_ops(ops).filter(|op| op.create_parents).map(|op| op.key).collect();
+        let mut keys: Vec<&[u8]> = single_ops(ops).filter_map(|op| self.made_path(&op)).collect();
         // Keys with a common parent become neighbours.
         keys.sort_unstable();
         let missing = |(key, before): (&&[u8], &[u8])| {
@@ -80,6 +81,15 @@ impl Tree {
             parent_bytes(key, shared.max(self.nearest(key).key().len() + 1))
         };
         keys.iter().zip(std::iter::once(&b""[..]).chain(keys.iter().copied())).map(missing).sum()
+    }
+
+    /// The key whose missing parents an operation creates. Those above a partition need no request.
+    fn made_path<'k>(&self, op: &Op<'k>) -> Option<&'k [u8]> {
+        if op.create_parents {
+            return Some(op.key);
+        }
+        let depth = self.shard()?.partition_depth;
+        partition::of(op.key, depth).filter(|_| depth > 1 && op.kind.operation().growth != Growth::None)
     }
 }
 
@@ -104,6 +114,17 @@ mod tests {
         let mut packed = Vec::new();
         ops.iter().for_each(|op| op.pack(&mut packed));
         packed
+    }
+
+    #[test]
+    fn missing_directories_above_a_partition_count_without_create_parents() {
+        let mut tree = Tree::new();
+        tree.define(dtkv_contract::v1::Shard { partition_depth: 3, ..Default::default() });
+        let ops = pack(&[Op::new(Kind::Put, b"aa.b.c", b"v"), Op::new(Kind::Remove, b"x.y.z", b"")]);
+        assert_eq!(tree.bytes_created_by(&ops), 3 * CREATED_NODE_BYTES + "aa".len() + "aa.b".len());
+        let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: 0 };
+        tree.apply(at, &ops, &mut Vec::new()).unwrap();
+        assert_eq!(tree.bytes_of_missing_parents(&ops), 0);
     }
 
     #[test]
