@@ -11,6 +11,7 @@ mod merge;
 pub(crate) mod quota;
 mod router;
 mod routes;
+mod shard_watch;
 mod watch;
 
 pub(crate) use routes::Routed;

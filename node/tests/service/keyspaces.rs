@@ -151,6 +151,30 @@ async fn large_answers_of_many_shards_stay_within_the_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_watch_keeps_no_large_response_for_each_shard_and_misses_nothing() {
+    let node = Running::start().await;
+    let (place, keys) =
+        (Place::new(&node, 8).await, Vec::from_iter((10..50).map(|n| Bytes::from(format!("a.{n}")))));
+    let cursor = call!(place, list, ListRequest { key: "a".into() }).expect("a page").watch_cursor;
+    for key in keys.clone() {
+        call!(place, put, PutRequest { key, value: vec![1; 600_000].into() }).expect("a put");
+    }
+    let request = WatchKeyspaceRequest { keys: vec!["a".into()], cursor, ..Default::default() };
+    let mut watch =
+        place.kv.clone().watch_keyspace(place.request(request)).await.expect("a watch").into_inner();
+    // A shard whose response was dropped has no watch until its turn comes.
+    assert!(node.metric("dtkv_watch_watches").await < 8.0);
+    let mut seen = Vec::new();
+    while seen.len() < keys.len() {
+        let response = watch.message().await.expect("no error").expect("a response");
+        assert_eq!(response.end, None);
+        seen.extend(response.events.into_iter().map(|event| event.key));
+    }
+    seen.sort();
+    assert_eq!(seen, keys);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_refuses_what_an_outdated_map_sends_to_it() {
     let node = Running::start().await;
     let map = Place::new(&node, 2).await.keyspace.expect("a keyspace");

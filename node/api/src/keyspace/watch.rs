@@ -2,18 +2,18 @@
 
 use super::Address;
 use super::router::Router;
+use super::shard_watch::{Arrival, ShardWatch};
 use crate::access::{Need, Pass};
 use crate::caller::Caller;
 use crate::service::Service;
 use crate::watch::plain::{Plain, Responses};
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
-use dtkv_contract::v1::{
-    self, Code, WatchCursor, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse,
-};
+use dtkv_contract::v1::{self, Code, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -21,21 +21,13 @@ use tokio::task::JoinSet;
 /// The name of the call in the contract.
 pub(crate) const METHOD: &str = "WatchKeyspace";
 
-/// A watch on one shard that has answered.
-struct Opened {
-    /// Where it begins.
-    position: Position,
-    first: WatchEventsResponse,
-    rest: Responses<WatchEventsResponse>,
-}
-
 /// The stream of one client.
 struct Merged {
     cursor: Cursor,
-    arrivals: mpsc::Receiver<(u32, Result<WatchEventsResponse, Failure>)>,
+    arrivals: mpsc::Receiver<Arrival>,
     sent: Instant,
     /// A watch that a slow client leaves unpolled could hold a lookup that other calls share, so each has a task.
-    _tasks: JoinSet<()>,
+    _tasks: JoinSet<Option<Infallible>>,
 }
 
 fn check(address: &Address, pass: &Pass, request: &mut impl Plain) -> Result<(), Failure> {
@@ -115,27 +107,13 @@ impl Router<'_> {
                     ));
                 }
             };
-            opening.push(
-                self.open(
-                    shard,
-                    WatchEventsRequest { keys, cursor, kinds: request.kinds.clone(), ..*request },
-                ),
-            );
+            let (group_id, kinds) = (self.keyspace.group_id(shard), request.kinds.clone());
+            let request = WatchEventsRequest { group_id, keys, cursor, kinds, ..*request };
+            opening.push(ShardWatch::open(&self, shard, request));
         }
         let opened = try_join_all(opening).await?;
-        let end = opened.iter().find_map(|one| Some(ended(one.position.shard, one.first.end?)));
+        let end = opened.iter().find_map(|one| Some(ended(one.position.shard, one.end?)));
         Ok(end.unwrap_or_else(|| merge(opened)))
-    }
-
-    async fn open(&self, shard: u32, request: WatchEventsRequest) -> Result<Opened, Failure> {
-        let (asked, mut rest) = (request.cursor, self.watch(shard, request).await?);
-        let first = rest.next().await.ok_or_else(|| Failure::stopping("the watch"))??;
-        let next = first.cursor.unwrap_or_default();
-        let before_events =
-            first.events.first().map(|event| WatchCursor { index: event.index, skip: 0, ..next });
-        let position =
-            Position::new(shard, self.keyspace.level(shard), asked.or(before_events).unwrap_or(next));
-        Ok(Opened { position, first, rest })
     }
 }
 
@@ -144,19 +122,14 @@ fn ended(shard: u32, end: v1::WatchEnd) -> Responses<WatchKeyspaceResponse> {
 }
 
 /// The first response has no events, so that the client has a position in every shard before it gets any.
-fn merge(opened: Vec<Opened>) -> Responses<WatchKeyspaceResponse> {
+fn merge(opened: Vec<ShardWatch>) -> Responses<WatchKeyspaceResponse> {
     let cursor = Cursor { positions: opened.iter().map(|one| one.position).collect() };
-    let progress_interval_ms = opened.first().map_or(0, |one| one.first.progress_interval_ms);
+    let progress_interval_ms = opened.first().map_or(0, |one| one.progress_interval_ms);
     let start =
         WatchKeyspaceResponse { cursor: cursor.to_bytes(), progress_interval_ms, ..Default::default() };
     let ((sender, arrivals), mut tasks) = (mpsc::channel(1), JoinSet::new());
-    for Opened { position, first, rest } in opened {
-        let (sender, mut responses) = (sender.clone(), stream::iter([Ok(first)]).chain(rest));
-        tasks.spawn(async move {
-            while let Some(response) = responses.next().await
-                && sender.send((position.shard, response)).await.is_ok()
-            {}
-        });
+    for watch in opened {
+        tasks.spawn(watch.deliver(sender.clone()));
     }
     let rest = stream::unfold(
         Some(Merged { cursor, arrivals, sent: clock::now(), _tasks: tasks }),
