@@ -79,6 +79,8 @@ mod cluster {
         mod client;
         mod commands;
         mod limits;
+        mod plain;
+        mod rights;
     }
     /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {

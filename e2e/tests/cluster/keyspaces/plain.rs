@@ -60,6 +60,14 @@ async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
     let listed = curl.expect(JSON, &carts("keys/"), 200).await?;
     ensure!(listed.header("etag").is_empty() && !listed.text().contains("child_count"), "{}", listed.text());
 
+    // The link alone would fit into the headers that a proxy takes.
+    for end in ["a", "b"] {
+        curl.expect("-d v", &carts(&format!("keys/long.{}", end.repeat(2_180))), 201).await?;
+    }
+    let page = curl.expect("", &carts("keys/long?limit=1"), 200).await?;
+    ensure!(page.header("link").len() + page.header("dtkv-cursor").len() <= 3_000);
+    ensure!(page.text().contains(".next"), "{}", page.text());
+
     // Each event comes from another node, also within one log entry.
     let (watch, mut resumed, mut seen) =
         (carts(&format!("keys/cart?watch&cursor={cursor}")), String::new(), Vec::new());
@@ -104,13 +112,14 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
     let (curl, alice, bob) =
         (Curl::new(&cluster, of_bob).await?, carts("keys/cart.alice"), carts("keys/cart.bob"));
     let large = format!("-d {}", "x".repeat(10_000));
+    let large_once = format!("-H 'Idempotency-Key: large' {large}");
     let bob_gets = async |status| {
         wait_until("the quota", PATIENCE, async || curl.expect("-d v", &bob, status).await.map(drop)).await
     };
     curl.steps(&[
         ("-d v", &bob, 201, ""),
         ("-d v", &carts("keys/a.b?ttl=1h"), 201, ""),
-        (&large, &alice, 201, ""),
+        (&large_once, &alice, 201, ""),
     ])
     .await?;
     bob_gets(507).await?;
@@ -118,6 +127,7 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
     ensure!(cluster.metric(of_bob, "dtkv_keyspace_quota_refusals_total").await? >= 1.0);
     curl.steps(&[
         ("-d v", &alice, 507, "bytes, and its quota is 10000"),
+        (&large_once, &alice, 201, ""),
         (&large, "/v1/keyspaces/neighbour/keys/a", 201, ""),
         ("", &bob, 200, "v"),
         ("-X PATCH", &carts("owners/default"), 200, ""),
@@ -138,5 +148,9 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
         (&both, &carts("batch/put?timeout=2s"), 503, r#""outcome":"unknown""#),
     ])
     .await?;
+    cluster.add_node(4).await?;
+    let newcomer = Curl::new(&cluster, 4).await?;
+    wait_until("a copy on a new node", PATIENCE, async || newcomer.expect("", &bob, 200).await.map(drop))
+        .await?;
     cluster.finish()
 }

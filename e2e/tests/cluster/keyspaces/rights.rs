@@ -6,7 +6,7 @@ use crate::cluster::security::callers::{bearer, client, refused, rules};
 use anyhow::{Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::failure::Reason::Forbidden;
+use dtkv_client::v1::failure::Reason::{Forbidden, GroupNotFound};
 use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::Cluster;
 
@@ -18,6 +18,9 @@ async fn no_way_leads_into_a_keyspace_without_a_rule_that_names_it() -> Result<(
     let allow = [("token:old", "", "read write"), ("token:shop", "cart", "read write")];
     let text = rules("enforce", &allow, &[&tokens[0], &tokens[1]]) + "keyspaces = ['shop']\naudit = 'each'";
     cluster.set_rules(&text).await?;
+    // A node that has not heard of the catalog cannot know that the caller lacks the right.
+    let early = client(&cluster, "shop").await?.admin().node(1).tree_digest(CATALOG_GROUP + 1_000).await;
+    refused(early, GroupNotFound, "knows no keyspace")?;
     let admin = cluster.client().admin();
     let (map, _) = admin.keyspace_create(&NewKeyspace::new("shop").partition_depth(2).shards(2)).await?;
     admin.keyspace_create(&NewKeyspace::new("bank")).await?;
@@ -66,8 +69,12 @@ async fn no_way_leads_into_a_keyspace_without_a_rule_that_names_it() -> Result<(
     ensure!(watch.event().await?["code"] == "FORBIDDEN");
     cluster.set_rules("mode = 'off'").await?;
     refused(old.group(CATALOG_GROUP).put("a", "v").await, Forbidden, "operate")?;
+    cluster.client().group(CATALOG_GROUP).put("without-rules", "v").await?;
 
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    for node in cluster.node_ids() {
+        cluster.node_mut(node).terminate(PATIENCE).await?;
+    }
+    ensure!(cluster.node_ids().into_iter().any(|node| cluster.node(node).log().contains("without-rules")));
     let log = cluster.node(1).log();
     ensure!(
         log.lines().any(|line| line.contains(r#""keyspace":"shop""#) && line.contains("cart.n1")),

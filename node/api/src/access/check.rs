@@ -133,7 +133,7 @@ impl<'p> Check<'p> {
     pub fn finish(self) -> Result<(), Failure> {
         let Some(Denial { line, message, is_refused }) = self.denial else { return Ok(()) };
         // The caller may well have the right, and another node may know that.
-        if let (Realm::Nameless(id), true) = (&self.realm, is_refused) {
+        if is_refused && let Some(id) = self.realm.unknown_shard(|| self.pass.holder.grants.has_keyspaces()) {
             return Err(Failure::new(
                 Reason::GroupNotFound,
                 format!("this node knows no keyspace with the shard g{id}"),

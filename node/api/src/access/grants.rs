@@ -152,6 +152,10 @@ impl Grants {
         Some(prefixes.collect::<Option<Vec<_>>>()?.join(&b' '))
     }
 
+    pub fn has_keyspaces(&self) -> bool {
+        self.0.iter().any(|grant| grant.keyspaces.is_some())
+    }
+
     pub fn may_operate(&self) -> bool {
         self.0.iter().any(|grant| grant.verbs[Verb::Operate as usize])
     }

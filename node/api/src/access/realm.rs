@@ -24,7 +24,8 @@ pub(crate) enum Realm {
 pub(super) type FindRealm = Box<dyn Fn(u32) -> Option<Realm> + Send + Sync>;
 
 impl Realm {
-    /// A replica knows best. A node with neither a replica nor a catalog can be wrong, but then it only forwards.
+    /// A replica knows best. A node with neither a replica nor a catalog takes a shard for a numbered group, and
+    /// the node to which it forwards checks again.
     pub fn find(store: &Store, id: u32) -> Realm {
         let replica = store.group(GroupId(id)).ok();
         if let Some(defined) = replica.as_ref().and_then(|replica| replica.shard()) {
@@ -37,6 +38,15 @@ impl Realm {
             Some(keyspace) => Realm::Keyspace(keyspace.name.as_str().into(), Some(id)),
             None if id == CATALOG_GROUP => Realm::Catalog,
             None => Realm::Nameless(id),
+        }
+    }
+
+    /// The group id, if this may be a shard of a keyspace that the node does not know yet.
+    pub fn unknown_shard(&self, has_rules_for_keyspaces: impl FnOnce() -> bool) -> Option<u32> {
+        match *self {
+            Realm::Nameless(id) => Some(id),
+            Realm::Group(id) if id > CATALOG_GROUP && has_rules_for_keyspaces() => Some(id),
+            _ => None,
         }
     }
 

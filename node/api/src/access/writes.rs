@@ -54,7 +54,7 @@ impl<E: Effects> Writes<E> {
     /// Without a pass, nothing is recorded: the request only reads, or another node audits it.
     pub fn new(pass: Option<&Pass>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
         Writes(
-            pass.filter(|pass| pass.mode != Mode::Off)
+            pass.filter(|pass| pass.mode != Mode::Off || pass.is_catalog(group))
                 .map(|pass| Box::new((pass.clone(), pass.realm(group), request()))),
         )
     }

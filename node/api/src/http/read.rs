@@ -140,7 +140,8 @@ async fn list(exchange: &Exchange) -> HttpResult {
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
     } else {
-        let unlinked = next.as_ref().filter(|next| exchange.link(next).is_none());
+        let cursor_bytes = cursor.as_ref().map_or(0, String::len);
+        let unlinked = next.as_ref().filter(|next| exchange.link(next, cursor_bytes).is_none());
         let last_line = unlinked.map_or_else(String::new, |next| format!(".next\t{next}\n"));
         reply::typed(reply::TEXT, tree_node::lines(&nodes) + &last_line)
     };

@@ -150,11 +150,11 @@ impl Service {
         }
     }
 
-    /// For the nodes that have no shard.
+    /// For the nodes that have no shard. Every replica does it, because the catalog may have no leader.
     pub(super) async fn announce_catalog(&self) -> Infallible {
         loop {
             sleep(ANNOUNCE_INTERVAL).await;
-            if self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces() && group.is_leader()) {
+            if self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces()) {
                 futures::future::join_all(self.peers().map(|peer| self.ask_node::<()>(peer, FOLLOW))).await;
             }
         }

@@ -61,20 +61,21 @@ impl Exchange {
         Ok(Some(v1::Guard { lock: lock.into(), fencing_token }))
     }
 
-    /// The header that points to the next page, unless it would be too long.
-    pub fn link(&self, next: &str) -> Option<String> {
+    /// The header that points to the next page, unless it would be too long beside that with a cursor.
+    pub fn link(&self, next: &str, cursor_bytes: usize) -> Option<String> {
         let is_kept =
             |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());
         let kept = self.head.uri.query().unwrap_or_default().split('&').filter(is_kept);
         let link =
             format!("<?{}after={next}>; rel=\"next\"", kept.flat_map(|pair| [pair, "&"]).collect::<String>());
-        fits_header(&link).then_some(link)
+        (link.len() + cursor_bytes <= HEADER_BYTES_MAX).then_some(link)
     }
 
     /// Adds `Link` if another page follows. If the token does not fit, the link leads to an error: without one, callers
     /// would take this page for the last.
     pub fn point_to(&self, next: Option<&str>, page: Response) -> Response {
         let to_error = || "<?after=.see.body>; rel=\"next\"".to_owned();
-        page.with_any("link", next.map(|next| self.link(next).unwrap_or_else(to_error)))
+        let cursor_bytes = page.headers().get("dtkv-cursor").map_or(0, |cursor| cursor.len());
+        page.with_any("link", next.map(|next| self.link(next, cursor_bytes).unwrap_or_else(to_error)))
     }
 }
