@@ -19,14 +19,16 @@ use std::time::Duration;
 /// The data directories of stopped nodes, of release 0.1.0, 0.8.0, 0.9.0, 0.10.0 and 0.15.0. Each has two groups, 300 keys,
 /// some of them overwritten or removed, a temporary node, and a lock whose holder was killed. The nodes of 0.9.0 and 0.10.0
 /// were killed right after they had made the temporary node with an idempotency key, so only their logs have that write.
-/// That of 0.15.0 has a pinned session. The last one is the same after 0.21.0 has added two nodes with labels and was killed.
-const FORMATS: [&[u8]; 6] = [
+/// That of 0.15.0 has a pinned session. The sixth is the same after 0.21.0 has added two nodes with labels and was killed.
+/// To that, 0.22.0 has added two keyspaces, and was killed right after it had made the second one.
+const FORMATS: [&[u8]; 7] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
     include_bytes!("../data/format-4.tar.gz"),
     include_bytes!("../data/format-5.tar.gz"),
     include_bytes!("../data/format-6.tar.gz"),
+    include_bytes!("../data/format-7.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,12 +49,17 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
             let ready = client.admin().wait_ready(&[1, 2], Duration::from_secs(30), |_, _| {}).await;
             ready.with_context(|| node.log())?;
             is_whole(&client).await?;
+            if format == FORMATS[6] {
+                has_keyspaces(&client).await?;
+            }
             let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
             promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
             let top = client.group(1).list("", ListOptions::default()).await?.nodes;
             let labels = Vec::from_iter(client.group(1).owner_labels(&top).await?.into_iter().flatten());
-            let expected =
-                vec![OwnerLabel::new("web-1", "", "host-a"); if format == FORMATS[5] { 2 } else { 0 }];
+            let expected = vec![
+                OwnerLabel::new("web-1", "", "host-a");
+                if FORMATS[5..].contains(&format) { 2 } else { 0 }
+            ];
             promise!(labels == expected, "other labels: {labels:?}");
             // Loopback keeps the right that it had before 0.21.0.
             client.admin().node(1).set_draining(false).await?;
@@ -95,6 +102,15 @@ async fn is_whole(client: &Client) -> Result<()> {
     promise!(kept.temp && kept.value.as_deref() == Some(b"temporary"), "{kept:?}");
     promise!(group.get("lock").await?.is_some_and(|node| node.lock), "the lock is gone");
     promise!(client.group(2).get("other").await?.is_some(), "the second group has lost its key");
+    Ok(())
+}
+
+async fn has_keyspaces(client: &Client) -> Result<()> {
+    let carts = client.keyspace("carts").list("cart", ListOptions::default()).await?.nodes;
+    let keys = (10..30).map(|number| format!("cart.{number}").into_bytes());
+    promise!(carts.iter().map(|node| node.key.to_vec()).eq(keys), "{carts:?}");
+    let flag = client.keyspace("shop.config").get("flag").await?.and_then(|node| node.value);
+    promise!(flag.as_deref() == Some(b"on"), "the second keyspace has {flag:?}");
     Ok(())
 }
 
