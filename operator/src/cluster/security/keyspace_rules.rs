@@ -90,5 +90,5 @@ fn rule(object: &DtKvKeyspace, access: &KeyspaceAccess) -> Result<Rule, String> 
         verbs: access.verbs.iter().map(verb).collect(),
         audit: Audit::Summary,
     };
-    rule.check().map(|()| rule).map_err(|problem| problem.0)
+    super::rules::checked(rule)
 }

@@ -64,5 +64,19 @@ pub fn rule(who: Vec<String>, allow: &Allow) -> Result<Rule, String> {
         verbs: allow.verbs.iter().map(verb).collect(),
         audit,
     };
+    checked(rule)
+}
+
+/// Returns the rule if the nodes will accept it.
+pub fn checked(rule: Rule) -> Result<Rule, String> {
+    // The API server reads an applied object as YAML, which refuses or changes these. That would break the whole file.
+    let is_unsafe =
+        |it: &char| matches!(it, '\u{80}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}');
+    if let Some(character) = rule.prefix.iter().flat_map(|prefix| prefix.chars()).find(is_unsafe) {
+        return Err(format!(
+            "prefix contains the control character U+{:04X}; remove it",
+            u32::from(character)
+        ));
+    }
     rule.check().map(|()| rule).map_err(|problem| problem.0)
 }

@@ -3,7 +3,8 @@
 
 use crate::decision::OperationKind::Keyspaces;
 use crate::draft::{Draft, list, nodes};
-use crate::observed::{Group, GroupId, Replica};
+use crate::facts::Facts;
+use crate::observed::{Group, GroupId, Node, NodeId, Replica};
 use crate::ops::OperationState;
 use crate::ops::shared::catalog::{STEPS_AT_ONCE, change, keeps, unheard};
 use crate::planted::{Mistake, has};
@@ -38,7 +39,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Returns what the keyspace waits for.
 fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
-    let (cluster, silent) = (draft.cluster(), unheard(draft.facts));
+    let (cluster, silent) = (draft.cluster(), may_return(draft.facts));
     if entry.state() != State::Destroying {
         change(draft, Some(entry), Some(Keyspace { state: State::Destroying.into(), ..entry.clone() }));
     } else if cluster.shards_of(entry).next().is_some() {
@@ -49,6 +50,18 @@ fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
         draft.announce("KeyspaceDestroyed", format!("keyspace {} was destroyed", entry.name));
     }
     "its shards to be destroyed".to_owned()
+}
+
+/// Silent nodes that may bring replicas back. A lost volume can return with its machine until the node has a tombstone.
+fn may_return(facts: &Facts) -> Vec<NodeId> {
+    let unheard = unheard(facts);
+    let is_away = |id: NodeId, node: &Node| {
+        node.store.answer().is_none()
+            && !facts.has_tombstone(id)
+            && node.volume.as_ref().is_some_and(|volume| volume.lost && !volume.retired)
+    };
+    let nodes = facts.cluster.nodes.iter();
+    nodes.filter(|(id, node)| unheard.contains(id) || is_away(**id, node)).map(|(id, _)| *id).collect()
 }
 
 fn destroy(draft: &mut Draft, id: GroupId, group: &Group) {

@@ -93,6 +93,11 @@ fn a_name_is_taken_until_the_last_replica_is_destroyed() {
     world.sick.insert(3, u64::MAX);
     world.condemn("carts");
     assert_says(&mut world, &mut operator, "carts", "an answer from node 3");
+    // Its machine may register again.
+    let mut seen = world.observe(operator.epoch, &Default::default());
+    seen.nodes.get_mut(&3).and_then(|node| node.volume.as_mut()).unwrap().lost = true;
+    let decision = crate::decide::decide(&seen);
+    assert!(decision.keyspaces["carts"].contains("an answer from node 3"), "{decision:?}");
     world.want("carts", 4, 9);
     assert_says(&mut world, &mut operator, "carts", "an answer from node 3");
     ends_as_wanted(&mut world, &mut operator);

@@ -83,7 +83,8 @@ async fn bad_large_and_numerous_objects_harm_no_other() {
     let (server, context) = shared().await;
     let item =
         |account: &str, prefix: &str| json!({"serviceAccount": account, "prefix": prefix, "verbs": ["read"]});
-    put(&server, "bank", "bad", &json!([item("mail/app", ""), item("app", "a\"\n[[allow]]")]));
+    let bad = ["a\"\n[[allow]]", "a\u{85}b", "\u{ffff}"].map(|prefix| item("app", prefix));
+    put(&server, "bank", "bad", &json!([&[item("mail/app", "")][..], &bad].concat()));
     server.refuse(Method::PATCH, "bank/dtkvkeyspaces");
     assert_eq!(rights(&server, &context).await, [BANK, MAIL]);
     for (count, observed) in [(254, "Observed"), (255, "NotRead")] {
