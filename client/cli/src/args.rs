@@ -165,6 +165,7 @@ Examples:
     #[command(after_help = "\
 A directory must be empty, unless -r removes everything below it. A missing key is exit code 1, or
 0 with -f. Above the partitions of a keyspace, -r removes partition by partition, not in one step.
+It skips the partitions that the store refuses, so it can fail after it has removed others.
 
 Examples:
   dtkv rm user.alice
@@ -283,6 +284,7 @@ Environment of the command:
   DTKV_FENCING_TOKEN  the number of this grant, higher than all before
   DTKV_GUARD          both, for --guard: the store refuses writes once the lock is lost
   DTKV_KEYSPACE       the keyspace of the lock, if it is in one
+  DTKV_GROUP          otherwise its group, in place of an inherited DTKV_KEYSPACE
   DTKV_CREDENTIALS    the directory of credentials, if one was named
 
 Exit codes: that of the command, 128 + N if signal N ended it, and

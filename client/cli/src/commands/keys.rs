@@ -144,40 +144,64 @@ async fn remove_partitions(group: &Group, key: &str) -> Result<usize, CommandErr
     // A stale listing could miss some.
     let group = group.clone().with_consistency(dtkv_client::Consistency::Linearizable);
     let keyspace = group.keyspace().await?.ok_or_else(|| Error::refused(Code::AbovePartition))?;
-    let mut removed = 0;
-    match remove_below(&group, key.as_bytes(), keyspace.partition_depth, &mut removed)
-        .await
-        .map_err(CommandError::from)
-    {
-        Ok(()) => Ok(removed),
-        Err(error) if removed == 0 => Err(error),
-        Err(error) => {
+    let mut tally = Tally::default();
+    let outcome = remove_below(&group, key.as_bytes(), keyspace.partition_depth, &mut tally).await;
+    let Tally { removed, refused, first_refusal } = tally;
+    let done = output::count(removed, "partition");
+    match (outcome.map_err(CommandError::from), first_refusal) {
+        (Ok(()), None) => Ok(removed),
+        (Ok(()), Some(first)) => Err(CommandError::from(first)
+            .then(format!("Removed {done}; the store refused {refused}. The first refusal is above."))),
+        (Err(error), _) if removed == 0 => Err(error),
+        (Err(error), _) => {
             let exit = if error.exit == Exit::Failed { Exit::Unknown } else { error.exit };
-            let done = output::count(removed, "partition");
             Err(CommandError { exit, ..error }
                 .then(format!("Removed so far: {done}. Run the command again for the rest.")))
         }
     }
 }
 
-async fn remove_below(group: &Group, dir: &[u8], depth: u32, removed: &mut usize) -> Result<(), Error> {
+/// What has become of the partitions so far.
+#[derive(Default)]
+struct Tally {
+    removed: usize,
+    refused: usize,
+    first_refusal: Option<Error>,
+}
+
+impl Tally {
+    /// Counts a refusal, which a second run would only meet again. Returns any other error.
+    fn count_refusal(&mut self, error: Error) -> Result<(), Error> {
+        if Exit::from(&error) != Exit::Refused {
+            return Err(error);
+        }
+        self.refused += 1;
+        self.first_refusal.get_or_insert(error);
+        Ok(())
+    }
+}
+
+async fn remove_below(group: &Group, dir: &[u8], depth: u32, tally: &mut Tally) -> Result<(), Error> {
     let mut options = ListOptions { limit: PARTITIONS_AT_ONCE, keys_only: true, ..ListOptions::default() };
     let whole = RemoveOptions { recursive: true, expect_index: None };
     loop {
         let page = match group.list(dir, options.clone()).await {
             Err(error) if error.code() == Some(Code::NotFound) => return Ok(()),
-            page => page?,
+            Err(error) => return tally.count_refusal(error.context(output::show(dir))),
+            Ok(page) => page,
         };
         let keys = page.nodes.iter().map(|node| &node.key);
         let (partitions, above): (Vec<_>, Vec<_>) = keys.partition(|key| partition::of(key, depth).is_some());
         for key in above {
-            Box::pin(remove_below(group, key, depth, removed)).await?;
+            Box::pin(remove_below(group, key, depth, tally)).await?;
         }
         let remove =
             async |key: &Bytes| group.remove_with(key, whole).await.map_err(|e| e.context(output::show(key)));
         let results = join_all(partitions.into_iter().map(remove)).await;
-        *removed += results.iter().flatten().filter(|result| result.existed).count();
-        if let Some(error) = results.into_iter().filter_map(Result::err).min_by_key(Error::is_definite) {
+        tally.removed += results.iter().flatten().filter(|result| result.existed).count();
+        let errors = results.into_iter().filter_map(Result::err);
+        let failures = errors.filter_map(|error| tally.count_refusal(error).err());
+        if let Some(error) = failures.min_by_key(Error::is_definite) {
             return Err(error);
         }
         options.continuation = page.continuation;

@@ -110,9 +110,11 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
         .env("DTKV_FENCING_TOKEN", number.to_string())
         .env("DTKV_GUARD", format!("{}:{number}", args.key))
         .env_remove(FRONT);
+    // The guard is valid only where the lock is.
     if let Some(keyspace) = &context.settings.keyspace {
-        // The guard is valid only there.
         command.env("DTKV_KEYSPACE", keyspace).env_remove("DTKV_GROUP");
+    } else if std::env::var_os("DTKV_KEYSPACE").is_some_and(|name| !name.is_empty()) {
+        command.env("DTKV_GROUP", context.settings.group.to_string()).env_remove("DTKV_KEYSPACE");
     }
     Family::start(&mut command).map_err(|e| {
         let exit = if e.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };

@@ -1,7 +1,7 @@
 //! `dtkv lock` with real processes.
 
 use super::owners::OWNER;
-use super::{User, signal};
+use super::{User, finish, signal};
 use dtkv_checker::wait::eventually_blocking;
 use nix::sys::signal::{SIGALRM, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, kill};
 use nix::unistd::Pid;
@@ -21,6 +21,16 @@ fn command_runs_under_the_lock_and_its_exit_code_is_returned() {
     assert_eq!(user.run("lock l -- /").code, 126);
     assert_eq!(user.run_with_input(&["lock", "l", "--", "sh", "-c", "kill -9 $$"], b"").code, 137);
     assert_eq!(user.run("lock l").code, 2);
+}
+
+#[test]
+fn command_uses_the_group_of_the_lock_instead_of_an_inherited_keyspace() {
+    let user = User::new();
+    let script = "echo ${DTKV_KEYSPACE-none} $DTKV_GROUP";
+    let mut command = user.bare(&["-g", "2", "lock", "l", "--", "sh", "-c", script]);
+    command.env("DTKV_ENDPOINTS", &user.fake.address).env("DTKV_KEYSPACE", "other");
+    let ran = finish(command, b"");
+    assert_eq!((ran.code, ran.out.as_str()), (0, "none 2\n"), "{ran:?}");
 }
 
 /// Starts `dtkv lock` with these arguments after the key, and waits until it holds the lock.

@@ -54,7 +54,11 @@ async fn commands_span_shards_or_explain_partitions() -> Result<()> {
     );
 
     prints("dtkv owned web -k; dtkv keep-alive --owner web", "cart.us.ann\n1 node renewed\n").await?;
-    shell.fails("dtkv rm -r cart", 1, "Removed so far: 301 partitions").await?;
+    // One refusal is on the first page, and one on the last.
+    shell.run("dtkv put cart.eu.a v --ttl 10m --owner db").await?;
+    let refusal = shell.fails("dtkv rm -r cart", 1, "Removed 301 partitions; the store refused 2").await?;
+    ensure!(refusal.contains("cart.eu.a") && !refusal.contains("command again"), "{refusal}");
+    shell.run("dtkv drop-owner db --partition cart.eu.a").await?;
     prints("dtkv drop-owner web --partition cart.us.ann", "1 node removed (index").await?;
     prints("dtkv ls -k; dtkv rm -r carts", "carts\ncarts removed (1 partition)\n").await?;
     shell.fails("dtkv rm -r carts", 1, "did not exist").await?;

@@ -88,15 +88,15 @@ pub fn list(catalog: &Catalog) -> Confirmation {
         [
             format!("{:.0}", manifest.began_at),
             groups,
-            manifest.keyspaces.len().to_string(),
             size(*bytes),
             key,
             location.to_string(),
+            manifest.keyspaces.len().to_string(),
         ]
     };
     let text = table(
-        &["BEGAN", "GROUPS", "KEYSPACES", "SIZE", "KEY", "URL"],
-        &[2, 3],
+        &["BEGAN", "GROUPS", "SIZE", "KEY", "URL", "KEYSPACES"],
+        &[2, 5],
         catalog.backups.iter().map(row),
     );
     let json =
