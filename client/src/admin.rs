@@ -59,11 +59,20 @@ pub struct Admin {
     change_timeout: Duration,
     pin: Option<Duration>,
     lists_shards: bool,
+    lost: Arc<[u64]>,
 }
 
 impl Admin {
     pub(crate) fn new(handle: Arc<Handle>) -> Admin {
-        Admin { handle, epoch: 0, timeout: TIMEOUT, change_timeout: TIMEOUT, pin: None, lists_shards: false }
+        Admin {
+            handle,
+            epoch: 0,
+            timeout: TIMEOUT,
+            change_timeout: TIMEOUT,
+            pin: None,
+            lists_shards: false,
+            lost: Arc::new([]),
+        }
     }
 
     /// Sends this operator epoch with every change. Nodes refuse epochs below the highest one that they have seen. The
@@ -100,6 +109,14 @@ impl Admin {
     #[must_use]
     pub fn with_shards(mut self) -> Admin {
         self.lists_shards = true;
+        self
+    }
+
+    /// Lets a [`Catalog`] be read without an answer from these nodes, which the caller is about to remove for good.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lost(mut self, nodes: impl IntoIterator<Item = u64>) -> Admin {
+        self.lost = nodes.into_iter().collect();
         self
     }
 

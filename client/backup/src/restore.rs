@@ -111,7 +111,7 @@ pub async fn restore(
     options: &Options,
     progress: &Progress,
 ) -> Result<Outcome> {
-    let admin = &admin.clone().with_shards();
+    let admin = &admin.clone().with_shards().with_lost(options.lost.iter().copied());
     let (nodes, existing) = survey(admin, &options.lost).await?;
     let keyspaces =
         keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;

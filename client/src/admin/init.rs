@@ -334,7 +334,7 @@ impl Admin {
     ///
     /// # Errors
     /// If a node does not answer, its replica remains. Repeat the call when the node is back. `InvalidArgument` for
-    /// a shard or the catalog.
+    /// the catalog, and for a shard unless it has outlived its keyspace.
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
         if group_id >= CATALOG_GROUP
@@ -342,10 +342,7 @@ impl Admin {
         {
             let numbered = Admin { lists_shards: false, ..self.clone() }.groups().await?.groups;
             if !numbered.iter().any(|group| group.group_id == group_id) {
-                return Err(Error::invalid(format!(
-                    "the group ids from {CATALOG_GROUP} belong to keyspaces, and a keyspace can only be destroyed as a \
-                     whole; see dtkv keyspace destroy --help"
-                )));
+                self.check_left_over(group_id).await?;
             }
         }
         let identities = nodes.iter().filter_map(|node| node.identity.as_ref().ok());

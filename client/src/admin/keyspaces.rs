@@ -15,7 +15,7 @@ pub(super) use view::{shards_of, unlisted, usage, used_bytes};
 
 use super::Admin;
 use crate::error::Error;
-use crate::keyspace::check_name;
+use crate::keyspace::{CATALOG_GROUP, check_name, numbers_of};
 use crate::retry::{self, Next};
 use crate::v1::failure::Reason;
 use crate::v1::keyspace::State;
@@ -120,6 +120,25 @@ impl Admin {
         catalog.publish().await;
         catalog.sweep().await;
         Ok(())
+    }
+
+    /// Checks that a shard has outlived its keyspace, as it does if a restore creates it after a destroy.
+    pub(super) async fn check_left_over(&self, group_id: u32) -> Result<(), Error> {
+        if let Some((number, _)) = numbers_of(group_id) {
+            let listed = self.keyspaces(true).await?;
+            if number > listed.last_number {
+                return Err(Error::invalid(format!(
+                    "the catalog has never listed a keyspace for g{group_id}; if that shard exists, run dtkv keyspace repair"
+                )));
+            }
+            if listed.hidden == 0 && listed.keyspaces.iter().all(|entry| entry.number != number) {
+                return Ok(());
+            }
+        }
+        Err(Error::invalid(format!(
+            "the group ids from {CATALOG_GROUP} belong to keyspaces, and a keyspace can only be destroyed as a whole; see \
+             dtkv keyspace destroy --help"
+        )))
     }
 }
 

@@ -76,7 +76,8 @@ impl Run<'_> {
         if let Some(lost) = unknown.find(|group| group.replicas.iter().any(|replica| replica.tree_nodes > 1))
         {
             return Err(Error::Failed(format!(
-                "{} has keys, but the catalog has no such keyspace; if this lasts, run dtkv keyspace repair",
+                "{} has keys, but the catalog has no such keyspace; if this lasts, run dtkv keyspace repair, or dtkv group \
+                 destroy if that keyspace was destroyed",
                 lost.name()
             )));
         }

@@ -225,6 +225,8 @@ Once approved, the lost nodes are removed for good. Each group continues from it
 and gets its other voters on the nodes that are left. Repeat the command after you have added new
 nodes. After an interruption, the groups that are left need a new approval.
 
+If it revives the catalog of keyspaces, it also repairs it, as dtkv keyspace repair does.
+
 Examples:
   dtkv group revive --lost 2,3
   dtkv group revive 7 --lost 2,3 --approve 5c1e0b7a9d3f4e68")]

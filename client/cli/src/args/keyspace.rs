@@ -78,7 +78,7 @@ Examples:
     /// Rebuild the catalog of keyspaces after it was lost, or has lost writes
     #[command(after_help = "\
 A catalog without any replica is rebuilt from the copies that the nodes keep. One that has only lost
-its quorum needs dtkv group revive first. Shards that the catalog does not list get their entry
+its quorum needs dtkv group revive instead. Shards that the catalog does not list get their entry
 back, without a quota. The command never deletes a key, and also works under an operator.
 
 Examples:

@@ -24,6 +24,7 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::{Admin, GroupInfo, GroupsReport, NodeInfo};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GroupStatus, NodeAddress};
@@ -43,6 +44,12 @@ const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 /// An admin client with a longer timeout, for changes. Queries keep the user's timeout. It sees shards too.
 pub fn patient(context: &Context) -> Admin {
     context.admin().with_shards().with_change_timeout(step_timeout(context))
+}
+
+/// Like [`patient`], with the epoch of the operator, for the repairs that an operator leaves to people.
+async fn overruling(context: &Context) -> Result<Admin, Error> {
+    let nodes = context.admin().nodes().await?.into_iter().flat_map(|node| node.identity);
+    Ok(patient(context).with_epoch(nodes.map(|node| node.operator_epoch).max().unwrap_or(0)))
 }
 
 fn step_timeout(context: &Context) -> Duration {
@@ -259,6 +266,10 @@ async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, Comm
             "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was destroyed"
         )));
     }
+    // Only a shard that has outlived its keyspace can be destroyed, and no operator removes that.
+    let is_shard = id > CATALOG_GROUP
+        && admin.groups().await?.groups.iter().any(|group| group.group_id == id && !group.is_numbered());
+    let admin = if is_shard { overruling(context).await? } else { admin };
     let replicas = admin.group_destroy(id).await?;
     if replicas == 0 {
         // All nodes have answered, so the group does not exist.

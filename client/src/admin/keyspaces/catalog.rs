@@ -62,6 +62,7 @@ impl Catalog {
                     replicas.extend(listed.groups);
                     nodes.push(node);
                 }
+                Err(id) if admin.lost.contains(&id) => {}
                 Err(id) => silent.push(id),
             }
         }
@@ -76,7 +77,8 @@ impl Catalog {
             self.check_all_answer("may have the catalog of keyspaces")?;
             return match self.is_known() {
                 true => Err(refused(
-                    "no replica of the catalog of keyspaces is left; rebuild it with dtkv keyspace repair",
+                    "no replica of the catalog of keyspaces is left; rebuild it with dtkv keyspace repair, and name \
+                     nodes that are gone for good with --lost",
                 )),
                 false => Ok(self),
             };
@@ -165,6 +167,11 @@ impl Catalog {
     /// Whether the cluster has ever had a catalog.
     pub(super) fn is_known(&self) -> bool {
         self.nodes.iter().any(|node| node.knows_catalog)
+    }
+
+    /// Whether the catalog has ever been revived, and so may have lost writes.
+    pub(super) fn is_revived(&self) -> bool {
+        self.group().is_some_and(|group| group.replicas.iter().any(|replica| replica.origin.is_some()))
     }
 
     /// The nodes that accept new replicas.

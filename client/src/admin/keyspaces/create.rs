@@ -199,7 +199,7 @@ impl Catalog {
         if self.has_defined_shard(entry) {
             return Ok(true);
         }
-        if self.group().is_some_and(|group| group.replicas.iter().any(|replica| replica.origin.is_some())) {
+        if self.is_revived() {
             self.check_all_answer("may have keys that the revived catalog does not know of")?;
         }
         let takers = self.takers();

@@ -3,7 +3,7 @@
 use super::calls::Change;
 use super::catalog::{Catalog, is_empty};
 use super::{Run, not_yet, refused, shards_of, unlisted};
-use crate::admin::Admin;
+use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
 use crate::v1::Keyspace;
@@ -17,8 +17,9 @@ impl Admin {
     /// without a quota. Returns the entries that it has written. It never deletes a key.
     ///
     /// # Errors
-    /// `Precondition` if a node does not answer, or two keyspaces with shards have one name. `GroupNotReady` if the catalog has
-    /// replicas but no quorum; it then needs a [revival](crate::admin::revival).
+    /// `Precondition` if a node does not answer, or two keyspaces with shards have one name; in that case it repairs the
+    /// others first. `GroupNotReady` if the catalog has replicas but no quorum; it then needs a
+    /// [revival](crate::admin::revival).
     pub async fn catalog_repair(&self) -> Result<Vec<Keyspace>, Error> {
         let (mut run, mut written) =
             (Run::new(self, "the catalog is only partly repaired".into()), Vec::new());
@@ -47,28 +48,38 @@ impl Admin {
         for entry in &catalog.listed.keyspaces {
             let defined =
                 shards_of(entry, &left.groups).iter().filter(|group| group.shard().is_some()).count();
-            if entry.state() == State::Creating && defined == entry.shards as usize {
+            // A restore marks its keyspace ready when the shards have their voters, unless the catalog has lost that write.
+            let is_restoring = !entry.backup.is_empty() && !catalog.is_revived() && !written.contains(entry);
+            if entry.state() == State::Creating && defined == entry.shards as usize && !is_restoring {
                 written.push(catalog.mark_ready(entry).await?);
             }
         }
+        let mut conflict = None;
         for lost in catalog.lost_entries().into_values().rev() {
-            if shards_of(&lost, &left.groups).is_empty() {
+            let shards = shards_of(&lost, &left.groups);
+            if shards.is_empty() {
                 continue;
             }
             let (name, other) = (&lost.name, catalog.entry(&lost.name));
             if other.is_some_and(|other| !shards_of(other, &left.groups).is_empty()) {
-                return Err(refused(format!(
-                    "the shards from g{} belong to another keyspace {name} than the one in the catalog; back that one up, \
-                     destroy it, and repair again",
-                    lost.group_id(0)
-                )));
+                conflict.get_or_insert_with(|| name_conflict(name, shards));
+                continue;
             }
             catalog.write(Change::default().if_entry(name, other).set_entry(name, Some(&lost))).await?;
             written.push(lost);
         }
         catalog.publish().await;
-        Ok(())
+        conflict.map_or(Ok(()), Err)
     }
+}
+
+fn name_conflict(name: &str, shards: &[GroupInfo]) -> Error {
+    let ids: Vec<String> = shards.iter().map(|shard| format!("g{}", shard.group_id)).collect();
+    refused(format!(
+        "another keyspace {name} than the one in the catalog has left shards ({}); remove them with dtkv group destroy, \
+         or keep them: back up the listed {name}, destroy it, and repair again",
+        ids.join(" ")
+    ))
 }
 
 impl Catalog {

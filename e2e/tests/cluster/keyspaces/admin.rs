@@ -41,12 +41,12 @@ pub async fn begin_group(cluster: &Cluster, group_id: u32, members: &[u64]) -> R
 }
 
 pub async fn wait_healthy(shell: &Shell) -> Result<String> {
-    Ok(wait_until("a status without findings", PATIENCE, async || Ok(Some(shell.run("dtkv status").await?)))
-        .await?)
+    wait_until("a status without findings", PATIENCE, async || Ok(Some(shell.run("dtkv status").await?)))
+        .await
 }
 
 /// Leaves what an interrupted create leaves.
-async fn begin_create(cluster: &Cluster, name: &str, nodes: &[u64]) -> Result<Keyspace> {
+pub async fn begin_create(cluster: &Cluster, name: &str, nodes: &[u64]) -> Result<Keyspace> {
     let number = admin(cluster).keyspaces(true).await?.last_number + 1;
     let first_members = vec![FirstMembers { nodes: nodes.to_vec() }];
     let entry = Keyspace { name: name.into(), number, shards: 1, first_members, ..Keyspace::default() };

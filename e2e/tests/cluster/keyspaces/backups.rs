@@ -8,6 +8,7 @@ use dtkv_client::admin::{Catalog, ClusterInit};
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 const FILL: &str = "
@@ -47,6 +48,9 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     let whole = shell.json(&create("all", "b")).await?;
     promise!(whole["groups"] == 1 && whole["keyspaces"] == 2 && whole["whole"] == true, "{whole}");
     shell.run("dtkv status | grep 'newest backup'").await?;
+    let table = shell.run("dtkv backup ls b").await?;
+    let columns = ["BEGAN", "GROUPS", "SIZE", "KEY", "URL", "KEYSPACES"];
+    ensure!(table.split_whitespace().take(6).eq(columns), "the columns of 0.21.0 have moved: {table}");
     for (root, format) in [("plain", 1), ("b", 2)] {
         ensure!(shell.json(&format!("dtkv backup show {root}/*/*")).await?["manifest"]["format"] == format);
     }
@@ -109,6 +113,10 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         .await?;
     shell.fails("dtkv backup create b", 3, "being restored").await?;
     shell.run("dtkv backup restore b/latest --replicas 3").await?;
+    // As if it had been interrupted after it had created the shards.
+    Catalog::open(&admin(&new)).await?.swap(Some(carts), Some(&begun)).await?;
+    shell.run("dtkv keyspace repair").await?;
+    promise!(admin(&new).keyspaces(true).await?.keyspaces.contains(&begun), "a repair has ended the restore");
     ensure!(shell.json("dtkv backup restore b/latest").await?["restored_earlier"] == 6);
     promise!(
         shell.run(READ).await? == keys && admin(&new).keyspaces(true).await? == catalog,
@@ -120,13 +128,22 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_format_2_is_restored_under_an_operator() -> Result<()> {
-    let cluster =
-        Cluster::start("keyspace-fixture", "it needs an empty node", ClusterOptions::new(1, 0)).await?;
+async fn a_backup_of_format_2_is_restored_under_an_operator_and_without_a_lost_node() -> Result<()> {
+    let mut cluster =
+        Cluster::start("keyspace-fixture", "it needs empty nodes", ClusterOptions::new(2, 0).in_plaintext())
+            .await?;
     let shell = Shell::new(&cluster)?;
     admin(&cluster).with_epoch(7).cluster_init(ClusterInit::new(0, 1), drop).await?;
+    cluster.node_mut(2).kill()?;
+    wait_until("n1 to lose n2", PATIENCE, async || {
+        let nodes = cluster.admin(1).list_nodes().await?.nodes;
+        Ok(nodes.iter().all(|node| node.self_ || !node.connected))
+    })
+    .await?;
     std::fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/backup-2.tar.gz"), shell.path("fixture"))?;
-    shell.run("tar -xzf fixture; dtkv backup restore plain/latest --seeds-only --group-count 1").await?;
+    shell
+        .run("tar -xzf fixture; dtkv backup restore plain/latest --seeds-only --group-count 1 --lost 2")
+        .await?;
     let values = shell
         .run("for n in $(seq 8); do dtkv -K carts get cart.$n.book; done; dtkv -K config get db.url")
         .await?;

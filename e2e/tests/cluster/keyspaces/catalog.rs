@@ -1,6 +1,6 @@
 //! A catalog that was begun twice, is lost, or has lost writes.
 
-use super::admin::{admin, begin_group, wait_healthy};
+use super::admin::{admin, begin_create, begin_group, wait_healthy};
 use crate::cluster::backups::command::Shell;
 use anyhow::{Result, ensure};
 use dtkv_client::keyspace::CATALOG_GROUP;
@@ -30,23 +30,39 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
 
     // As if the only survivor had the shards of b, but had missed its entry.
     shell.run("dtkv keyspace create b --shards 2 --partition-depth 1; dtkv -K b put key 2").await?;
-    shell.run("dtkv -g 1000000000 rm names.b; dtkv -g 1000000000 put last-number 2").await?;
+    let forget_b = "dtkv -g 1000000000 rm names.b; dtkv -g 1000000000 put last-number 2";
+    shell.run(forget_b).await?;
     for group in admin.groups().await?.groups {
         cluster.same_digest(group.group_id, &group.voters).await?;
     }
     cluster.node_mut(2).kill()?;
     cluster.node_mut(3).kill()?;
     let revive = "dtkv group revive --lost 2,3";
-    shell
+    let revived = shell
         .run(&format!(
             "until {revive} --approve $({revive} | grep -oE '[0-9a-f]{{16}}$'); do sleep 0.5; done"
         ))
         .await?;
+    promise!(revived.contains("b is back, with 2 shards"), "the catalog was not repaired: {revived}");
+
+    let destroy = |id: u32| format!("dtkv group destroy {id} --confirm {}", cluster.cluster_id());
+    shell.run(forget_b).await?;
+    shell.fails(&destroy(1_000_003_000), 2, "run dtkv keyspace repair").await?;
     shell.fails("dtkv keyspace create b", 1, "has lost its entry").await?;
     shell.fails("dtkv backup create backups", 3, "has keys, but the catalog").await?;
     promise!(shell.json("dtkv keyspace create c").await?["number"] == 4, "the number of b was used again");
-    ensure!(shell.run("dtkv keyspace repair").await?.contains("b is back, with 2 shards"));
+
+    // As if c had been destroyed during its restore, and created again. The repair comes to c before b.
+    shell.run("dtkv -K c put key old; dtkv -g 1000000000 rm names.c").await?;
+    let new = begin_create(&cluster, "c", &[1]).await?;
+    ensure!(shell.json("dtkv keyspace create c").await?["number"] == new.number);
+    shell.fails("dtkv keyspace repair", 4, "(g1000004000); remove them with dtkv group destroy").await?;
     promise!(shell.run("dtkv -K a get key; dtkv -K b get key").await? == "1\n2\n", "keys are lost");
+    shell.fails("dtkv backup create backups", 3, "dtkv group destroy").await?;
+    shell.fails(&destroy(new.group_id(0)), 2, "dtkv keyspace destroy").await?;
+    shell.run(&destroy(1_000_004_000)).await?;
+    shell.run("dtkv keyspace repair").await?;
     wait_healthy(&shell).await?;
+    ensure!(shell.json("dtkv backup create backups").await?["keyspaces"] == 3);
     cluster.finish()
 }

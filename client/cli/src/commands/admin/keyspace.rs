@@ -1,8 +1,8 @@
 //! `keyspace`. The steps are in the library, which the operator uses too.
 
 use super::confirm::confirm;
-use super::patient;
 use super::report::Confirmation;
+use super::{overruling, patient};
 use crate::args::KeyspaceCommand;
 use crate::commands::overview::note_silence;
 use crate::context::Context;
@@ -93,17 +93,19 @@ async fn destroy(context: &Context, name: &str, yes: bool) -> Outcome {
 }
 
 async fn repair(context: &Context, lost: &[u64]) -> Outcome {
-    // An operator leaves this to people.
-    let nodes = context.admin().nodes().await?.into_iter().flat_map(|node| node.identity);
-    let admin = patient(context).with_epoch(nodes.map(|node| node.operator_epoch).max().unwrap_or(0));
+    let admin = overruling(context).await?;
     if !lost.is_empty() {
         admin.remove_lost(lost).await?;
     }
     let written = admin.catalog_repair().await.map_err(explained)?;
-    let lines: String =
-        written.iter().map(|entry| format!("{} is back, with {}\n", entry.name, summary(entry))).collect();
+    let lines: String = written.iter().map(|entry| repaired(entry) + "\n").collect();
     let json = json!({ "repaired": written.iter().map(json_of).collect::<Value>() });
     Ok(Confirmation::new(lines + "the catalog lists every keyspace that the nodes have", json))
+}
+
+/// Describes an entry that a repair has written.
+pub(super) fn repaired(entry: &Keyspace) -> String {
+    format!("{} is back, with {}", entry.name, summary(entry))
 }
 
 /// From the copies of the nodes, so that it works without the catalog's quorum. Also counts the hidden keyspaces.

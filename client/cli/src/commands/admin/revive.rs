@@ -1,16 +1,17 @@
 //! `group revive`: the way back for groups that have lost their quorum for good.
 
 use super::report::Confirmation;
-use super::{belongs, patient};
+use super::{belongs, keyspace, overruling, patient, step_timeout};
 use crate::args::ReviveArgs;
 use crate::context::Context;
 use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::Error;
 use dtkv_client::admin::revival::{Proposal, Revival};
 use dtkv_client::admin::{Admin, GroupInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::NodeAddress;
+use dtkv_client::v1::{GroupOrigin, Keyspace, NodeAddress};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -40,10 +41,10 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
         }
         Some(approved) => {
             check_approval(&admin, &proposal, &approved).await?;
-            let carried_out = carry_out(&admin, &proposal, &mut lines).await;
-            carried_out
+            let carried_out = carry_out(context, &proposal, &mut lines).await;
+            let is_repaired = carried_out
                 .map_err(|error| error.then("Some groups may have been revived. Repeat the command."))?;
-            proposal.unusable.is_empty()
+            is_repaired && proposal.unusable.is_empty()
         }
     };
     let entry = |revival: &Revival| {
@@ -79,21 +80,41 @@ async fn check_approval(admin: &Admin, proposal: &Proposal, approved: &str) -> R
     Err(CommandError::refused(format!("{why}; repeat the command without --approve")))
 }
 
-async fn carry_out(admin: &Admin, proposal: &Proposal, lines: &mut Vec<String>) -> Result<(), CommandError> {
+/// Returns false if the catalog still needs a repair.
+async fn carry_out(
+    context: &Context,
+    proposal: &Proposal,
+    lines: &mut Vec<String>,
+) -> Result<bool, CommandError> {
+    let admin = patient(context);
     let (lost, mut left) = (&proposal.lost_nodes, admin.nodes().await?);
     left.retain(|node| belongs(node) && !lost.contains(&node.address.node_id));
     admin.remove_lost(lost).await?;
     lines.push(format!("Removed for good: {}.", nodes(lost)));
     admin.revive(proposal).await?;
-    if proposal.revivals.iter().any(|revival| revival.source.group_id == CATALOG_GROUP) {
-        lines.push(
-            "The catalog may have lost changes; run dtkv keyspace repair, and check the quotas.".into(),
-        );
+    let groups = admin.groups().await?.groups;
+    let revived = groups.iter().filter(|group| !group.is_numbered() && revived_by(proposal, group).is_some());
+    let revived: Vec<u32> = revived.map(|group| group.group_id).collect();
+    let mut is_repaired = true;
+    if revived.contains(&CATALOG_GROUP) {
+        match repair_catalog(context, &revived).await {
+            Ok(written) => {
+                lines.extend(written.iter().map(|entry| format!("Keyspace {}.", keyspace::repaired(entry))));
+                lines.push(
+                    "The catalog is repaired, but may have lost changes; check dtkv keyspace ls.".into(),
+                );
+            }
+            Err(error) => {
+                is_repaired = false;
+                lines.push(format!("The repair of the catalog failed: {}.", error.message()));
+                lines.push("Run dtkv keyspace repair before you create a keyspace.".into());
+            }
+        }
     }
     left.retain(|node| node.identity.as_ref().is_ok_and(|identity| !identity.draining));
-    for GroupInfo { group_id: id, voters, learners, replicas, leader, .. } in admin.groups().await?.groups {
-        let mut origins = replicas.into_iter().filter_map(|replica| replica.origin);
-        if let Some(origin) = origins.find(|origin| origin.proposal.starts_with(&proposal.loss_id())) {
+    for group in &groups {
+        let (id, GroupInfo { voters, learners, leader, .. }) = (group.group_id, group);
+        if let Some(origin) = revived_by(proposal, group) {
             let lacking = (origin.voters as usize).saturating_sub(voters.len());
             let in_turn = left.iter().cycle().skip(id as usize % left.len().max(1)).take(left.len());
             let new = in_turn.map(|node| node.address.clone()).filter(|node| !voters.contains(&node.node_id));
@@ -105,11 +126,24 @@ async fn carry_out(admin: &Admin, proposal: &Proposal, lines: &mut Vec<String>) 
                 voters.len() + new.len(),
                 origin.voters
             ));
-        } else if leader.is_some() && voters.iter().chain(&learners).any(|node| lost.contains(node)) {
+        } else if leader.is_some() && voters.iter().chain(learners).any(|node| lost.contains(node)) {
             lines.push(format!(
                 "g{id} still has lost members; replace them with dtkv group add-learner and change."
             ));
         }
     }
-    Ok(())
+    Ok(is_repaired)
+}
+
+/// The origin of a group that this run or an earlier one has revived after the same loss.
+fn revived_by<'a>(proposal: &Proposal, group: &'a GroupInfo) -> Option<&'a GroupOrigin> {
+    let mut origins = group.replicas.iter().filter_map(|replica| replica.origin.as_ref());
+    origins.find(|origin| origin.proposal.starts_with(&proposal.loss_id()))
+}
+
+/// Until then, a create could give the name and the group ids of a forgotten keyspace to a new one.
+async fn repair_catalog(context: &Context, revived: &[u32]) -> Result<Vec<Keyspace>, Error> {
+    let admin = overruling(context).await?;
+    admin.wait_ready(revived, step_timeout(context), |_, _| {}).await?;
+    admin.catalog_repair().await
 }
