@@ -3,6 +3,7 @@
 use super::record::{Line, now_ms};
 use super::{directory, key, number, store};
 use anyhow::{Context, Result};
+use dtkv_client::v1::Code;
 use dtkv_client::{Client, Error, ErrorKind, Group, ListOptions, MkdirOptions};
 use futures::TryStreamExt;
 use parking_lot::Mutex;
@@ -126,7 +127,11 @@ async fn write_group(shared: Arc<Shared>, group: Group) -> Result<()> {
 async fn highest(group: &Group, run: &str) -> Result<u64, Error> {
     let options = ListOptions { keys_only: true, ..ListOptions::default() };
     let nodes = group.list_all(directory(run), options);
-    nodes.try_fold(0, async |highest, node| Ok(number(&node.key).unwrap_or(0).max(highest))).await
+    match nodes.try_fold(0, async |highest, node| Ok(number(&node.key).unwrap_or(0).max(highest))).await {
+        // A directory above the partitions of a keyspace exists only after the first write.
+        Err(error) if error.code() == Some(Code::NotFound) => Ok(0),
+        result => result,
+    }
 }
 
 /// Retries a request until it succeeds, and also returns the last error. All requests here are idempotent.
