@@ -74,6 +74,9 @@ Examples:
         /// Do not ask
         #[arg(short, long)]
         yes: bool,
+        /// Also under an operator, for a keyspace that no DtKvKeyspace names; one that does creates it again, empty
+        #[arg(long)]
+        despite_operator: bool,
     },
     /// Rebuild the catalog of keyspaces after it was lost, or has lost writes
     #[command(after_help = "\

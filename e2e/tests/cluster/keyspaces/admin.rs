@@ -191,5 +191,7 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
         shell.fails(&format!("dtkv keyspace {line}"), 1, "an operator manages").await?;
     }
     promise!(operator.keyspaces(true).await? == before, "a refused command has changed the catalog");
+    shell.run("dtkv keyspace destroy managed --yes --despite-operator").await?;
+    ensure!(operator.keyspaces(true).await?.keyspaces.iter().all(|entry| entry.name != "managed"));
     cluster.finish()
 }

@@ -41,7 +41,9 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             Confirmation::new(format!("keyspace {name} has {}", summary(&entry)), json_of(&entry))
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
-        KeyspaceCommand::Destroy { name, yes } => destroy(context, &name, yes).await?,
+        KeyspaceCommand::Destroy { name, yes, despite_operator } => {
+            destroy(context, &name, yes, despite_operator).await?
+        }
         KeyspaceCommand::Repair { lost } => repair(context, &lost).await?,
     };
     context.print(&report)?;
@@ -80,13 +82,14 @@ async fn ls(context: &Context) -> Outcome {
     Ok(Confirmation::new(text.trim_end(), json!(views)))
 }
 
-async fn destroy(context: &Context, name: &str, yes: bool) -> Outcome {
+async fn destroy(context: &Context, name: &str, yes: bool, despite_operator: bool) -> Outcome {
     if !yes {
         let view = find(context, name).await?;
         let keys = count(view.keys as usize, "key");
         confirm(false, &format!("This destroys keyspace {name} for good: {keys}, {}.", view.usage()))?;
     }
-    match patient(context).keyspace_destroy(name).await.map_err(explained)? {
+    let admin = if despite_operator { overruling(context).await? } else { patient(context) };
+    match admin.keyspace_destroy(name).await.map_err(explained)? {
         true => Ok(Confirmation::new(format!("keyspace {name} destroyed"), json!({ "name": name }))),
         false => Err(not_found(name)),
     }
