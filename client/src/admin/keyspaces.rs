@@ -122,18 +122,22 @@ impl Admin {
         Ok(())
     }
 
-    /// Checks that a shard has outlived its keyspace, as it does if a restore creates it after a destroy.
+    /// Checks that a shard has lost its name to another keyspace, as it does if a restore creates it after a destroy. Any
+    /// other unlisted shard may belong to a keyspace in use, which a repair brings back.
     pub(super) async fn check_left_over(&self, group_id: u32) -> Result<(), Error> {
-        if let Some((number, _)) = numbers_of(group_id) {
-            let listed = self.keyspaces(true).await?;
-            if number > listed.last_number {
-                return Err(Error::invalid(format!(
-                    "the catalog has never listed a keyspace for g{group_id}; if that shard exists, run dtkv keyspace repair"
-                )));
-            }
-            if listed.hidden == 0 && listed.keyspaces.iter().all(|entry| entry.number != number) {
+        let listed = self.keyspaces(true).await?;
+        let is_unlisted = |(number, _)| listed.keyspaces.iter().all(|entry| entry.number != number);
+        if listed.hidden == 0 && numbers_of(group_id).is_some_and(is_unlisted) {
+            let groups = self.clone().with_shards().groups().await?.groups;
+            let shard =
+                groups.iter().find(|group| group.group_id == group_id).and_then(|group| group.shard());
+            if shard.is_some_and(|shard| listed.keyspaces.iter().any(|entry| entry.name == shard.keyspace)) {
                 return Ok(());
             }
+            return Err(Error::invalid(format!(
+                "the catalog lists no keyspace for g{group_id}; if that shard exists, run dtkv keyspace repair, and \
+                 then destroy its keyspace"
+            )));
         }
         Err(Error::invalid(format!(
             "the group ids from {CATALOG_GROUP} belong to keyspaces, and a keyspace can only be destroyed as a whole; see \

@@ -76,8 +76,7 @@ impl Run<'_> {
         if let Some(lost) = unknown.find(|group| group.replicas.iter().any(|replica| replica.tree_nodes > 1))
         {
             return Err(Error::Failed(format!(
-                "{} has keys, but the catalog has no such keyspace; if this lasts, run dtkv keyspace repair, or dtkv group \
-                 destroy if that keyspace was destroyed",
+                "{} has keys, but the catalog has no such keyspace; if this lasts, run dtkv keyspace repair",
                 lost.name()
             )));
         }

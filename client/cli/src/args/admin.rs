@@ -101,7 +101,7 @@ Examples:
     #[command(after_help = "\
 This cannot be undone. Confirm it with the id of the cluster, which dtkv status shows.
 
-A shard can be destroyed only if the catalog no longer lists its keyspace.
+A shard can be destroyed only if another keyspace has taken the name of its own.
 
 Examples:
   dtkv group destroy 9 --confirm 6f1c0a52-...")]

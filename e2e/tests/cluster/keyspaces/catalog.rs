@@ -47,10 +47,10 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
 
     let destroy = |id: u32| format!("dtkv group destroy {id} --confirm {}", cluster.cluster_id());
     shell.run(forget_b).await?;
-    shell.fails(&destroy(1_000_003_000), 2, "run dtkv keyspace repair").await?;
     shell.fails("dtkv keyspace create b", 1, "has lost its entry").await?;
     shell.fails("dtkv backup create backups", 3, "has keys, but the catalog").await?;
     promise!(shell.json("dtkv keyspace create c").await?["number"] == 4, "the number of b was used again");
+    shell.fails(&destroy(1_000_003_000), 2, "run dtkv keyspace repair").await?;
 
     // As if c had been destroyed during its restore, and created again. The repair comes to c before b.
     shell.run("dtkv -K c put key old; dtkv -g 1000000000 rm names.c").await?;
@@ -58,7 +58,7 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     ensure!(shell.json("dtkv keyspace create c").await?["number"] == new.number);
     shell.fails("dtkv keyspace repair", 4, "(g1000004000); remove them with dtkv group destroy").await?;
     promise!(shell.run("dtkv -K a get key; dtkv -K b get key").await? == "1\n2\n", "keys are lost");
-    shell.fails("dtkv backup create backups", 3, "dtkv group destroy").await?;
+    shell.fails("dtkv backup create backups", 3, "has keys, but the catalog").await?;
     shell.fails(&destroy(new.group_id(0)), 2, "dtkv keyspace destroy").await?;
     shell.run(&destroy(1_000_004_000)).await?;
     shell.run("dtkv keyspace repair").await?;

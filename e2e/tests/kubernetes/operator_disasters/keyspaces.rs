@@ -119,6 +119,7 @@ impl Teams {
 
     async fn everything_is_lost_and_restored(&self, manual: &Manual<'_>) -> Result<()> {
         let acknowledged = self.shop.namespace.pod_log(WRITER, false).await?;
+        let of_bank = self.bank.namespace.pod_log(WRITER, false).await?;
         manual.run(&manual.steps::<1>("Back up every night")?[0]).await?;
         let result = |it: &DtKvBackupSchedule| it.status.as_ref()?.last_restore_test;
         let schedule = self.store.namespace.wait_for("nightly", LONG, |it| result(it).is_some()).await?;
@@ -144,6 +145,7 @@ impl Teams {
         }
         self.store.wait_settled().await?;
         self.each_reads_only_its_own().await?;
+        self.bank.verify_log(WRITER, &of_bank).await?;
         self.one_is_limited_and_destroyed().await?;
         self.shop.more_writes(5).await?;
         self.shop.verify_log(WRITER, &acknowledged).await

@@ -124,9 +124,11 @@ impl Service {
         let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
         let in_flight = (hold.of_others() + expected.created_bytes) as u64;
-        self.0.store.check_memory(group, proceeding, in_flight)?;
         // The catalog is small, and destroying a keyspace to make room begins with a write to it.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
+        if !is_catalog {
+            self.0.store.check_memory(group, proceeding, in_flight)?;
+        }
         self.check_disk(if is_catalog { &[] } else { &submission.ops })
             .map_err(|failure| group.refuse_write(failure))?;
         Ok(hold)

@@ -1,6 +1,6 @@
 //! One shard's part of a watch across partitions.
 //!
-//! A client takes one response at a time, so those of the other shards wait. A large one is dropped instead, and read
+//! A client takes one response at a time, so those of the other shards wait. A large one is soon dropped, and read
 //! again from the history when its turn comes. Otherwise a slow client would hold a whole response for each shard.
 
 use super::router::Router;
@@ -14,10 +14,15 @@ use dtkv_node_base::failure::Failure;
 use futures::{StreamExt, stream};
 use prost::Message;
 use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// Maximum size of the waiting responses of all shards. Each shard has an equal share.
 const WAITING_BYTES_MAX: usize = 4 << 20;
+/// A larger response waits this long. The history may not have its values, so a client that keeps up must not need it.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// A response with the number of its shard.
 pub(super) type Arrival = (u32, Result<WatchEventsResponse, Failure>);
@@ -72,13 +77,17 @@ impl ShardWatch {
                 None => None,
             };
             let bytes = waiting.iter().flatten().map(Message::encoded_len).sum::<usize>();
-            let free_turn = sender.try_reserve().ok();
-            if free_turn.is_none() && bytes > self.waiting_bytes_max {
-                (waiting, self.responses) = (None, None);
-            }
-            let turn = match free_turn {
-                Some(turn) => turn,
-                None => sender.reserve().await.ok()?,
+            let mut turn = pin!(sender.reserve());
+            let in_time = match bytes > self.waiting_bytes_max {
+                true => timeout(SLOW_AFTER, &mut turn).await.ok(),
+                false => Some(turn.as_mut().await),
+            };
+            let turn = match in_time {
+                Some(turn) => turn.ok()?,
+                None => {
+                    (waiting, self.responses) = (None, None);
+                    turn.await.ok()?
+                }
             };
             let response = match waiting {
                 Some(response) => response,
