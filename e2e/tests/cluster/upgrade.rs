@@ -40,7 +40,8 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
         let ports = host::free_ports(3)?;
         let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
         let access = directory.path().join("access.toml");
-        std::fs::write(&access, rules("enforce", &[("anyone", "", "read write")], &[]))?;
+        let allow = [("anyone", "", "read write"), ("anyone", "", "read")];
+        std::fs::write(&access, rules("enforce", &allow, &[]) + "keyspaces = ['*']")?;
         let options = ClusterOptions::new(1, 2).with("access.file", format!("{access:?}"));
         // The second start reads what the first one has written in the newest format.
         for start in ["first", "second"] {

@@ -230,7 +230,11 @@ impl Service {
             }
         };
         let consistency = if question.is_fresh { Consistency::Linearizable } else { Consistency::Stale };
-        Ok(group.read_tree(consistency, deadline, read).await?.0)
+        let (found, own) = (group.read_tree(consistency, deadline, read).await?.0, self.0.store.catalog());
+        // After a crash, a replica without a leader may not have applied what its node already knows.
+        let is_behind = !question.is_fresh && own.generation == found.generation && own.index > found.index;
+        let is_needed = own.generation != question.generation || own.index > question.index;
+        Ok(if is_behind && is_needed { own.to_copy() } else { found })
     }
 }
 

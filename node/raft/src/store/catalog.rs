@@ -39,6 +39,13 @@ impl Catalog {
         catalog
     }
 
+    /// As another node gets it.
+    pub fn to_copy(&self) -> CatalogCopy {
+        let Catalog { generation, index, last_number, .. } = *self;
+        let entries = self.all().map(|keyspace| keyspace.encode_to_vec()).collect();
+        CatalogCopy { generation, index, last_number, entries }
+    }
+
     /// Whether this node has ever read the catalog.
     pub fn exists(&self) -> bool {
         self.generation != 0
