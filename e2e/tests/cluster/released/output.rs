@@ -1,6 +1,7 @@
 //! What scripts and dashboards of users read: the JSON that `dtkv` prints, and the metrics of nodes.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_client::v1::failure::Reason;
 use dtkv_e2e::checker::reference;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
@@ -18,6 +19,8 @@ const BRIEF: &[&str] = &["-d", "200ms", "-w", "100ms", "-q"];
 
 /// Commands that print JSON: the name of each, its other arguments, and what it reads.
 const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
+    // This comes first, because it moves the nodes on to the newest data format, which labels need.
+    ("keyspace create", &[&["listed", "--quota", "1GiB"]], ""),
     ("mkdir", &[&["d"]], ""),
     ("put", &[&["d.a", "1"]], ""),
     ("put", &[&["d.t", "1"], OWNED], ""),
@@ -35,8 +38,7 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     ("batch", &[], "put d.b 1\nrm d.b\n"),
     ("txn", &[], "when exists d.a\nthen put d.c 1\nthen get d.a\n"),
     ("rm", &[&["d.c"]], ""),
-    ("keyspace create", &[&["listed", "--quota", "1GiB"]], ""),
-    ("keyspace set", &[&["listed", "--quota", "2GiB"]], ""),
+    ("keyspace set", &[&["listed", "--quota", "1KiB"]], ""),
     ("keyspace ls", &[], ""),
     ("keyspace show", &[&["listed"]], ""),
     ("keyspace create", &[&["brief"]], ""),
@@ -70,6 +72,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Node and process", &["dtkv_node_", "dtkv_memory_", "dtkv_process_"]),
     ("Requests of clients", &["dtkv_service_"]),
     ("Groups", &["dtkv_group_"]),
+    ("Keyspaces", &["dtkv_keyspace_"]),
     ("Watches", &["dtkv_watch_"]),
     ("Disk", &["dtkv_engine_"]),
     ("Traffic between nodes", &["dtkv_transport_"]),
@@ -122,6 +125,11 @@ async fn use_every_metric(cluster: &mut Cluster) -> Result<()> {
         let follower = if cluster.leader(1).await? == 1 { 2 } else { 1 };
         http_get(&cluster.node(follower).client_address(), "/v1/groups/1/keys/d.a").await?;
         Ok(Some(cluster.metric(follower, "dtkv_service_forwarded_total").await?))
+    })
+    .await?;
+    wait_until("a quota to refuse a write", patience, async || {
+        let put = cluster.client().keyspace("listed").put("large", vec![1; 2_000]).await;
+        Ok(put.is_err_and(|error| error.reason() == Reason::QuotaExceeded))
     })
     .await?;
     Ok(())
