@@ -53,7 +53,8 @@ async fn every_call_of_the_contract_fails_by_the_table() -> Result<()> {
             for grpc in [grpc(), grpc().send_compressed(Gzip)] {
                 expect(call(grpc, path, Request::new(bytes(5 << 20))).await, invalid, "5242880 bytes")?;
             }
-            if has_fields(method.input_type()) {
+            // The request has bytes in field 1, which is right for this one call.
+            if has_fields(method.input_type()) && method.name() != "WatchKeyspace" {
                 expect(call(grpc(), path, Request::new(bytes(3))).await, invalid, "cannot be read")?;
             }
             expect(call(grpc(), path, with("dtkv-forward", "no", bytes(0))).await, invalid, "on or off")?;
