@@ -304,8 +304,11 @@ fn a_leader_that_hears_of_its_loss_steps_down() {
 #[test]
 fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
     let mut setup = Setup::script();
-    // So that the new members get the entry in question in their logs, and not in a snapshot.
+    // So that the new members get the entry in question in their logs, and not in a snapshot. The keys that the
+    // cluster begins with would otherwise cause a checkpoint at any time after the restart.
     setup.group.small_checkpoint_interval = Duration::MAX;
+    setup.group.checkpoint_interval = Duration::MAX;
+    setup.group.checkpoint_log_bytes = u64::MAX;
     // The audit rightly objects to what n2 does before it can learn of its loss.
     play(&setup, None, async |play: Play| {
         let cluster = &play.cluster;
