@@ -131,8 +131,11 @@ async fn speaks_http(cluster: &Cluster, node: u64) -> Result<()> {
     let lock = format!("locks/lock{}?owner=me", rand::random::<u32>());
     if curl.send("-X POST", &format!("{lock}&hold=1h")).await?.status == 200 {
         let guard = curl.expect("-X PATCH", &lock, 200).await?.header("dtkv-guard").to_owned();
-        let is_mixed = cluster.running().any(|node| cluster.node(node).program.is_some());
-        ensure!(!is_mixed || guard.contains(':'), "earlier releases cannot read {guard}");
+        for other in cluster.running().filter(|other| cluster.node(*other).program.is_some()) {
+            // 0.21.0 brought this format and the other form of guards.
+            let reads_both = cluster.admin(other).identity().await?.disk_format_version >= 6;
+            ensure!(reads_both || guard.contains(':'), "the release of n{other} cannot read {guard}");
+        }
         let owned = curl.expect("", "owners/me", 200).await?.json;
         let is_kept = |node: &serde_json::Value| node["ttl_remaining_ms"].as_u64() > Some(60_000);
         ensure!(owned["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(is_kept)), "{owned}");
