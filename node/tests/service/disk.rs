@@ -99,4 +99,5 @@ async fn a_keyspace_can_be_destroyed_to_make_room() {
     eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
     assert_refused(node.kv().await.put(put("a")).await.expect_err("it grows"));
     assert!(node.client().await.admin().keyspace_destroy("large").await.expect("it needs no space"));
+    node.stop().await;
 }
