@@ -131,7 +131,10 @@ impl Admin {
             let groups = self.clone().with_shards().groups().await?.groups;
             let shard =
                 groups.iter().find(|group| group.group_id == group_id).and_then(|group| group.shard());
-            if shard.is_some_and(|shard| listed.keyspaces.iter().any(|entry| entry.name == shard.keyspace)) {
+            // An entry without shards may be an old one that a revival has brought back.
+            let mut in_use = listed.keyspaces.iter().filter(|entry| !shards_of(entry, &groups).is_empty());
+            let is_reached = numbers_of(group_id).is_some_and(|(number, _)| number <= listed.last_number);
+            if is_reached && shard.is_some_and(|shard| in_use.any(|entry| entry.name == shard.keyspace)) {
                 return Ok(());
             }
             return Err(Error::invalid(format!(

@@ -3,7 +3,9 @@
 use super::admin::{admin, begin_create, begin_group, wait_healthy};
 use crate::cluster::backups::command::Shell;
 use anyhow::{Result, ensure};
+use dtkv_client::admin::Catalog;
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::Keyspace;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
@@ -54,6 +56,11 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
 
     // As if c had been destroyed during its restore, and created again. The repair comes to c before b.
     shell.run("dtkv -K c put key old; dtkv -g 1000000000 rm names.c").await?;
+    // An entry without shards does not show that the others are left over.
+    let bare = Keyspace { name: "c".into(), number: 5, shards: 1, ..Keyspace::default() };
+    Catalog::open(&admin).await?.swap(None, Some(&bare)).await?;
+    shell.fails(&destroy(1_000_004_000), 2, "run dtkv keyspace repair").await?;
+    shell.run("dtkv -g 1000000000 rm names.c").await?;
     let new = begin_create(&cluster, "c", &[1]).await?;
     ensure!(shell.json("dtkv keyspace create c").await?["number"] == new.number);
     shell.fails("dtkv keyspace repair", 4, "(g1000004000); remove them with dtkv group destroy").await?;

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 /// Maximum size of the waiting responses of all shards. Each shard has an equal share.
 const WAITING_BYTES_MAX: usize = 4 << 20;
-/// A larger response waits this long. The history may not have its values, so a client that keeps up must not need it.
+/// A larger response waits this long for its turn. The history may lack its values, and the watch then ends.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// A response with the number of its shard.
