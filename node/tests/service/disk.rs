@@ -41,7 +41,7 @@ async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
     assert_eq!(node.metric("dtkv_engine_disk_low").await, 0.0);
     let directory = node.stop().await;
     let node = Running::start_empty(|config| {
-        config.node.data_dir = directory.path().to_owned();
+        config.node.data_dir = directory;
         config.node.disk_reserve_bytes = Some(TOO_MUCH);
     })
     .await;

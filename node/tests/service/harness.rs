@@ -12,8 +12,9 @@ use dtkv_node::{Node, NodeError};
 use dtkv_node_base::config::{Config, Sources};
 use dtkv_node_base::planted::Plot;
 use prost::Message;
+use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -25,8 +26,22 @@ use tonic::transport::Channel;
 /// The group of every test.
 pub const GROUP: u32 = 1;
 
+thread_local! {
+    /// A node aborts the process if its directory vanishes, and its last task ends only with the runtime of the test. So
+    /// directories last as long as the thread.
+    static DIRECTORIES: RefCell<Vec<TempDir>> = RefCell::default();
+}
+
+pub fn new_directory() -> PathBuf {
+    let directory = TempDir::new().expect("a directory");
+    DIRECTORIES.with_borrow_mut(|all| {
+        all.push(directory);
+        all[all.len() - 1].path().to_owned()
+    })
+}
+
 pub struct Running {
-    pub directory: TempDir,
+    pub directory: PathBuf,
     pub config: Config,
     stop: CancellationToken,
     node: JoinHandle<Result<(), NodeError>>,
@@ -61,14 +76,14 @@ impl Running {
 
     /// Starts a node that is not in a cluster yet.
     pub async fn start_empty(change: impl FnOnce(&mut Config)) -> Running {
-        let directory = TempDir::new().expect("a directory");
-        let mut config = config(directory.path());
+        let directory = new_directory();
+        let mut config = config(&directory);
         change(&mut config);
         Running::again(directory, config).await
     }
 
     /// Starts a node on the directory of a stopped one.
-    pub async fn again(directory: TempDir, config: Config) -> Running {
+    pub async fn again(directory: PathBuf, config: Config) -> Running {
         let node = Node::build(config.clone()).await.expect("a node");
         let stop = CancellationToken::new();
         let node = tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())));
@@ -124,7 +139,7 @@ impl Running {
     }
 
     /// Stops the node like SIGTERM. Its directory stays.
-    pub async fn stop(self) -> TempDir {
+    pub async fn stop(self) -> PathBuf {
         self.stop.cancel();
         let ended = tokio::time::timeout(PATIENCE, self.node).await;
         ended.expect("it stops in time").expect("no panic").expect("no failure");

@@ -42,7 +42,7 @@ async fn what_was_written_is_there_after_a_restart() {
         v1::PutRequest { group_id: 1, key: "k".into(), value: "v".into(), ..v1::PutRequest::default() };
     node.kv().await.put(request).await.expect("written");
     let directory = node.stop().await;
-    let node = Running::start_with(|config| config.node.data_dir = directory.path().to_owned()).await;
+    let node = Running::start_with(|config| config.node.data_dir = directory).await;
     let request = v1::GetRequest { group_id: 1, key: "k".into(), consistency: 0 };
     let found = node.kv().await.get(request).await.expect("an answer").into_inner().node;
     assert_eq!(found.and_then(|node| node.value), Some("v".into()));
@@ -64,7 +64,7 @@ async fn a_node_stops_although_a_stream_is_open() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_of_another_node_is_refused() {
     let directory = Running::start().await.stop().await;
-    let mut wrong = config(directory.path());
+    let mut wrong = config(&directory);
     wrong.node.id = Some(2);
     let error = Node::build(wrong).await.err().expect("must be refused").to_string();
     assert!(error.contains("belongs to n1") && error.contains("node.id"), "{error}");
@@ -73,7 +73,7 @@ async fn a_directory_of_another_node_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_in_use_is_refused() {
     let node = Running::start_empty(|_| {}).await;
-    let error = Node::build(config(node.directory.path())).await.err().expect("must be refused");
+    let error = Node::build(config(&node.directory)).await.err().expect("must be refused");
     assert!(matches!(error, NodeError::Engine(_)) && error.to_string().contains("in use"), "{error}");
     node.stop().await;
 }
@@ -81,8 +81,8 @@ async fn a_directory_in_use_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_in_use_is_named_with_its_setting() {
     let node = Running::start_empty(|_| {}).await;
-    let directory = tempfile::TempDir::new().expect("a directory");
-    let mut taken = config(directory.path());
+    let directory = crate::harness::new_directory();
+    let mut taken = config(&directory);
     taken.listen.client = node.config.listen.client;
     let error = Node::build(taken).await.err().expect("must be refused").to_string();
     assert!(error.contains("listen.client") && error.contains(&node.config.client_address()), "{error}");

@@ -71,10 +71,11 @@ impl Model {
 }
 
 struct Run {
-    dir: tempfile::TempDir,
     memory_bytes_max: usize,
     store: Option<LogStore>,
     model: Model,
+    /// Last, so that it outlives the engine.
+    dir: tempfile::TempDir,
 }
 
 impl Run {
