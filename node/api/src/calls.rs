@@ -1,11 +1,12 @@
 //! The calls on keys, independent of the protocol that carries them. This file is the table of unary calls: which
 //! replica can answer each, and how.
 //!
-//! A call enters in `dispatch`. If another node must answer it, it goes through `forward`. Otherwise `unary` packs its
-//! operations, and `submit` passes them to the group.
+//! A call enters in `dispatch`. If it needs the leader, a `follower` may answer it, or it goes through `forward`. Where
+//! it is answered, `unary` packs its operations, and `submit` passes them to the group.
 
 mod dispatch;
 mod effects;
+mod follower;
 pub(crate) mod forward;
 pub(crate) mod frame;
 mod request;
@@ -29,6 +30,7 @@ use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use prost::Message;
+use std::task::Poll;
 use std::time::Instant;
 
 /// What a call needs from a replica.
@@ -48,6 +50,37 @@ impl Needs {
     }
 }
 
+/// Whether the call with this name does so little work that a task of its own would cost more.
+pub(crate) fn is_light(method: &str) -> bool {
+    matches!(
+        method,
+        "Get"
+            | "Put"
+            | "Mkdir"
+            | "Remove"
+            | "CompareAndSet"
+            | "UpdateTtl"
+            | "KeepAlive"
+            | "TryLock"
+            | "Unlock"
+            | "UpdateLease"
+    )
+}
+
+/// To be awaited by a call that shares its task, once it has passed on an answer of this size. After a large one, the
+/// task lets the connection send before it makes many more: `FuturesUnordered` pauses when futures wake themselves.
+pub(crate) fn make_way(answer_bytes: usize) -> impl Future<Output = ()> {
+    const LARGE_BYTES_MIN: usize = 16 << 10;
+    let mut is_due = answer_bytes >= LARGE_BYTES_MIN;
+    std::future::poll_fn(move |context| match std::mem::take(&mut is_due) {
+        true => {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }
+        false => Poll::Ready(()),
+    })
+}
+
 /// A unary call.
 pub(crate) trait Call {
     /// Its name in the contract.
@@ -57,6 +90,16 @@ pub(crate) trait Call {
 
     /// The group of a request, and which of its replicas can answer.
     fn destination(request: &Self::Request) -> (GroupId, Needs);
+
+    /// For a linearizable read: the same read, of whatever the replica has.
+    fn as_stale(_request: &Self::Request) -> Option<Self::Request> {
+        None
+    }
+
+    /// Makes the response to such a read that of a linearizable one, and returns the index that it has seen.
+    fn hide_lag(_response: &mut Self::Response) -> u64 {
+        0
+    }
 
     /// Checks the rights of the caller.
     fn check(pass: &Pass, request: &Self::Request) -> Result<(), Failure> {
@@ -77,11 +120,37 @@ pub(crate) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure>
         .map_err(|error| Failure::internal(format!("a forwarded request cannot be read: {error}")))
 }
 
+/// The parts of [`Call`] that depend on whether it reads or writes.
+macro_rules! kind {
+    (write) => {
+        fn destination(request: &Self::Request) -> (GroupId, Needs) {
+            (GroupId(request.group_id), Needs::Write)
+        }
+    };
+    (read) => {
+        fn destination(request: &Self::Request) -> (GroupId, Needs) {
+            (GroupId(request.group_id), Needs::read(request.consistency()))
+        }
+
+        fn as_stale(request: &Self::Request) -> Option<Self::Request> {
+            let mut stale =
+                (request.consistency == i32::from(Consistency::Linearizable)).then(|| request.clone())?;
+            stale.set_consistency(Consistency::Stale);
+            Some(stale)
+        }
+
+        fn hide_lag(response: &mut Self::Response) -> u64 {
+            response.lag_ms = None;
+            response.index
+        }
+    };
+}
+
 /// Defines a type for each call, and `answer_encoded` for all of them, so that none can be left out of forwarding.
 macro_rules! calls {
     (
         |$service:ident, $request:ident, $deadline:ident, $by:ident|
-        $($method:ident($input:ty) -> $output:ty, $needs:expr => $run:block)*
+        $($method:ident($input:ty) -> $output:ty, $kind:ident => $run:block)*
     ) => {
         $(
             pub(crate) struct $method;
@@ -91,9 +160,7 @@ macro_rules! calls {
                 type Request = $input;
                 type Response = $output;
 
-                fn destination($request: &$input) -> (GroupId, Needs) {
-                    (GroupId($request.group_id), $needs)
-                }
+                kind!($kind);
 
                 async fn run(
                     $service: &Service,
@@ -117,7 +184,8 @@ macro_rules! calls {
                 $($method::METHOD => {
                     let (request, pass) = (decode(request)?, &pass.for_call($method::METHOD));
                     $method::check(pass, &request)?;
-                    Ok(service.answer_here::<$method>(&request, deadline, Author { pass, once, stamp }).await?.encode_to_vec())
+                    let answer = service.answer_here::<$method>(&request, deadline, Author { pass, once, stamp });
+                    Ok(Box::pin(answer).await?.encode_to_vec())
                 })*
                 _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
             }
@@ -128,12 +196,12 @@ macro_rules! calls {
 calls! {
     |service, request, deadline, by|
 
-    Put(v1::PutRequest) -> v1::WriteResponse, Needs::Write => {
+    Put(v1::PutRequest) -> v1::WriteResponse, write => {
         let write = owned(put_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Get(v1::GetRequest) -> v1::GetResponse, Needs::read(request.consistency()) => {
+    Get(v1::GetRequest) -> v1::GetResponse, read => {
         let keys = std::slice::from_ref(&request.key);
         let (answer, _hold) = service.read(request.group_id, deadline, keys, request.consistency, by).await?;
         let (code, mut node) = items(&answer, keys)?.pop().unwrap_or_default();
@@ -141,92 +209,92 @@ calls! {
         Ok(v1::GetResponse { code: code.into(), index: answer.index, node, lag_ms: answer.lag_ms })
     }
 
-    List(v1::ListRequest) -> v1::ListResponse, Needs::read(request.consistency()) => {
+    List(v1::ListRequest) -> v1::ListResponse, read => {
         service.list_page(deadline, request).await
     }
 
-    Scan(ScanRequest) -> ScanResponse, Needs::read(request.consistency()) => {
+    Scan(ScanRequest) -> ScanResponse, read => {
         service.scan(deadline, request).await
     }
 
-    Remove(v1::RemoveRequest) -> v1::WriteResponse, Needs::Write => {
+    Remove(v1::RemoveRequest) -> v1::WriteResponse, write => {
         let write = owned(remove_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, Needs::Write => {
+    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write => {
         let write = owned(mkdir_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    BatchPut(v1::BatchPutRequest) -> v1::BatchWriteResponse, Needs::Write => {
+    BatchPut(v1::BatchPutRequest) -> v1::BatchWriteResponse, write => {
         let item = |item| put_item(item, request.create_parents);
         let items: Vec<Op<'_>> = request.items.iter().map(item).collect();
         let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, by)?;
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    BatchGet(v1::BatchGetRequest) -> v1::BatchGetResponse, Needs::read(request.consistency()) => {
+    BatchGet(v1::BatchGetRequest) -> v1::BatchGetResponse, read => {
         service.read_batch(deadline, request, by).await
     }
 
-    BatchGetPage(v1::BatchGetRequest) -> v1::BatchGetResponse, Needs::read(request.consistency()) => {
+    BatchGetPage(v1::BatchGetRequest) -> v1::BatchGetResponse, read => {
         service.read_batch_page(deadline, request).await
     }
 
-    BatchRemove(v1::BatchRemoveRequest) -> v1::BatchWriteResponse, Needs::Write => {
+    BatchRemove(v1::BatchRemoveRequest) -> v1::BatchWriteResponse, write => {
         let items: Vec<Op<'_>> = request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")).collect();
         let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, by)?;
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, Needs::Write => {
+    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write => {
         let write = owned(compare_and_set_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, Needs::Write => {
+    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write => {
         let write = owned(update_ttl_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    KeepAlive(v1::KeepAliveRequest) -> v1::OwnedResponse, Needs::Write => {
+    KeepAlive(v1::KeepAliveRequest) -> v1::OwnedResponse, write => {
         let op = owned(Op::new(Kind::KeepAlive, b"", b""), &request.session, &None, by)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 
-    DropOwner(v1::DropOwnerRequest) -> v1::OwnedResponse, Needs::Write => {
+    DropOwner(v1::DropOwnerRequest) -> v1::OwnedResponse, write => {
         let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None, by)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 
-    ListOwned(v1::ListOwnedRequest) -> v1::ListResponse, Needs::read(request.consistency()) => {
+    ListOwned(v1::ListOwnedRequest) -> v1::ListResponse, read => {
         service.owned_page(deadline, request).await
     }
 
-    TryLock(v1::TryLockRequest) -> v1::LockResponse, Needs::Write => {
+    TryLock(v1::TryLockRequest) -> v1::LockResponse, write => {
         let wait = request.wait_ms.to_le_bytes();
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, by)?).await
     }
 
-    Unlock(v1::UnlockRequest) -> v1::WriteResponse, Needs::Write => {
+    Unlock(v1::UnlockRequest) -> v1::WriteResponse, write => {
         let write = owned(Op::new(Kind::Unlock, &request.key, b""), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, Needs::Write => {
+    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write => {
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, by)?).await
     }
 
     // For HTTP: `hold_ms` counts only if the caller does not hold the lock.
-    RenewLock(v1::UpdateLeaseRequest) -> v1::LockResponse, Needs::Write => {
+    RenewLock(v1::UpdateLeaseRequest) -> v1::LockResponse, write => {
         let hold_ms = service.current_hold_ms(deadline, request).await?.unwrap_or(request.hold_ms);
         UpdateLease::run(service, &v1::UpdateLeaseRequest { hold_ms, ..request.clone() }, deadline, by).await
     }
 
-    Txn(v1::TxnRequest) -> v1::TxnResponse, Needs::Write => {
+    Txn(v1::TxnRequest) -> v1::TxnResponse, write => {
         service.transact(deadline, request, by).await
     }
 }

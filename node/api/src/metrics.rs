@@ -34,6 +34,8 @@ pub struct ServiceMetrics {
     forwarded: IntCounterVec,
     /// Time from forwarding a unary call to its answer.
     pub forward_seconds: HistogramVec,
+    /// Linearizable reads that this node has answered as a follower.
+    pub follower_reads: IntCounter,
     /// How often this node has asked its peers where a group is.
     pub lookups: IntCounter,
     /// Responses of the HTTP API, by status.
@@ -145,6 +147,10 @@ impl ServiceMetrics {
                 "Time from forwarding a unary call to its answer.",
                 "method",
             ),
+            follower_reads: counter(
+                "dtkv_service_follower_reads_total",
+                "Linearizable reads that this node answered as a follower, instead of forwarding them.",
+            ),
             lookups: counter(
                 "dtkv_service_group_lookups_total",
                 "Times that this node asked the others where a group is.",
@@ -179,7 +185,8 @@ impl ServiceMetrics {
     }
 
     fn register_own(&self, registry: &Registry) {
-        let all: [Box<dyn Collector>; 12] = [
+        let all: [Box<dyn Collector>; 13] = [
+            Box::new(self.follower_reads.clone()),
             Box::new(self.quota_refusals.clone()),
             Box::new(self.http_responses.clone()),
             Box::new(self.requests.clone()),

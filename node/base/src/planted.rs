@@ -151,6 +151,12 @@ mistakes! {
     ConfigIndexIgnored,
     /// A leader answers reads without asking a quorum whether it still leads.
     ReadWithoutQuorum,
+    /// A follower answers a read before it has applied the read index.
+    ReadIndexNotAwaited,
+    /// A read index also serves reads that arrived after the follower had asked for it.
+    ReadIndexServesLaterReads,
+    /// A leader reads under its lease while a follower that answers reads has applied more.
+    LeaseReadBehindFollower,
     /// Messages for a destroyed group reach the new group with the same id.
     GenerationIgnored,
     /// An expiry removes a node whose TTL was renewed, or that was created again.

@@ -36,6 +36,7 @@ use crate::group::parking::Parking;
 use crate::group::requests::fair_share::FairShare;
 use crate::group::requests::propose::{Proposals, WriteFrame};
 use crate::group::requests::read::{ReadFrame, Reads};
+use crate::group::requests::read_index::FollowerReads;
 use crate::group::requests::refresh::Refresh;
 use crate::group::requests::reply::FrameResult;
 use crate::group::storage::catch_up::CatchUp;
@@ -162,6 +163,7 @@ struct Inner {
     pin: leader::pin::Pin,
     heartbeat: Heartbeat,
     refresh: Refresh,
+    follower_reads: FollowerReads,
     parking: Parking,
     contact: Arc<Contact>,
     upkeep: Upkeep,

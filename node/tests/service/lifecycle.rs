@@ -88,3 +88,25 @@ async fn a_port_in_use_is_named_with_its_setting() {
     assert!(error.contains("listen.client") && error.contains(&node.config.client_address()), "{error}");
     node.stop().await;
 }
+
+/// hyper ends a connection at a CONNECT with a body, right after it has accepted the call before it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_that_arrive_as_their_connection_ends_keep_nothing_alive() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let headers = |stream: u8, fields: &[(&str, &str)]| {
+        let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
+        let block: Vec<u8> =
+            fields.iter().flat_map(|(name, value)| [vec![0], text(name), text(value)].concat()).collect();
+        [&[0, 0, block.len() as u8, 1, 4, 0, 0, 0, stream], &block[..]].concat()
+    };
+    let get = headers(1, &[(":method", "POST"), (":scheme", "http"), (":path", "/dtkv.v1.Kv/Get")]);
+    let connect = headers(3, &[(":method", "CONNECT"), (":authority", "node:1"), ("content-length", "1")]);
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let node = Running::start().await;
+    let mut stream = tokio::net::TcpStream::connect(node.config.listen.client).await.expect("a connection");
+    stream.write_all(&[&preface[..], &get, &connect].concat()).await.expect("sent");
+    let _ = stream.read_to_end(&mut Vec::new()).await;
+    let directory = node.stop().await;
+    // The directory stays locked while anything refers to the node.
+    Running::again(directory.clone(), config(&directory)).await.stop().await;
+}

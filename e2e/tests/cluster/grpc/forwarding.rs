@@ -11,6 +11,7 @@ use dtkv_e2e::cluster::Cluster;
 use std::time::{Duration, Instant};
 
 const FORWARDED: &str = "dtkv_service_forwarded_total";
+const FOLLOWER_READS: &str = "dtkv_service_follower_reads_total";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_and_nodes_without_a_replica_answer_every_call() -> Result<()> {
@@ -25,13 +26,15 @@ async fn followers_and_nodes_without_a_replica_answer_every_call() -> Result<()>
         let lookups = async || cluster.metric(node, "dtkv_service_group_lookups_total").await;
         let before = lookups().await?;
         answers_unary_calls(&cluster, node).await?;
-        ensure!(cluster.metric(node, FORWARDED).await? >= 18.0 && lookups().await? < before + 5.0);
+        let passed = cluster.metric(node, FORWARDED).await? + cluster.metric(node, FOLLOWER_READS).await?;
+        ensure!(passed >= 18.0 && lookups().await? < before + 5.0);
         carries_large_messages(&cluster, node).await?;
         reports_the_grant_of_a_lock(&cluster, node).await?;
         stays_quiet_about_a_missing_key(&cluster, node).await?;
         let missing = failure(kv(&cluster, node).put(v1::PutRequest { group_id: 9, ..put("k") }).await)?;
         ensure!(missing.reason() == Reason::GroupNotFound && !missing.outcome_unknown, "{missing:?}");
     }
+    follower_reads_see_every_write(&cluster).await?;
     is_measured_by_bench(&cluster).await?;
     cluster.finish()
 }
@@ -103,6 +106,22 @@ async fn answers_unary_calls(cluster: &Cluster, node: u64) -> Result<()> {
     ensure!(call!(remove, RemoveRequest { key: dir() }).code() == Code::Success);
     let invalid = failure(kv.get(request!(GetRequest { consistency: 9 })).await)?;
     ensure!(invalid.field == "consistency", "{invalid:?}");
+    Ok(())
+}
+
+/// On a busy machine, a follower may lag and forward the reads. So this goes on until it has answered enough itself.
+async fn follower_reads_see_every_write(cluster: &Cluster) -> Result<()> {
+    let (node, began) = (cluster.follower(1).await?, Instant::now());
+    let (mut follower, mut leader) = (kv(cluster, node), kv(cluster, cluster.leader(1).await?));
+    let enough = cluster.metric(node, FOLLOWER_READS).await? + 20.0;
+    while cluster.metric(node, FOLLOWER_READS).await? < enough {
+        let written = leader.put(put("fresh")).await?.into_inner().index;
+        let read = follower.get(request!(GetRequest { key: "fresh".into() })).await?.into_inner();
+        ensure!(read.lag_ms.is_none() && read.node.is_some_and(|node| node.update_index == written));
+        ensure!(began.elapsed() < PATIENCE, "the follower answers no reads itself");
+    }
+    let outsider = outsider(cluster).await?;
+    ensure!(cluster.metric(outsider, FOLLOWER_READS).await? == 0.0);
     Ok(())
 }
 
@@ -181,11 +200,13 @@ async fn is_measured_by_bench(cluster: &Cluster) -> Result<()> {
             futures::future::join_all(cluster.running().map(|node| cluster.metric(node, &name))).await;
         counts.into_iter().flatten().sum::<f64>()
     };
-    let before = puts().await;
-    cluster
-        .dtkv(&["bench", "put", "--api", "forwarded", "-p", "1", "-w", "0s", "-d", "2s"])
-        .await?
-        .success()?;
-    ensure!(puts().await > before);
+    for api in ["forwarded", "balanced"] {
+        let before = puts().await;
+        cluster
+            .dtkv(&["bench", "put", "--api", api, "-c", "2", "-p", "2", "-w", "0s", "-d", "2s"])
+            .await?
+            .success()?;
+        ensure!(puts().await > before, "{api}");
+    }
     Ok(())
 }

@@ -123,7 +123,7 @@ async fn use_every_metric(cluster: &mut Cluster) -> Result<()> {
     .await?;
     wait_until("a follower to forward an HTTP request", patience, async || {
         let follower = if cluster.leader(1).await? == 1 { 2 } else { 1 };
-        http_get(&cluster.node(follower).client_address(), "/v1/groups/1/keys/d.a").await?;
+        http_get(&cluster.node(follower).client_address(), "/v1/groups/1/keys/d.a?consistency=lease").await?;
         Ok(Some(cluster.metric(follower, "dtkv_service_forwarded_total").await?))
     })
     .await?;

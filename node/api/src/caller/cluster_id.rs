@@ -4,12 +4,12 @@
 use crate::caller::Caller;
 use crate::errors;
 use crate::service::Service;
-use axum::http::Response;
+use axum::http::{HeaderMap, Response};
 use dtkv_contract::cluster_id::{METADATA, RESTORED_FROM, mismatch, to_metadata};
 use dtkv_contract::v1;
 use dtkv_node_base::failure::Failure;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Request, Status};
 
 /// When a client should ask again whether the cluster has been restored.
 const RESTORE_RETRY_AFTER_MS: u32 = 1_000;
@@ -25,12 +25,15 @@ fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
 
 impl Service {
     /// Refuses the calls of clients that use another cluster.
-    pub(crate) fn check_cluster(&self, request: Request<()>, is_admin: bool) -> Result<Request<()>, Status> {
-        let wanted = request.metadata().get(METADATA).and_then(|id| id.to_str().ok()).unwrap_or_default();
-        match self.cluster_refusal(wanted, is_admin) {
-            None => Ok(request),
-            Some(failure) => Err(errors::to_status(failure, Caller::of(&request).details)),
-        }
+    pub(crate) fn check_cluster(
+        &self,
+        headers: &HeaderMap,
+        caller: Caller,
+        is_admin: bool,
+    ) -> Result<(), Status> {
+        let Some(wanted) = headers.get(METADATA).and_then(|id| id.to_str().ok()) else { return Ok(()) };
+        self.cluster_refusal(wanted, is_admin)
+            .map_or(Ok(()), |failure| Err(errors::to_status(failure, caller.details)))
     }
 
     /// Why a client of the cluster `wanted` is not served. Only this function decides it, and an accepted client does not

@@ -60,18 +60,21 @@ impl Service {
         let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
         let mut route = Route::new(self, caller, group, needs, deadline, request.encoded_len());
         let mut target = route.first().await?;
+        let by = Author { pass, once: caller.once, stamp: caller.stamp };
+        // The group may have become a shard of another keyspace since the rights were checked.
+        let check = || if pass.realm(group.0) == *checked { Ok(()) } else { C::check(pass, request) };
+        if needs == Needs::FreshRead
+            && target != Target::Here
+            && let Some(response) =
+                self.answer_as_follower::<C>(request, deadline, || check().is_ok(), by).await
+        {
+            return Ok(response);
+        }
         loop {
             let result = match target {
                 Target::Here => {
-                    if pass.realm(group.0) != *checked {
-                        C::check(pass, request)?;
-                    }
-                    self.answer_here::<C>(
-                        request,
-                        deadline,
-                        Author { pass, once: caller.once, stamp: caller.stamp },
-                    )
-                    .await
+                    check()?;
+                    self.answer_here::<C>(request, deadline, by).await
                 }
                 Target::Peer(to) => {
                     let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
@@ -88,7 +91,8 @@ impl Service {
                         timeout: left - margin(left),
                         deadline,
                     };
-                    self.forward(hop, request).await
+                    // Boxed, so that calls that are answered here do not carry its state.
+                    Box::pin(self.forward(hop, request)).await
                 }
             };
             match result {

@@ -1,170 +1,140 @@
 //! The Kv service. `calls`, `watch` and `pipe` do the work.
+//!
+//! It frames its messages itself. tonic's generated server costs a unary call more than the store does, and keeps the
+//! buffers of a stream as long as the stream.
 
-use super::CallResult;
-use super::unbuffered::{self, Diverted};
+use super::unbuffered;
 use crate::access::Pass;
+use crate::admission::arriving::{Arriving, PREFIX_BYTES};
 use crate::caller::Caller;
 use crate::calls;
 use crate::keyspace::{Address, Routed};
 use crate::service::Service;
 use crate::watch::plain::{Plain, StateWatch};
+use axum::http::{HeaderMap, HeaderValue, Response};
 use dtkv_contract::metadata::KEYSPACE;
 use dtkv_contract::v1;
-use dtkv_contract::v1::kv_server::Kv;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use futures::TryStreamExt;
-use futures::stream::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, Stream, TryStreamExt, stream};
+use prost::Message;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::metadata::MetadataMap;
 
-type StreamResult<A> = CallResult<BoxStream<'static, Result<A, Status>>>;
+type KvResult = Result<Response<Body>, Status>;
 
-impl Service {
-    async fn unary<C: Routed>(&self, request: Request<C::Request>) -> CallResult<C::Response> {
-        let caller = Caller::of(&request);
-        let status = |failure| self.status(caller, failure);
-        let address = Address::of(request.metadata(), C::destination(request.get_ref()).0).map_err(status)?;
-        let result =
-            self.answer_at::<C>(address.as_ref(), caller, &Pass::of(&request), &request.into_inner()).await;
-        result.map(Response::new).map_err(status)
+/// A call that has passed the gate.
+pub(crate) struct KvCall {
+    pub service: Service,
+    pub caller: Caller,
+    pub pass: Pass,
+    pub metadata: MetadataMap,
+    pub requests: Arriving,
+}
+
+impl KvCall {
+    /// Answers the call with this name.
+    pub fn answer(self, name: &str) -> BoxFuture<'static, KvResult> {
+        if let Err(status) = check_encoding(self.metadata.as_ref()) {
+            return ready(Err(status)).boxed();
+        }
+        match name {
+            "Get" => self.unary::<calls::Get>().boxed(),
+            "Put" => self.unary::<calls::Put>().boxed(),
+            "List" => self.unary::<calls::List>().boxed(),
+            "Remove" => self.unary::<calls::Remove>().boxed(),
+            "Mkdir" => self.unary::<calls::Mkdir>().boxed(),
+            "BatchPut" => self.unary::<calls::BatchPut>().boxed(),
+            "BatchGet" => self.unary::<calls::BatchGet>().boxed(),
+            "BatchGetPage" => self.unary::<calls::BatchGetPage>().boxed(),
+            "BatchRemove" => self.unary::<calls::BatchRemove>().boxed(),
+            "CompareAndSet" => self.unary::<calls::CompareAndSet>().boxed(),
+            "UpdateTtl" => self.unary::<calls::UpdateTtl>().boxed(),
+            "KeepAlive" => self.unary::<calls::KeepAlive>().boxed(),
+            "DropOwner" => self.unary::<calls::DropOwner>().boxed(),
+            "ListOwned" => self.unary::<calls::ListOwned>().boxed(),
+            "TryLock" => self.unary::<calls::TryLock>().boxed(),
+            "Unlock" => self.unary::<calls::Unlock>().boxed(),
+            "UpdateLease" => self.unary::<calls::UpdateLease>().boxed(),
+            "Txn" => self.unary::<calls::Txn>().boxed(),
+            "WatchState" => self.plain_watch(StateWatch::new).boxed(),
+            "WatchEvents" => self.plain_watch(|request: v1::WatchEventsRequest| request).boxed(),
+            "WatchKeyspace" => self.watch_keyspace().boxed(),
+            "Watch" => async { Ok(self.watch()) }.boxed(),
+            "Pipe" => async { Ok(self.pipe()) }.boxed(),
+            _ => ready(Err(Status::unimplemented("this node has no such call"))).boxed(),
+        }
     }
 
-    async fn open_plain_watch<W: Plain>(&self, request: Request<W>) -> StreamResult<W::Response> {
-        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
-        let status = move |failure| service.status(caller, failure);
-        let address = Address::of(request.metadata(), request.get_ref().group()).map_err(&status)?;
-        let responses =
-            self.watch_at(address.as_ref(), caller, pass, request.into_inner()).await.map_err(&status)?;
-        Ok(unbuffered::respond(responses.map_err(status)))
+    async fn unary<C: Routed>(mut self) -> KvResult {
+        let request: C::Request = self.only_request().await?;
+        let KvCall { service, caller, pass, metadata, requests } = self;
+        let status = |failure| service.status(caller, failure);
+        let address = Address::of(&metadata, C::destination(&request).0).map_err(status)?;
+        drop((metadata, requests));
+        let result = service.answer_at::<C>(address.as_ref(), caller, &pass, &request).await;
+        Ok(unbuffered::single(&result.map_err(status)?))
+    }
+
+    async fn plain_watch<Q: Message + Default, W: Plain>(mut self, watch: fn(Q) -> W) -> KvResult {
+        let (watch, status) = (watch(self.only_request().await?), self.status());
+        let address = Address::of(&self.metadata, watch.group()).map_err(&status)?;
+        let responses = self.service.watch_at(address.as_ref(), self.caller, self.pass, watch).await;
+        Ok(unbuffered::streamed(responses.map_err(&status)?.map_err(status)))
+    }
+
+    async fn watch_keyspace(mut self) -> KvResult {
+        let (request, status) = (self.only_request().await?, self.status());
+        let missing =
+            || Failure::invalid(format!("name the keyspace in the metadata {KEYSPACE}")).in_field(KEYSPACE);
+        let address = Address::of(&self.metadata, GroupId(0)).map_err(&status)?;
+        let address = address.ok_or_else(missing).map_err(&status)?;
+        let responses = self.service.watch_keyspace_events(&address, self.caller, self.pass, request).await;
+        Ok(unbuffered::streamed(responses.map_err(&status)?.map_err(status)))
+    }
+
+    fn watch(self) -> Response<Body> {
+        let (service, caller, pass) = (self.service.clone(), self.caller, self.pass.clone());
+        unbuffered::streamed(service.open_watches(caller, pass, self.all_requests()))
+    }
+
+    fn pipe(self) -> Response<Body> {
+        unbuffered::streamed(self.service.open_pipe(self.caller, self.pass, self.requests))
+    }
+
+    fn status(&self) -> impl Fn(Failure) -> Status + use<> {
+        let (service, caller) = (self.service.clone(), self.caller);
+        move |failure| service.status(caller, failure)
+    }
+
+    async fn next_request<Q: Message + Default>(&mut self) -> Result<Option<Q>, Status> {
+        let message = self.service.receive_message(self.caller, &mut self.requests).await?;
+        let request = message.map(|message| Q::decode(message.slice(PREFIX_BYTES..)));
+        request.transpose().map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// The first request, once the client has sent all that it has.
+    async fn only_request<Q: Message + Default>(&mut self) -> Result<Q, Status> {
+        let request = self.next_request().await?.ok_or_else(|| Status::internal("it has no message"))?;
+        while self.service.receive_message(self.caller, &mut self.requests).await?.is_some() {}
+        Ok(request)
+    }
+
+    fn all_requests<Q: Message + Default>(self) -> impl Stream<Item = Result<Q, Status>> {
+        stream::try_unfold(
+            self,
+            |mut call| async move { Ok(call.next_request().await?.map(|next| (next, call))) },
+        )
     }
 }
 
-#[tonic::async_trait]
-impl Kv for Service {
-    async fn put(&self, request: Request<v1::PutRequest>) -> CallResult<v1::WriteResponse> {
-        self.unary::<calls::Put>(request).await
-    }
-
-    async fn get(&self, request: Request<v1::GetRequest>) -> CallResult<v1::GetResponse> {
-        self.unary::<calls::Get>(request).await
-    }
-
-    async fn list(&self, request: Request<v1::ListRequest>) -> CallResult<v1::ListResponse> {
-        self.unary::<calls::List>(request).await
-    }
-
-    async fn remove(&self, request: Request<v1::RemoveRequest>) -> CallResult<v1::WriteResponse> {
-        self.unary::<calls::Remove>(request).await
-    }
-
-    async fn mkdir(&self, request: Request<v1::MkdirRequest>) -> CallResult<v1::WriteResponse> {
-        self.unary::<calls::Mkdir>(request).await
-    }
-
-    async fn batch_put(&self, request: Request<v1::BatchPutRequest>) -> CallResult<v1::BatchWriteResponse> {
-        self.unary::<calls::BatchPut>(request).await
-    }
-
-    async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> CallResult<v1::BatchGetResponse> {
-        self.unary::<calls::BatchGet>(request).await
-    }
-
-    async fn batch_get_page(
-        &self,
-        request: Request<v1::BatchGetRequest>,
-    ) -> CallResult<v1::BatchGetResponse> {
-        self.unary::<calls::BatchGetPage>(request).await
-    }
-
-    async fn batch_remove(
-        &self,
-        request: Request<v1::BatchRemoveRequest>,
-    ) -> CallResult<v1::BatchWriteResponse> {
-        self.unary::<calls::BatchRemove>(request).await
-    }
-
-    async fn compare_and_set(
-        &self,
-        request: Request<v1::CompareAndSetRequest>,
-    ) -> CallResult<v1::WriteResponse> {
-        self.unary::<calls::CompareAndSet>(request).await
-    }
-
-    async fn update_ttl(&self, request: Request<v1::UpdateTtlRequest>) -> CallResult<v1::WriteResponse> {
-        self.unary::<calls::UpdateTtl>(request).await
-    }
-
-    async fn keep_alive(&self, request: Request<v1::KeepAliveRequest>) -> CallResult<v1::OwnedResponse> {
-        self.unary::<calls::KeepAlive>(request).await
-    }
-
-    async fn drop_owner(&self, request: Request<v1::DropOwnerRequest>) -> CallResult<v1::OwnedResponse> {
-        self.unary::<calls::DropOwner>(request).await
-    }
-
-    async fn list_owned(&self, request: Request<v1::ListOwnedRequest>) -> CallResult<v1::ListResponse> {
-        self.unary::<calls::ListOwned>(request).await
-    }
-
-    async fn try_lock(&self, request: Request<v1::TryLockRequest>) -> CallResult<v1::LockResponse> {
-        self.unary::<calls::TryLock>(request).await
-    }
-
-    async fn unlock(&self, request: Request<v1::UnlockRequest>) -> CallResult<v1::WriteResponse> {
-        self.unary::<calls::Unlock>(request).await
-    }
-
-    async fn update_lease(&self, request: Request<v1::UpdateLeaseRequest>) -> CallResult<v1::LockResponse> {
-        self.unary::<calls::UpdateLease>(request).await
-    }
-
-    async fn txn(&self, request: Request<v1::TxnRequest>) -> CallResult<v1::TxnResponse> {
-        self.unary::<calls::Txn>(request).await
-    }
-
-    async fn watch_state(
-        &self,
-        request: Request<v1::WatchStateRequest>,
-    ) -> StreamResult<v1::WatchStateResponse> {
-        self.open_plain_watch(request.map(StateWatch::new)).await
-    }
-
-    async fn watch_events(
-        &self,
-        request: Request<v1::WatchEventsRequest>,
-    ) -> StreamResult<v1::WatchEventsResponse> {
-        self.open_plain_watch(request).await
-    }
-
-    async fn watch_keyspace(
-        &self,
-        request: Request<v1::WatchKeyspaceRequest>,
-    ) -> StreamResult<v1::WatchKeyspaceResponse> {
-        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
-        let status = move |failure| service.status(caller, failure);
-        let missing =
-            || Failure::invalid(format!("name the keyspace in the metadata {KEYSPACE}")).in_field(KEYSPACE);
-        let address = Address::of(request.metadata(), GroupId(0))
-            .and_then(|address| address.ok_or_else(missing))
-            .map_err(&status)?;
-        let responses = self
-            .watch_keyspace_events(&address, caller, pass, request.into_inner())
-            .await
-            .map_err(&status)?;
-        Ok(unbuffered::respond(responses.map_err(status)))
-    }
-
-    async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> StreamResult<v1::WatchResponse> {
-        Ok(unbuffered::respond(self.open_watches(
-            Caller::of(&request),
-            Pass::of(&request),
-            request.into_inner(),
-        )))
-    }
-
-    async fn pipe(&self, request: Request<Streaming<v1::Frame>>) -> StreamResult<v1::FrameReply> {
-        let frames =
-            Diverted::take(&request).ok_or_else(|| Status::internal("the call has not passed the gate"))?;
-        Ok(unbuffered::respond(self.open_pipe(Caller::of(&request), Pass::of(&request), frames)))
-    }
+fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
+    let is_unknown = |name: &&HeaderValue| *name != "gzip" && *name != "identity";
+    let Some(name) = headers.get("grpc-encoding").filter(is_unknown) else { return Ok(()) };
+    let mut status =
+        Status::unimplemented(format!("this node cannot read the compression {name:?}; use gzip"));
+    status.metadata_mut().as_mut().insert("grpc-accept-encoding", HeaderValue::from_static("gzip,identity"));
+    Err(status)
 }

@@ -1,18 +1,45 @@
 //! Checks a message that has arrived, before it is decoded. Decoding can take far more memory than the message has.
 
-use crate::admission::arriving::PREFIX_BYTES;
+use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES};
+use crate::caller::Caller;
+use crate::service::Service;
 use bytes::Bytes;
 use dtkv_node_base::planted::{self, Mistake};
 use flate2::bufread::GzDecoder;
+use futures::StreamExt;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use std::io::Read;
-use tonic::Status;
+use std::time::Duration;
+use tonic::{Code, Status};
 
 /// An item of a list may take two bytes in a message, and hundreds once it is decoded. Each call has a lower limit of its
 /// own, with a better explanation.
 const FIELDS_MAX: usize = 1 << 16;
 
-/// Takes a message with its prefix, and returns it uncompressed. tonic refuses every compression but gzip.
+/// How long the rest of a refused request is read before the refusal is sent.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
+
+impl Service {
+    /// The next message of a request, checked and with its prefix. None at the end, and if the client has cancelled it.
+    pub(crate) async fn receive_message(
+        &self,
+        caller: Caller,
+        messages: &mut Arriving,
+    ) -> Result<Option<Bytes>, Status> {
+        match messages.next().await {
+            Some(Ok(Arrival::Whole(message))) => check(message, self.0.options.request_bytes_max).map(Some),
+            Some(Ok(Arrival::Refused(_, failure))) => {
+                // h2 closes a connection on which much data arrives for streams that have been answered.
+                let _ = Box::pin(tokio::time::timeout(DISCARD_TIME_MAX, messages.next())).await;
+                Err(self.status(caller, failure))
+            }
+            Some(Err(status)) if status.code() != Code::Cancelled => Err(status),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Takes a message with its prefix, and returns it uncompressed. Calls with another compression than gzip are refused.
 pub(crate) fn check(message: Bytes, bytes_max: usize) -> Result<Bytes, Status> {
     let message = if message[0] == 0 { message } else { inflate(&message[PREFIX_BYTES..], bytes_max)? };
     let mut rest = &message[PREFIX_BYTES..];

@@ -1,12 +1,16 @@
-//! Takes the messages of a stream past tonic's encoder and decoder.
+//! Encodes responses.
 //!
-//! These keep their buffers as long as the stream, so one large value would stay in memory once for each watch and each
-//! client. Here the messages have memory of their own, and tonic handles only the headers and the final status.
+//! tonic's encoder keeps its buffer as long as the stream, so one large value would stay in memory once for each watch and
+//! each client. Here the messages have memory of their own.
 
-use crate::admission::arriving::{Arriving, PREFIX_BYTES};
+use crate::admission::arriving::PREFIX_BYTES;
+use crate::calls;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue};
 use bytes::{BufMut, Bytes};
 use futures::stream::{self, BoxStream};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
+use http_body_util::StreamBody;
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use prost::Message;
@@ -14,7 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tonic::body::Body;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 /// Messages that are ready together are sent together, until they have this size.
 const BATCH_BYTES: usize = 32 << 10;
@@ -28,7 +32,46 @@ struct Messages(Arc<Mutex<Option<Encoded>>>);
 /// The error with which the messages have ended.
 type Failed = Arc<Mutex<Option<Status>>>;
 
-/// A response that lacks its messages until it has passed [`complete`].
+/// The response of a unary call.
+pub(super) fn single(message: &impl Message) -> hyper::Response<Body> {
+    let mut encoded = Vec::new();
+    append(message, &mut encoded);
+    let end = calls::make_way(encoded.len()).map(|()| trailers(None));
+    with_frames(stream::iter([Ok(Frame::data(encoded.into()))]).chain(stream::once(end)))
+}
+
+/// The response of a stream.
+pub(super) fn streamed<M: Message>(
+    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+) -> hyper::Response<Body> {
+    let failed = Failed::default();
+    let batches = encode(messages, failed.clone()).map(|batch| Ok(Frame::data(batch)));
+    with_frames(batches.chain(stream::once(async move { trailers(failed.lock().take()) })))
+}
+
+fn with_frames(
+    frames: impl Stream<Item = Result<Frame<Bytes>, Status>> + Send + 'static,
+) -> hyper::Response<Body> {
+    let mut response = hyper::Response::new(Body::new(StreamBody::new(frames)));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}
+
+fn trailers(error: Option<Status>) -> Result<Frame<Bytes>, Status> {
+    let mut trailers = HeaderMap::with_capacity(1);
+    error.unwrap_or_else(|| Status::ok("")).add_header(&mut trailers)?;
+    Ok(Frame::trailers(trailers))
+}
+
+fn append(message: &impl Message, to: &mut Vec<u8>) {
+    let length = message.encoded_len();
+    to.reserve(PREFIX_BYTES + length);
+    to.put_u8(0);
+    to.put_u32(length as u32);
+    message.encode(to).expect("a vector grows as needed");
+}
+
+/// For a service of tonic: a response that lacks its messages until it has passed [`complete`].
 pub(super) fn respond<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> Response<BoxStream<'static, Result<M, Status>>> {
@@ -56,11 +99,7 @@ fn encode<M: Message>(
                 (*failed.lock(), messages) = (next.and_then(Result::err), None);
                 break;
             };
-            let length = message.encoded_len();
-            batch.reserve(PREFIX_BYTES + length);
-            batch.put_u8(0);
-            batch.put_u32(length as u32);
-            message.encode(&mut batch).expect("a vector grows as needed");
+            append(&message, &mut batch);
         }
         match batch.is_empty() {
             true if messages.is_some() => Poll::Pending,
@@ -97,20 +136,5 @@ impl hyper::body::Body for Completed {
             self.messages = None;
         }
         Pin::new(&mut self.status).poll_frame(context)
-    }
-}
-
-/// The messages of a request, as its extension.
-#[derive(Clone)]
-pub(crate) struct Diverted(Arc<Mutex<Option<Arriving>>>);
-
-impl Diverted {
-    pub fn new(messages: Arriving) -> Diverted {
-        Diverted(Arc::new(Mutex::new(Some(messages))))
-    }
-
-    /// Takes the messages that the gate has put beside a request.
-    pub fn take<T>(request: &Request<T>) -> Option<Arriving> {
-        request.extensions().get::<Diverted>()?.0.lock().take()
     }
 }

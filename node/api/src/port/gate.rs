@@ -2,96 +2,131 @@
 //! does not allow, and replaces tonic's own errors, so that all statuses come from `errors`. Requests other than gRPC
 //! go to `http`.
 
-use crate::access::Need;
-use crate::admission::arriving::Arrival;
+use crate::access::{Need, Pass};
 use crate::caller::Caller;
+use crate::calls;
 use crate::calls::rights::{self, Row};
 use crate::errors::{self, DetailsFormat};
-use crate::grpc::message;
-use crate::grpc::unbuffered::{self, Diverted};
+use crate::grpc::kv::KvCall;
+use crate::grpc::unbuffered;
 use crate::service::Service;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
-use axum::http::{Request, Response};
+use axum::http::{HeaderMap, Request, Response};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::accept::Origin;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::StreamBody;
-use hyper::body::Frame;
+use hyper::body::{Frame, Incoming};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::task::Poll;
+use std::time::Instant;
 use tonic::body::Body;
+use tonic::metadata::MetadataMap;
+use tonic::service::Routes;
 use tonic::{Code, Status};
+use tower::ServiceExt;
 
-/// How long the rest of a refused request is read before the refusal is sent.
-const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// The gate in front of the services of a port.
-#[derive(Clone)]
-pub(crate) struct Gate<S> {
+/// The gate of one connection.
+pub(super) struct Gate {
     pub service: Service,
-    pub routes: S,
-    /// The connections are beyond the limit.
+    /// All services but Kv.
+    pub routes: Routes,
+    pub origin: Arc<Origin>,
+    /// The connection is beyond the limit.
     pub is_late: bool,
 }
 
-impl<S> tower::Service<Request<Body>> for Gate<S>
-where
-    S: tower::Service<Request<Body>, Response = Response<Body>, Error: 'static, Future: Send + 'static>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = BoxFuture<'static, Result<Response<Body>, S::Error>>;
+type Answer = BoxFuture<'static, Result<Response<Body>, Status>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.routes.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+impl Gate {
+    /// Begins a call. Also returns whether it is light; see [`calls::is_light`].
+    pub fn answer(&self, request: Request<Incoming>) -> (bool, impl Future<Output = Response<Body>> + use<>) {
+        let (mut request, service) = (request.map(Body::new), self.service.clone());
         if !is_grpc(&request) {
-            return Box::pin(self.service.clone().answer_http(request, self.is_late).map(Ok));
+            request.extensions_mut().insert(self.origin.clone());
+            return (false, service.answer_http(request, self.is_late).boxed().left_future());
         }
         let (caller, invalid) = Caller::read(request.headers());
-        // Health and reflection have the errors that their standards prescribe.
-        let is_ours = request.uri().path().starts_with("/dtkv.");
-        request.extensions_mut().insert(caller);
         let Some((name, row)) = rights::row(request.uri().path()) else {
             let unknown =
-                self.service.name_cluster(Status::unimplemented("this node has no such call").into_http());
-            return Box::pin(async { Ok(unknown) });
+                service.name_cluster(Status::unimplemented("this node has no such call").into_http());
+            return (false, ready(unknown).boxed().left_future());
         };
-        let origin = request.extensions().get::<Arc<Origin>>().cloned();
-        let admitted = invalid.map_or_else(|| self.service.let_in(name, row, &mut request), Err);
+        // Health and reflection have the errors that their standards prescribe.
+        let is_ours = request.uri().path().starts_with("/dtkv.");
+        let admitted = invalid.map_or_else(|| self.let_in(name, row, request.headers_mut()), Err);
         // With details, Rust clients before 0.8.0 would take this for a node without groups.
         if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
             (&admitted, name, caller.details)
         {
             let bare = Status::new(errors::code(failure.reason), &failure.message).into_http();
-            return Box::pin(async { Ok(bare) });
+            return (false, ready(bare).boxed().left_future());
         }
-        let call =
-            admitted.map(|()| self.routes.call(self.service.count_arrivals(name, row, caller, request)));
-        let service = self.service.clone();
-        Box::pin(async move {
-            let result = match call {
-                Ok(call) => match until(caller.cutoff, call).await.transpose()? {
-                    Some(response) if is_ours => service.check_response(response),
-                    Some(response) => Ok(response),
-                    None => Err(late()),
-                },
-                Err(failure) => Err(failure),
-            };
-            let response = result.unwrap_or_else(|failure| service.status(caller, failure).into_http());
-            Ok(service.name_cluster(service.count_unsent(
-                unbuffered::complete(response),
-                origin,
-                name.starts_with("Watch"),
-            )))
-        })
+        let call = admitted.map_err(|failure| service.status(caller, failure));
+        let call = call.and_then(|pass| self.begin(name, row, caller, pass, request));
+        let (call, origin) = (call.unwrap_or_else(|status| ready(Err(status)).boxed()), self.origin.clone());
+        let response = until(caller.cutoff, call).map(move |answer| {
+            let response = answer.map(|answer| answer.unwrap_or_else(Status::into_http)).ok_or_else(late);
+            let response = response
+                .and_then(|response| if is_ours { service.check_response(response) } else { Ok(response) });
+            let response = response.unwrap_or_else(|failure| service.status(caller, failure).into_http());
+            service.name_cluster(service.count_unsent(response, Some(origin), name.starts_with("Watch")))
+        });
+        (calls::is_light(name), response.right_future())
+    }
+
+    /// None for a call that anybody may make.
+    fn let_in(&self, call: &'static str, row: Row, headers: &mut HeaderMap) -> Result<Option<Pass>, Failure> {
+        let need = match row {
+            Row::Public => return Ok(None),
+            Row::AnyRule => Need::AnyRule,
+            Row::Operate => Need::Operate,
+        };
+        let pass = self.service.0.access.pass(call, self.origin.clone(), headers.remove(AUTHORIZATION))?;
+        pass.require(0, need)?;
+        Ok(Some(pass.introduced(headers)))
+    }
+
+    /// Passes a call to its service. Unless it is public, its messages count against the memory while they arrive.
+    fn begin(
+        &self,
+        name: &str,
+        row: Row,
+        caller: Caller,
+        pass: Option<Pass>,
+        request: Request<Body>,
+    ) -> Result<Answer, Status> {
+        let (service, (mut head, mut body)) = (self.service.clone(), request.into_parts());
+        if let Some(pass) = pass {
+            let (requests, path) = (service.0.arrivals.of(body), head.uri.path());
+            if path.starts_with("/dtkv.v1.Kv/") {
+                if self.is_late {
+                    service.check_late().map_err(|failure| service.status(caller, failure))?;
+                }
+                service.check_cluster(&head.headers, caller, false)?;
+                let metadata = MetadataMap::from_headers(head.headers);
+                return Ok(KvCall { service, caller, pass, metadata, requests }.answer(name));
+            }
+            if path.starts_with("/dtkv.v1.Admin/") {
+                service.check_cluster(&head.headers, caller, true)?;
+            }
+            let whole = stream::try_unfold((service, requests), move |(service, mut requests)| async move {
+                let message = service.receive_message(caller, &mut requests).await?;
+                Ok::<_, Status>(message.map(|message| (Frame::data(message), (service, requests))))
+            });
+            body = Body::new(StreamBody::new(whole.fuse()));
+            head.extensions.insert(pass);
+        }
+        head.extensions.insert(caller);
+        if row == Row::Operate {
+            head.extensions.insert(row);
+        }
+        let call = self.routes.clone().oneshot(Request::from_parts(head, body));
+        Ok(call.map(|Ok(response)| Ok(unbuffered::complete(response))).boxed())
     }
 }
 
@@ -102,7 +137,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
         || !headers.contains_key(ORIGIN) && rights::row(request.uri().path()).is_some()
 }
 
-/// Runs a call until the cutoff. The clock decides, because on a busy node tonic's timer may fire together with ours.
+/// Runs a call until the cutoff. The clock decides, because on a busy node the timer may fire late.
 async fn until<T>(cutoff: Option<Instant>, call: impl Future<Output = T>) -> Option<T> {
     let Some(cutoff) = cutoff else { return Some(call.await) };
     let mut call = pin!(tokio::time::timeout_at(cutoff.into(), call));
@@ -118,52 +153,7 @@ fn late() -> Failure {
 }
 
 impl Service {
-    fn let_in(&self, call: &'static str, row: Row, request: &mut Request<Body>) -> Result<(), Failure> {
-        let need = match row {
-            Row::Public => return Ok(()),
-            Row::AnyRule => Need::AnyRule,
-            Row::Operate => Need::Operate,
-        };
-        let origin = request.extensions_mut().remove::<Arc<Origin>>();
-        let origin =
-            origin.ok_or_else(|| Failure::internal("the call has not come through a client port"))?;
-        let pass = self.0.access.pass(call, origin, request.headers_mut().remove(AUTHORIZATION))?;
-        pass.require(0, need)?;
-        let pass = pass.introduced(request.headers());
-        request.extensions_mut().insert(pass);
-        if row == Row::Operate {
-            request.extensions_mut().insert(row);
-        }
-        Ok(())
-    }
-
-    /// Makes the messages of a request count against the memory while they arrive.
-    fn count_arrivals(&self, call: &str, row: Row, caller: Caller, request: Request<Body>) -> Request<Body> {
-        if row == Row::Public {
-            return request;
-        }
-        let (mut head, body) = request.into_parts();
-        let messages = self.0.arrivals.of(body);
-        if call == "Pipe" {
-            head.extensions.insert(Diverted::new(messages));
-            return Request::from_parts(head, Body::empty());
-        }
-        let whole = stream::unfold((self.clone(), messages), move |(service, mut messages)| async move {
-            let message = match messages.next().await? {
-                Ok(Arrival::Whole(message)) => message::check(message, service.0.options.request_bytes_max),
-                Ok(Arrival::Refused(_, failure)) => {
-                    // h2 closes a connection on which much data arrives for streams that have been answered.
-                    let _ = tokio::time::timeout(DISCARD_TIME_MAX, messages.next()).await;
-                    Err(service.status(caller, failure))
-                }
-                Err(status) => Err(status),
-            };
-            Some((message.map(Frame::data), (service, messages)))
-        });
-        Request::from_parts(head, Body::new(StreamBody::new(whole.fuse())))
-    }
-
-    /// Our own errors have details. One without comes from tonic, before the call has begun.
+    /// Our own errors have details. One without says that the request cannot be read, so the call has not begun.
     fn check_response(&self, response: Response<Body>) -> Result<Response<Body>, Failure> {
         match response.extensions().get::<Status>() {
             Some(status) if status.details().is_empty() && status.code() != Code::Unimplemented => {
@@ -173,7 +163,7 @@ impl Service {
         }
     }
 
-    /// The failure for a request message that tonic could not read.
+    /// The failure for a request message that cannot be read.
     pub(crate) fn unreadable(&self, status: &Status) -> Failure {
         Failure::invalid(match status.code() {
             Code::OutOfRange | Code::ResourceExhausted => format!(

@@ -15,19 +15,36 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_net::transport::{PROBE, ReplySender};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::unconstrained;
 
 impl Service {
     pub(crate) fn answer_peers(&self) {
         // The service owns the transport.
         let service = Arc::downgrade(&self.0);
-        self.0.transport.set_forward_handler(Arc::new(move |message, reply| {
+        self.0.transport.set_forward_handler(Arc::new(move |messages, reply| {
             if let Some(inner) = service.upgrade() {
-                tokio::spawn(Service(inner, Audience::Inner).answer_peer(message, reply));
+                Service(inner, Audience::Inner).answer_batch(messages, &reply);
             }
         }));
+    }
+
+    /// Light calls share a task. So they reach their groups together, and their answers return together.
+    fn answer_batch(&self, messages: Vec<pb::Message>, reply: &ReplySender) {
+        let light = FuturesUnordered::new();
+        for message in messages {
+            let is_light =
+                matches!(&message.body, Some(Body::Forwarded(call)) if calls::is_light(&call.method));
+            let answer = self.clone().answer_peer(message, reply.clone());
+            if is_light { light.push(answer) } else { drop(tokio::spawn(answer)) }
+        }
+        if !light.is_empty() {
+            tokio::spawn(unconstrained(light.collect::<()>()));
+        }
     }
 
     async fn answer_peer(self, message: pb::Message, reply: ReplySender) {
@@ -35,7 +52,7 @@ impl Service {
         let answer = match message.body {
             Some(Body::ReplicaQuery(_)) => self.replica_state(group).map(Body::ReplicaState),
             Some(Body::Forwarded(call)) if call.onward.is_empty() => self.answer_call(group, call).await,
-            Some(Body::Forwarded(call)) => self.relay(group, call).await,
+            Some(Body::Forwarded(call)) => Box::pin(self.relay(group, call)).await,
             _ => Ok(Body::Refused("this node does not know the request".to_owned())),
         };
         // The peer adds the address of the leader that its client can reach.
@@ -43,26 +60,36 @@ impl Service {
             Body::ForwardedFailure(errors::to_v1(failure, |_| None).encode_to_vec().into())
         });
         // While answers wait for a slow peer, the budget refuses new calls.
-        let _hold = self.0.budget.force(body.encoded_len() + REQUEST_OVERHEAD_BYTES);
+        let bytes = body.encoded_len();
+        let hold = self.0.budget.force(bytes + REQUEST_OVERHEAD_BYTES);
         let sent = reply.send_when_room(pb::Message { body: Some(body), ..message });
         // Without an answer, the peer reports an unknown outcome.
         let _ = tokio::time::timeout(self.0.transport.options().call_timeout, sent).await;
+        drop(hold);
+        calls::make_way(bytes).await;
     }
 
     async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
         let pass = || self.0.access.vouched("", &call.identity).labelled(&call.owner_label);
+        // Boxed, so that small calls do not carry the state of large ones.
         let response = match call.method.as_str() {
             StateWatch::METHOD => {
-                self.watch_once::<StateWatch>(&call.identity, call.shard_stamp, request, timeout).await
-            }
-            WatchEventsRequest::METHOD => {
-                self.watch_once::<WatchEventsRequest>(&call.identity, call.shard_stamp, request, timeout)
+                Box::pin(self.watch_once::<StateWatch>(&call.identity, call.shard_stamp, request, timeout))
                     .await
             }
-            frame::METHOD => self.answer_peers_frame(pass(), request, timeout).await,
-            LOCATE => self.offer_way(group, request).await,
-            catalog::READ => self.answer_catalog(request, self.deadline(Some(timeout))).await,
+            WatchEventsRequest::METHOD => {
+                Box::pin(self.watch_once::<WatchEventsRequest>(
+                    &call.identity,
+                    call.shard_stamp,
+                    request,
+                    timeout,
+                ))
+                .await
+            }
+            frame::METHOD => Box::pin(self.answer_peers_frame(pass(), request, timeout)).await,
+            LOCATE => Box::pin(self.offer_way(group, request)).await,
+            catalog::READ => Box::pin(self.answer_catalog(request, self.deadline(Some(timeout)))).await,
             catalog::FOLLOW => Ok(self.note_catalog()),
             quota::METHOD => self.answer_usage(request),
             PROBE => Ok(Vec::new()),

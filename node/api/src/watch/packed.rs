@@ -22,9 +22,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Interval, MissedTickBehavior};
-use tokio_stream::Stream;
+use tokio_stream::{Stream, StreamExt};
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Limits for watches.
 #[derive(Clone, Debug)]
@@ -107,7 +107,7 @@ impl Service {
         &self,
         caller: Caller,
         pass: Pass,
-        requests: Streaming<v1::WatchRequest>,
+        requests: impl Stream<Item = Result<v1::WatchRequest, Status>> + Send + 'static,
     ) -> Deliveries {
         let limits = &self.0.options.watch;
         let outbox = self.new_outbox();
@@ -174,12 +174,13 @@ impl Service {
     async fn read_watch_requests(
         &self,
         pass: &Mutex<Pass>,
-        mut requests: Streaming<v1::WatchRequest>,
+        requests: impl Stream<Item = Result<v1::WatchRequest, Status>>,
         outbox: &Arc<Outbox>,
     ) -> Result<(), Failure> {
+        let mut requests = std::pin::pin!(requests);
         loop {
             outbox.room_for_news().await;
-            let request = requests.message().await.map_err(|status| self.unreadable(&status))?;
+            let request = requests.try_next().await.map_err(|status| self.unreadable(&status))?;
             let Some(request) = request else { return Ok(()) };
             self.judge_again(&mut pass.lock(), outbox)?;
             if request.acknowledged_bytes > 0 {

@@ -42,13 +42,20 @@ impl<'a> Lookahead<'a> {
 }
 
 impl Tree {
-    /// Looks up the nodes of these keys together.
+    /// Looks up the nodes of these keys together. Each loop follows one pointer for all keys, and has no branch that
+    /// depends on what it loads; otherwise the CPU could not run ahead.
     #[inline]
     pub(super) fn look_up<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let mut seen = 0;
-        for key in keys {
-            let body = self.find(key).map(|slot| &self.slab[slot].body);
-            if let Some(Body::Value(value)) = body {
+        let mut hashes = [None; LOOKED_UP_AT_ONCE];
+        hashes.iter_mut().zip(keys).for_each(|(hash, key)| *hash = Some(self.index.hash(key)));
+        let nodes = hashes.map(|hash| Some(&self.slab[self.index.guess(hash?)?]));
+        let mut seen = nodes
+            .iter()
+            .flatten()
+            .fold(0, |all, node| all ^ node.meta.update_index as u8 ^ node.key.len() as u8);
+        for node in nodes.into_iter().flatten() {
+            seen ^= node.key.first().unwrap_or(&0);
+            if let Body::Value(value) = &node.body {
                 let lines = value.iter().take(SEEN_BYTES_MAX).step_by(CACHE_LINE_BYTES);
                 seen ^= lines.fold(0, |all, byte| all ^ byte);
             }

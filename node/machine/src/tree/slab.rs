@@ -105,6 +105,12 @@ impl KeyIndex {
         self.shards[hash.shard()].find(hash.spread(), same).map(|(_, slot)| *slot)
     }
 
+    /// The slot that probably has the key with this hash. It reads no node.
+    #[inline]
+    pub(super) fn guess(&self, hash: KeyHash) -> Option<Slot> {
+        self.shards[hash.shard()].find(hash.spread(), |(h, _)| *h == hash).map(|(_, slot)| *slot)
+    }
+
     /// Adds a key that is not in the index yet.
     pub(super) fn insert(&mut self, hash: KeyHash, slot: Slot) {
         self.shards[hash.shard()].insert_unique(hash.spread(), (hash, slot), |(h, _)| h.spread());

@@ -34,8 +34,8 @@ const LARGE_PROBE_BYTES: usize = 10_000;
 /// The method of a call that only tests the lane. Any answer will do, even the refusal of an earlier release.
 pub const PROBE: &str = "Probe";
 
-/// Receives the messages of the lane. It must not block.
-pub type ForwardHandler = Arc<dyn Fn(pb::Message, ReplySender) + Send + Sync>;
+/// Receives the messages of the lane that have arrived together. It must not block.
+pub type ForwardHandler = Arc<dyn Fn(Vec<pb::Message>, ReplySender) + Send + Sync>;
 
 /// The lane to one peer.
 #[derive(Debug, Default)]
@@ -243,7 +243,8 @@ impl Transport {
             }
             if works() { Ok(()) } else { Err(unreachable(to, "its lane for forwarded calls has stalled")) }
         };
-        match tokio::time::timeout_at(deadline.into(), check).await {
+        // Boxed, so that calls do not carry its state.
+        match Box::pin(tokio::time::timeout_at(deadline.into(), check)).await {
             Ok(Err(failure)) if !failure.outcome_unknown => Err(failure),
             Ok(Ok(())) => Ok(()),
             _ => Err(unreachable(to, "it did not answer a probe")),

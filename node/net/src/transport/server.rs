@@ -212,7 +212,7 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
     if connection.lane == pb::Lane::Forward
         && let Some(handle) = shared.forward_handler.read().clone()
     {
-        return messages.into_iter().for_each(|message| handle(message, reply.clone()));
+        return handle(messages, reply);
     }
     let inbound = shared.inbound().filter(|_| connection.lane != pb::Lane::Forward);
     for message in messages {

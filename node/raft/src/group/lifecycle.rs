@@ -19,6 +19,7 @@ use crate::group::metrics::ReplicaMetrics;
 use crate::group::parking::Parking;
 use crate::group::requests::propose::Proposals;
 use crate::group::requests::read::{Patience as ReadPatience, Reads};
+use crate::group::requests::read_index::FollowerReads;
 use crate::group::requests::refresh::Refresh;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::log_store::LogStore;
@@ -191,6 +192,7 @@ impl Group {
             search: Search::default(),
             heartbeat: Heartbeat::default(),
             refresh: Refresh::default(),
+            follower_reads: FollowerReads::default(),
             parking: Parking::new(now),
             contact,
             upkeep: Upkeep::new(now, recover_to),
@@ -267,6 +269,9 @@ impl Group {
         }
         if matches!(message.body, Some(Body::CommittedQuery(_))) {
             return self.answer_committed(message.call, reply);
+        }
+        if matches!(message.body, Some(Body::ReadIndexQuery(_))) {
+            return self.answer_read_index(message.call, reply);
         }
         if let Some(Body::EntryQuery(index)) = message.body {
             return self.answer_entry(index, message.call, reply);

@@ -4,6 +4,7 @@ pub(super) mod cost;
 pub mod fair_share;
 pub mod propose;
 pub mod read;
+pub mod read_index;
 pub(super) mod refresh;
 pub mod reply;
 pub mod watch;

@@ -16,8 +16,14 @@ async fn forwarding() -> (Node, Node, Received) {
     let peer_address = b.address.clone();
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     let (calls, received) = mpsc::unbounded_channel();
-    b.transport.set_forward_handler(Arc::new(move |message, reply| drop(calls.send((message, reply)))));
+    b.transport.set_forward_handler(Arc::new(move |messages, reply| {
+        messages.into_iter().for_each(|message| drop(calls.send((message, reply.clone()))))
+    }));
     (a, b, received)
+}
+
+fn answer_all(calls: Vec<pb::Message>, reply: ReplySender) {
+    calls.into_iter().for_each(|call| reply.send(pb::Message { body: None, ..call }));
 }
 
 async fn forward(from: &Node) -> Result<pb::Message, Failure> {
@@ -193,7 +199,7 @@ async fn is_jammed_after_one_stall() -> bool {
     eventually("a new connection", || ready(link.is_connected())).await;
     (0..4).for_each(|_| peer.forward.look(3));
     // Small calls pass again, which does not end the jam.
-    b.transport.set_forward_handler(Arc::new(|call, reply| reply.send(pb::Message { body: None, ..call })));
+    b.transport.set_forward_handler(Arc::new(answer_all));
     eventually("a small call passes", || forward(&a)).await;
     peer.forward.look(3);
     a.transport.is_forwarding_jammed(NodeId(2))
@@ -220,7 +226,7 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
         identity.peer_address.clone_from(&peer_address);
     };
     let (a, b) = (Node::start(1, options).await, Node::start(2, behind_link).await);
-    b.transport.set_forward_handler(Arc::new(|call, reply| reply.send(pb::Message { body: None, ..call })));
+    b.transport.set_forward_handler(Arc::new(answer_all));
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     let delay = std::cell::Cell::new(Duration::ZERO);
     let relay = async {

@@ -93,10 +93,10 @@ async fn pair(ca: &Authority) -> (Certified, Certified, mpsc::UnboundedReceiver<
     let b = Certified::start(2, TlsMode::Required, ca, (2, "c")).await;
     a.0.knows(&b.0);
     let (calls, received) = mpsc::unbounded_channel();
-    b.0.transport.set_forward_handler(Arc::new(move |message, reply| {
+    b.0.transport.set_forward_handler(Arc::new(move |messages, reply| {
         // A lane on which a call waits for long also carries probes, which have no call id.
-        if message.call != 0 {
-            drop(calls.send((message, reply)));
+        for message in messages.into_iter().filter(|message| message.call != 0) {
+            drop(calls.send((message, reply.clone())));
         }
     }));
     (a, b, received)

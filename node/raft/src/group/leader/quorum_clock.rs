@@ -29,6 +29,8 @@ pub struct QuorumClock {
     /// The last term in which it resigned. openraft does not know that, because its core may be what hangs.
     resigned_term: AtomicU64,
     resignation: Notify,
+    /// The highest commit index that this replica has sent to any other.
+    announced: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +51,7 @@ impl QuorumClock {
             offered_at: Mutex::default(),
             resigned_term: AtomicU64::new(0),
             resignation: Notify::new(),
+            announced: AtomicU64::new(0),
         }
     }
 
@@ -89,6 +92,16 @@ impl QuorumClock {
     /// be elected at any time.
     pub fn allows_lease(&self, term: u64) -> bool {
         self.offered_term.load(Ordering::SeqCst) < term || planted::has(Mistake::LeaseKeptAfterOffer)
+    }
+
+    /// Call this before a request with this commit index is sent.
+    pub fn announce(&self, committed: u64) {
+        self.announced.fetch_max(committed, Ordering::SeqCst);
+    }
+
+    /// No follower has applied more than this on the word of this leader.
+    pub fn announced(&self) -> u64 {
+        self.announced.load(Ordering::SeqCst)
     }
 
     /// The replica on `node` accepted a request that this replica sent at `sent` as the leader of `term`, and that

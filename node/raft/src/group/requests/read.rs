@@ -17,6 +17,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake, Spot};
+use dtkv_node_machine::tree::Lookahead;
 use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, LinearizableReadError, RaftError};
@@ -71,6 +72,8 @@ pub struct Reads {
     /// The last term in which a round succeeded here. From then on this leader has applied everything that
     /// earlier leaders committed, so its lease is enough.
     confirmed_term: AtomicU64,
+    /// The last term in which this leader gave out a read index.
+    shared_term: AtomicU64,
     metrics: ReplicaMetrics,
 }
 
@@ -85,8 +88,8 @@ impl Reads {
         patience: Patience,
         metrics: ReplicaMetrics,
     ) -> Reads {
-        let (queue, confirmed_term) = (Mutex::default(), AtomicU64::new(0));
-        Reads { group, raft, replica, contact, quorum, queue, patience, confirmed_term, metrics }
+        let (queue, confirmed_term, shared_term) = Default::default();
+        Reads { group, raft, replica, contact, quorum, queue, patience, confirmed_term, shared_term, metrics }
     }
 
     /// Starts a read without waiting. The reply is called exactly once.
@@ -94,10 +97,11 @@ impl Reads {
         match frame.consistency {
             Consistency::Stale => {
                 let lag_ms = self.lag_ms();
-                let answer = answer_gets(&self.replica, &frame.ops);
+                let answer = answer_gets(&self.replica, &frame.ops, frame.count);
                 (frame.reply)(answer.map(|answer| FrameResult { lag_ms, ..answer }));
             }
-            Consistency::Lease => match self.by_lease(|| answer_gets(&self.replica, &frame.ops)) {
+            Consistency::Lease => match self.by_lease(|| answer_gets(&self.replica, &frame.ops, frame.count))
+            {
                 Some(answer) => (frame.reply)(answer),
                 None => self.read_by_index(frame),
             },
@@ -107,7 +111,7 @@ impl Reads {
 
     /// Returns the result of `read` if this leader had a lease throughout; otherwise None.
     pub fn by_lease<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
-        if !self.holds_lease() {
+        if !self.holds_lease() || self.is_behind_followers() {
             return None;
         }
         planted::pause(Spot::LeaseRead);
@@ -117,10 +121,22 @@ impl Reads {
         (self.holds_lease() || planted::has(Mistake::LeaseNotCheckedAgain)).then_some(found)
     }
 
+    /// Call this before a follower may answer reads in this term.
+    pub(super) fn share(&self, term: u64) {
+        self.shared_term.fetch_max(term, Ordering::SeqCst);
+    }
+
+    /// A follower can apply an entry before its leader does, and show it to a reader who then asks here.
+    fn is_behind_followers(&self) -> bool {
+        self.shared_term.load(Ordering::SeqCst) >= self.confirmed_term.load(Ordering::Acquire)
+            && self.quorum.announced() > self.replica.applied_index()
+            && !planted::has(Mistake::LeaseReadBehindFollower)
+    }
+
     fn read_by_index(self: &Arc<Self>, frame: ReadFrame) {
         let replica = self.replica.clone();
         let grant: Grant = Box::new(move |granted| {
-            let answer = granted.and_then(|()| answer_gets(&replica, &frame.ops));
+            let answer = granted.and_then(|()| answer_gets(&replica, &frame.ops, frame.count));
             (frame.reply)(answer);
         });
         self.wait_for_round(frame.deadline, grant);
@@ -272,12 +288,22 @@ impl Reads {
 
 /// Answers packed gets from the tree. The size of the answer is known only while it is built, so the limit is
 /// checked after each key.
-fn answer_gets(replica: &Replica, ops: &[u8]) -> Result<FrameResult, Failure> {
+fn answer_gets(replica: &Replica, ops: &[u8], count: u32) -> Result<FrameResult, Failure> {
+    const FIRST_RESULT_BYTES: usize = 64;
+    const SPARE_BYTES: usize = 8;
+    const RESERVED_BYTES_MAX: usize = 128 << 10;
     let clock_ms = replica.clock_ms();
     let state = replica.state()?;
-    let mut results = Vec::with_capacity((ops.len() * 4).min(ANSWER_BYTES_MAX));
+    let mut results = Vec::with_capacity(FIRST_RESULT_BYTES);
+    let mut ahead = Lookahead::new(ops);
     for (at, op) in packed::ops(ops).flatten().enumerate() {
+        ahead.step(&state.machine.tree);
         state.machine.tree.pack_get(op.key, clock_ms, &mut results);
+        if at == 0 {
+            // Values tend to be alike, and a growing buffer would be copied several times.
+            let others = (count as usize).saturating_sub(1);
+            results.reserve((others * (results.len() + SPARE_BYTES)).min(RESERVED_BYTES_MAX));
+        }
         if results.len() > ANSWER_BYTES_MAX {
             return Err(Failure::invalid(format!(
                 "the response is too large: {} bytes after key {} of the request, the limit is {ANSWER_BYTES_MAX}; request fewer keys at a time",

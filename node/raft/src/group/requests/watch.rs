@@ -82,7 +82,7 @@ impl Group {
     }
 
     /// Returns such an index on the leader, after a quorum has confirmed it.
-    async fn confirm_committed(&self) -> Result<u64, Failure> {
+    pub(super) async fn confirm_committed(&self) -> Result<u64, Failure> {
         self.touch();
         self.check_quorum()?;
         self.0.reads.permit(Consistency::Linearizable, clock::now() + ANSWER_TIMEOUT).await?;

@@ -3,6 +3,7 @@
 
 mod busy_disks;
 mod disks;
+mod follower_reads;
 mod integrity;
 mod leases;
 mod log_search;

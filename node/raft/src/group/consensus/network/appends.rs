@@ -223,12 +223,13 @@ where
     }
 }
 
-/// The request as a message.
+/// The request as a message, which is about to be sent.
 pub(super) fn append_to_pb(
     rpc: &AppendEntriesRequest<TypeConfig>,
     network: &super::GroupNetwork,
 ) -> pb::AppendRequest {
     assert!(!rpc.entries.iter().any(is_outline), "an outline must be filled in before it is sent");
+    network.quorum.announce(rpc.leader_commit.map_or(0, |commit| commit.index()));
     pb::AppendRequest {
         vote: Some(vote_to_pb(&rpc.vote)),
         prev_log_id: rpc.prev_log_id.as_ref().map(log_id_to_pb),

@@ -1,0 +1,35 @@
+//! Answers linearizable reads on a follower, so that plain calls need not be forwarded.
+//!
+//! The replica first catches up with the leader (`Group::catch_up_for_read`). Whatever it has from then on is fresh enough,
+//! so the call runs as a stale read. If anything stands in the way, the call is forwarded after all.
+
+use super::Call;
+use crate::caller::Author;
+use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use dtkv_node_base::clock;
+use prost::Message;
+use std::time::Instant;
+
+impl Service {
+    /// None if the call is no linearizable read, or the leader has to answer it.
+    pub(super) async fn answer_as_follower<C: Call>(
+        &self,
+        request: &C::Request,
+        deadline: Instant,
+        check: impl FnOnce() -> bool,
+        by: Author<'_>,
+    ) -> Option<C::Response> {
+        let (id, request) = (C::destination(request).0, C::as_stale(request)?);
+        let group = self.0.store.group(id).ok()?;
+        let caught_up = {
+            let _hold = self.0.budget.take(request.encoded_len() + REQUEST_OVERHEAD_BYTES).ok()?;
+            group.catch_up_for_read(deadline.saturating_duration_since(clock::now())).await?
+        };
+        check().then_some(())?;
+        let mut response = self.answer_here::<C>(&request, deadline, by).await.ok()?;
+        // The replica may have been replaced in between.
+        let is_same = self.0.store.group(id).is_ok_and(|now| now.generation() == group.generation());
+        let is_fresh = is_same && group.is_caught_up(caught_up, C::hide_lag(&mut response));
+        is_fresh.then(|| self.0.metrics.follower_reads.inc()).map(|()| response)
+    }
+}

@@ -1,0 +1,144 @@
+//! Collects what a connection writes during one turn of its task, so that answers that are ready together leave in one
+//! write. h2 would make a system call for each answer of 256 bytes or more.
+
+use parking_lot::Mutex;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// More than this is not collected. Larger writes are not copied.
+const COLLECTED_BYTES_MAX: usize = 32 << 10;
+
+/// A stream that ignores flushes. Its owner keeps a clone, and calls [`Corked::poll_send`] before its task sleeps.
+pub(super) struct Corked<S>(Arc<Mutex<Inner<S>>>);
+
+struct Inner<S> {
+    stream: S,
+    collected: Vec<u8>,
+}
+
+impl<S> Clone for Corked<S> {
+    fn clone(&self) -> Corked<S> {
+        Corked(self.0.clone())
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Corked<S> {
+    pub fn new(stream: S) -> Corked<S> {
+        Corked(Arc::new(Mutex::new(Inner { stream, collected: Vec::new() })))
+    }
+
+    /// Writes and flushes what has been collected.
+    pub fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let inner = &mut *self.0.lock();
+        ready!(inner.poll_drain(context))?;
+        Pin::new(&mut inner.stream).poll_flush(context)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Inner<S> {
+    fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.collected.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.collected))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                // Most connections are idle, and keep no buffer.
+                all if all == self.collected.len() => self.collected = Vec::new(),
+                some => drop(self.collected.drain(..some)),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.lock().stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let (inner, bytes) = (&mut *self.0.lock(), slices.iter().map(|slice| slice.len()).sum());
+        if inner.collected.len() + bytes > COLLECTED_BYTES_MAX {
+            ready!(inner.poll_drain(context))?;
+        }
+        if bytes > COLLECTED_BYTES_MAX {
+            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+        }
+        inner.collected.reserve(bytes);
+        slices.iter().for_each(|slice| inner.collected.extend_from_slice(slice));
+        Poll::Ready(Ok(bytes))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(context))?;
+        Pin::new(&mut self.0.lock().stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use proptest::prelude::*;
+    use std::future::poll_fn;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+
+    #[tokio::test]
+    async fn small_writes_wait_for_the_end_of_the_turn() {
+        let (near, mut far) = duplex(100);
+        let (mut corked, mut read) = (Corked::new(near), [0; 100]);
+        for part in ["one", "two"] {
+            corked.write_all(part.as_bytes()).await.unwrap();
+            corked.flush().await.unwrap();
+        }
+        assert!(far.read(&mut read).now_or_never().is_none());
+        poll_fn(|context| corked.poll_send(context)).await.unwrap();
+        assert_eq!(far.read(&mut read).await.unwrap(), 6);
+        assert_eq!(corked.0.lock().collected.capacity(), 0);
+    }
+
+    proptest! {
+        #[test]
+        fn a_slow_reader_gets_all_bytes_in_order_and_little_is_kept(
+            lengths in prop::collection::vec(prop_oneof![0..500_usize, 20_000..50_000_usize], 0..8),
+            room in 100..40_000_usize,
+        ) {
+            let (near, mut far) = duplex(room);
+            let parts = Vec::from_iter(lengths.iter().zip(0..).map(|(length, byte)| vec![byte; *length]));
+            let (mut corked, mut read) = (Corked::new(near), Vec::new());
+            let write = async {
+                for part in &parts {
+                    corked.write_all(part).await?;
+                    assert!(corked.0.lock().collected.len() <= COLLECTED_BYTES_MAX);
+                }
+                corked.shutdown().await
+            };
+            let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+            runtime.block_on(futures::future::try_join(write, far.read_to_end(&mut read)))?;
+            prop_assert!(read == parts.concat());
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Serves one HTTP/2 connection.
+//!
+//! Light calls run in the task of the connection, because waking another task costs more than their work. A turn of that
+//! task reads the requests that have arrived, advances the calls, and sends their answers together. All other calls have
+//! a task of their own, so that they use all cores and do not delay the light ones.
+
+use super::cork::Corked;
+use super::gate::Gate;
+use crate::service::ServiceOptions;
+use dtkv_node_net::accept::Connection;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use hyper::body::Incoming;
+use hyper::server::conn::http2::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::task::unconstrained;
+
+/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. A connection
+/// also keeps a buffer for its largest frame.
+const WINDOW_PART: usize = 64;
+const WINDOW_BYTES_MIN: usize = 256 << 10;
+const WINDOW_BYTES_MAX: usize = 4 << 20;
+/// Not less on a small node: h2 derives from it how many small frames may wait, and closes the connection beyond that.
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A client that resets this many streams without waiting is treated as an attacker: its connection is
+/// closed.
+const RESET_STREAMS_MAX: usize = 256;
+
+/// Where hyper starts the calls of a connection.
+#[derive(Clone, Default)]
+struct Calls(Arc<Mutex<Started>>);
+
+#[derive(Default)]
+struct Started {
+    /// About the last request. hyper starts each call before it takes the next request.
+    is_light: bool,
+    light: Vec<BoxFuture<'static, ()>>,
+}
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Calls {
+    fn execute(&self, call: F) {
+        let mut started = self.0.lock();
+        if started.is_light {
+            return started.light.push(Box::pin(call));
+        }
+        drop(started);
+        tokio::spawn(call);
+    }
+}
+
+/// Serves the connection until it ends. After `closing`, it takes no more calls, and ends with the last one.
+pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Future) {
+    let (calls, stream) = (Calls::default(), Corked::new(connection));
+    let answer = service_fn(|request: hyper::Request<Incoming>| {
+        let (is_light, response) = gate.answer(request);
+        calls.0.lock().is_light = is_light;
+        response.map(Ok::<_, Infallible>)
+    });
+    let served = builder(calls.clone(), &gate.service.0.options)
+        .serve_connection(TokioIo::new(stream.clone()), answer);
+    let (mut served, mut closing) = (pin!(served), pin!(closing.fuse()));
+    let mut running = FuturesUnordered::new();
+    // An error means that the client has gone, or has sent something other than HTTP/2.
+    poll_fn(|context| {
+        if closing.poll_unpin(context).is_ready() {
+            served.as_mut().graceful_shutdown();
+        }
+        // The second pass writes the answers of calls that did not have to wait.
+        for is_last in [false, true] {
+            advance(&mut running, context);
+            if served.poll_unpin(context).is_ready() {
+                let _ = stream.poll_send(context);
+                return Poll::Ready(());
+            }
+            let started = &mut calls.0.lock().light;
+            if started.is_empty() {
+                break;
+            }
+            running.extend(started.drain(..));
+            if is_last {
+                context.waker().wake_by_ref();
+            }
+        }
+        match stream.poll_send(context) {
+            Poll::Ready(Err(_)) => Poll::Ready(()),
+            _ => Poll::Pending,
+        }
+    })
+    .await;
+    // A call that was never started refers to the list that it is in.
+    let _unstarted = std::mem::take(&mut *calls.0.lock());
+}
+
+/// Polls the calls that were woken. They must not use up the budget that tokio gives the task for its socket.
+fn advance(running: &mut FuturesUnordered<BoxFuture<'static, ()>>, context: &mut Context<'_>) {
+    while unconstrained(running.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
+}
+
+fn builder(calls: Calls, options: &ServiceOptions) -> Builder<Calls> {
+    let window = (options.inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX) as u32;
+    let mut builder = Builder::new(calls);
+    builder
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(window)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(window / 16)
+        .max_concurrent_streams(options.streams_per_connection_max)
+        .max_header_list_size(HEADER_LIST_BYTES_MAX)
+        .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
+        .max_local_error_reset_streams(RESET_STREAMS_MAX)
+        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+    builder
+}
