@@ -19,7 +19,8 @@ from the acknowledgement of the write. Memory is measured at the end, under load
 --api:  async      one thread for each connection sends, callbacks receive the answers; the fastest
         await      one task for each operation in flight awaits the client's futures
         unary      as await, but with unary gRPC calls to the leader, as in other languages
-        forwarded  as unary, but to another node, which forwards them to the leader
+        forwarded  as unary, but to a follower, which forwards writes and answers most reads itself
+        balanced   as unary, but each connection to the next node, as behind a Kubernetes Service
 
 Examples:
   dtkv bench put -d 10s
@@ -73,7 +74,7 @@ pub struct BenchArgs {
     /// Maximum number of operations in a frame
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256), value_name = "N")]
     pub frame_ops: Option<u32>,
-    /// How operations are issued: async, await, unary or forwarded; see below
+    /// How operations are issued: async, await, unary, forwarded or balanced; see below
     #[arg(long, value_enum, default_value = "async", hide_possible_values = true)]
     pub api: Api,
     /// Number of measurements; with more than one, the minimum, median and maximum are shown
@@ -135,6 +136,7 @@ pub enum Api {
     Unary,
     Await,
     Forwarded,
+    Balanced,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

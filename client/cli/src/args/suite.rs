@@ -16,7 +16,7 @@ programs take turns, so that a change of the machine's speed affects both. If a 
 measured, or after Ctrl-C, the table shows what was measured before.
 
 --keyspaces compares keyspaces with groups instead, in turns on one cluster: puts and gets on one
-shard, and the first page of a listing over 16 shards.
+shard and on 16, and the first page of a listing over 16 shards.
 
 Examples:
   dtkv bench suite
@@ -89,6 +89,18 @@ pub enum Load {
     /// As many gets as possible of the same keys
     #[value(name = "get")]
     Get,
+    /// As many unary puts as possible, over 9 connections to all nodes, as from Go, Java or Python
+    #[value(name = "plain-put")]
+    PlainPut,
+    /// The same with linearizable gets
+    #[value(name = "plain-get")]
+    PlainGet,
+    /// Like put, with the 10,000 keys spread over 16 groups
+    #[value(name = "16-groups")]
+    SixteenGroups,
+    /// The same over 256 groups
+    #[value(name = "256-groups")]
+    ManyGroups,
 }
 
 const LONGEST: Duration = Duration::from_secs(3600);

@@ -77,17 +77,19 @@ async fn connect(
     work: &Arc<Work>,
 ) -> Result<Vec<Connection>, CommandError> {
     let targets = match args.api {
-        Api::Unary | Api::Forwarded => issue::targets(context, store, args.api == Api::Forwarded).await?,
+        Api::Unary | Api::Forwarded | Api::Balanced => issue::targets(context, store, args.api).await?,
         Api::Async | Api::Await => issue::Targets::default(),
     };
     let mut connections = Vec::new();
-    for _ in 0..args.connections {
+    for number in 0..args.connections as usize {
         connections.push(match args.api {
             Api::Async => {
                 Connection::Submitted(Submitted::new(client_groups(context, args, store).await?, work))
             }
             Api::Await => Connection::Awaited(Awaited::new(client_groups(context, args, store).await?, work)),
-            Api::Unary | Api::Forwarded => Connection::Unary(Unary::connect(&targets, context, work)?),
+            Api::Unary | Api::Forwarded | Api::Balanced => {
+                Connection::Unary(Unary::connect(&targets, number, context, work)?)
+            }
         });
     }
     Ok(connections)

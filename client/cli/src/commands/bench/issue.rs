@@ -2,6 +2,7 @@
 
 use super::store::Store;
 use super::work::{Drawn, Work};
+use crate::args::Api;
 use crate::context::Context;
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
@@ -95,10 +96,17 @@ pub struct Unary {
 }
 
 impl Unary {
-    pub fn connect(targets: &Targets, context: &Context, work: &Work) -> Result<Unary, CommandError> {
+    /// The connection with this number, counted from 0.
+    pub fn connect(
+        targets: &Targets,
+        number: usize,
+        context: &Context,
+        work: &Work,
+    ) -> Result<Unary, CommandError> {
         let mut channels: HashMap<&str, KvClient<Channel>> = HashMap::new();
         let mut groups = Vec::new();
-        for (id, address) in &targets.addresses {
+        for (id, addresses) in &targets.addresses {
+            let address = &addresses[number % addresses.len()];
             if !channels.contains_key(address.as_str()) {
                 channels.insert(address, KvClient::new(context.client.bare_channel(address)?));
             }
@@ -180,11 +188,11 @@ pub struct Targets {
     cluster_id: String,
     keyspace: Option<Keyspace>,
     is_forwarded: bool,
-    /// Id and node's address of each group.
-    addresses: Vec<(u32, String)>,
+    /// The id of each group, and the addresses at which the connections take turns; at least one.
+    addresses: Vec<(u32, Vec<String>)>,
 }
 
-pub async fn targets(context: &Context, store: &Store, is_forwarded: bool) -> Result<Targets, CommandError> {
+pub async fn targets(context: &Context, store: &Store, api: Api) -> Result<Targets, CommandError> {
     let admin = context.admin().with_shards();
     let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
     let identity = nodes.iter().find_map(|node| node.identity.as_ref().ok());
@@ -194,18 +202,23 @@ pub async fn targets(context: &Context, store: &Store, is_forwarded: bool) -> Re
             || CommandError::failed(format!("group {id} has no leader; dtkv groups shows its state"));
         let group = report.groups.iter().find(|group| group.group_id == id);
         let leader = group.and_then(|group| group.leader).ok_or_else(no_leader)?;
-        let node = match is_forwarded {
-            false => nodes.iter().find(|node| node.address.node_id == leader).ok_or_else(no_leader)?,
-            true => {
-                let other = nodes.iter().find(|node| node.address.node_id != leader && node.identity.is_ok());
-                other.ok_or_else(|| CommandError::failed("--api forwarded needs two running nodes"))?
-            }
+        let running = nodes.iter().filter(|node| node.identity.is_ok());
+        let chosen: Vec<_> = match api {
+            Api::Balanced => running.collect(),
+            Api::Forwarded => running.filter(|node| node.address.node_id != leader).take(1).collect(),
+            _ => nodes.iter().filter(|node| node.address.node_id == leader).collect(),
         };
-        Ok((id, node.address.client_address.clone()))
+        match chosen[..] {
+            [] if api == Api::Forwarded => {
+                Err(CommandError::failed("--api forwarded needs two running nodes"))
+            }
+            [] => Err(no_leader()),
+            _ => Ok((id, chosen.iter().map(|node| node.address.client_address.clone()).collect())),
+        }
     };
     Ok(Targets {
         cluster_id,
-        is_forwarded,
+        is_forwarded: api != Api::Unary,
         keyspace: store.keyspace().cloned(),
         addresses: store.ids().iter().map(address).collect::<Result<_, CommandError>>()?,
     })

@@ -18,7 +18,7 @@ use dtkv_client::admin::NewKeyspace;
 use serde::Serialize;
 use std::time::Instant;
 
-const LISTED_SHARDS: u32 = 16;
+const SHARDS: u32 = 16;
 const LISTED_VALUE_BYTES: u32 = 16;
 /// The names of the listings, with their limits.
 const PAGES: [(&str, u32); 3] = [("list-100", 100), ("list-1000", 1000), ("list-full-page", 0)];
@@ -79,8 +79,9 @@ pub async fn compare(settings: &Settings, args: &SuiteArgs, program: &Program) -
     let (context, nodes) =
         (Context::connect(settings_for(&cluster, settings), false).await?, cluster.process_id());
     let measure = async {
-        let mut loads = throughput(&context, args, nodes).await?;
+        let mut loads = throughput(&context, args, nodes, 1).await?;
         loads.extend(listings(&context, args).await?);
+        loads.extend(throughput(&context, args, nodes, SHARDS).await?);
         context.print(&Comparison {
             node: program.clone(),
             rounds: args.rounds,
@@ -100,8 +101,19 @@ async fn pair(context: &Context, keyspace: NewKeyspace, group: u32) -> Result<[S
     Ok([Store::Keyspace(keyspace), Store::Groups(vec![group])])
 }
 
-async fn throughput(context: &Context, args: &SuiteArgs, nodes: u32) -> Result<Vec<Row>, CommandError> {
-    let stores = pair(context, NewKeyspace::new("bench-single"), 1).await?;
+async fn throughput(
+    context: &Context,
+    args: &SuiteArgs,
+    nodes: u32,
+    shards: u32,
+) -> Result<Vec<Row>, CommandError> {
+    let (keyspace, suffix) = match shards {
+        1 => (NewKeyspace::new("bench-single"), String::new()),
+        _ => {
+            (NewKeyspace::new("bench-sharded").partition_depth(2).shards(shards), format!("-{shards}-shards"))
+        }
+    };
+    let stores = pair(context, keyspace, 1).await?;
     let mut rows = Vec::new();
     for load in [Load::Put, Load::Get] {
         let (bench, mut rates) = (loads::arguments(load, args)?, [Vec::new(), Vec::new()]);
@@ -120,14 +132,13 @@ async fn throughput(context: &Context, args: &SuiteArgs, nodes: u32) -> Result<V
             }
             rates[turn.program].push(run.ops_per_second);
         }
-        rows.push(Row::new(name(load), 1, "ops/s", rates));
+        rows.push(Row::new(name(load) + &suffix, shards, "ops/s", rates));
     }
     Ok(rows)
 }
 
 async fn listings(context: &Context, args: &SuiteArgs) -> Result<Vec<Row>, CommandError> {
-    let stores =
-        pair(context, NewKeyspace::new("bench-listed").partition_depth(2).shards(LISTED_SHARDS), 2).await?;
+    let stores = pair(context, NewKeyspace::new("bench-listed").partition_depth(2).shards(SHARDS), 2).await?;
     let bench = loads::arguments(Load::Get, args)?;
     let bench =
         BenchArgs { keys: args.listed_keys, value_bytes: LISTED_VALUE_BYTES, quiet: args.quiet, ..bench };
@@ -145,7 +156,7 @@ async fn listings(context: &Context, args: &SuiteArgs) -> Result<Vec<Row>, Comma
                 times.extend((begun >= warm).then(|| begun.elapsed().as_secs_f64() * 1e6));
             }
         }
-        rows.push(Row::new(name.into(), LISTED_SHARDS, "us", times));
+        rows.push(Row::new(name.into(), SHARDS, "us", times));
     }
     Ok(rows)
 }

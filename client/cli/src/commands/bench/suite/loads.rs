@@ -23,6 +23,10 @@ pub fn options(load: Load) -> &'static str {
         Load::PutLarge => "put -s 1000 -k 200000",
         Load::Put => "put",
         Load::Get => "get",
+        Load::PlainPut => "put --api balanced -c 9 -p 288",
+        Load::PlainGet => "get --api balanced -c 9 -p 288",
+        Load::SixteenGroups => "put --groups all -k 625",
+        Load::ManyGroups => "put --groups all -k 40",
     }
 }
 
@@ -44,7 +48,9 @@ pub fn stages(only: &[Load]) -> Vec<Stage> {
         stage(1, false, &[OneGroup]),
         stage(1000, false, &[ThousandGroups]),
         stage(1, true, &[Rate2000, Rate5000, Rate20000, PutLarge]),
-        stage(1, false, &[Put, Get]),
+        stage(1, false, &[Put, Get, Load::PlainPut, Load::PlainGet]),
+        stage(16, false, &[Load::SixteenGroups]),
+        stage(256, false, &[Load::ManyGroups]),
     ];
     stages.retain(|stage| !stage.loads.is_empty());
     stages
@@ -130,7 +136,7 @@ mod tests {
             let args = suite(line);
             stages(&args.only).iter().map(|stage| estimate(stage, &args)).sum::<Duration>()
         };
-        assert_eq!(time("-d 10s -w 0s") - time("-d 1s -w 0s"), Duration::from_secs(8 * 9));
+        assert_eq!(time("-d 10s -w 0s") - time("-d 1s -w 0s"), Duration::from_secs(12 * 9));
         assert_eq!(
             time("-d 1s -w 3s --only put get") - time("-d 1s -w 3s --only put"),
             Duration::from_secs(4)
