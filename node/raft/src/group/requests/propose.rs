@@ -3,7 +3,7 @@
 //! A large frame is proposed at once, as an entry of its own. Small frames of a group are merged: they wait while two
 //! proposals of the group are in flight, and are then proposed together. There is no timer; a batch is what
 //! arrived while the previous proposals were in flight. While other groups are written to, large frames wait as well; see
-//! `fair_share`.
+//! `fair_share` and `pacing`.
 //!
 //! Frames that may not share an index (`dtkv_contract::sharing`) become several entries of one proposal. These go to Raft
 //! together, so many writers of one key do not wait for each other's replication.
@@ -12,6 +12,7 @@ use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::{Applied, Commands, Responder, TypeConfig};
 use crate::group::metrics::ReplicaMetrics;
+use crate::group::requests::pacing::Pacing;
 use crate::group::requests::reply::{Deadlines, FrameResult, Reply, ReplySlot};
 use crate::group::storage::replica::Replica;
 use bytes::{Bytes, BytesMut};
@@ -35,7 +36,8 @@ use std::collections::VecDeque;
 use std::future::IntoFuture;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 
 /// A frame with at least this many operations or bytes becomes an entry of its own.
 const DIRECT_OPS_MIN: u32 = 32;
@@ -48,6 +50,8 @@ const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
 /// While a group has this many bytes in flight, all its frames wait if other groups are written to, or if it commits
 /// nothing.
 const SHARED_IN_FLIGHT_BYTES: usize = 2 << 20;
+/// Pacing may take this part of the time until the deadline of a frame.
+const PACED_PART: u32 = 4;
 
 /// Packed writes of one caller. The service has checked them.
 pub struct WriteFrame {
@@ -65,6 +69,7 @@ struct Waiting {
     ops: Bytes,
     count: u32,
     deadline: Instant,
+    paced_until: Instant,
     reply: ReplySlot,
     shard: Option<ShardNote>,
 }
@@ -85,6 +90,9 @@ struct Queue {
     in_flight: u32,
     in_flight_bytes: usize,
     is_contended: bool,
+    /// Set while this group writes much, and others little.
+    pacing: Option<Pacing>,
+    is_resting: bool,
     /// Whether a proposed write has timed out, and no proposal has completed since.
     is_stuck: bool,
     /// How many callers are waking the group. Frames wait for them.
@@ -107,9 +115,19 @@ impl Queue {
         }
     }
 
+    /// None while frames have waited long, so that pacing does not make them miss their deadlines.
+    fn pacing(&self) -> Option<&Pacing> {
+        self.pacing
+            .as_ref()
+            .filter(|_| self.waiting.front().is_none_or(|frame| clock::now() < frame.paced_until))
+    }
+
     fn is_held(&self) -> bool {
         self.paused > 0
             || (self.is_contended || self.is_stuck) && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
+            || self
+                .pacing()
+                .is_some_and(|pacing| self.is_resting || self.in_flight_bytes >= pacing.window_bytes())
     }
 
     /// Takes the waiting frames whose deadline has passed.
@@ -149,7 +167,9 @@ impl Proposals {
     pub fn propose(self: &Arc<Self>, frame: WriteFrame, shard: Option<ShardNote>) {
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
-        let waiting = Waiting { ops: frame.ops, count: frame.count, deadline: frame.deadline, reply, shard };
+        let (ops, count, deadline, now) = (frame.ops, frame.count, frame.deadline, clock::now());
+        let paced_until = now + deadline.saturating_duration_since(now) / PACED_PART;
+        let waiting = Waiting { ops, count, deadline, paced_until, reply, shard };
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
@@ -159,9 +179,12 @@ impl Proposals {
         self.advance(queue);
     }
 
-    /// Sets whether other groups of the node are being written to.
-    pub fn set_contended(&self, is_contended: bool) {
-        self.queue.lock().is_contended = is_contended;
+    /// Sets whether other groups of the node are being written to, and whether this one must spare their small writes.
+    pub fn set_contended(&self, is_contended: bool, is_paced: bool) {
+        let mut queue = self.queue.lock();
+        queue.is_contended = is_contended;
+        queue.pacing =
+            is_paced.then(|| queue.pacing.take().unwrap_or_else(|| Pacing::new(SHARED_IN_FLIGHT_BYTES)));
     }
 
     /// Holds frames back until `resume` has been called as many times.
@@ -237,7 +260,7 @@ impl Proposals {
         while let Some(frames) = queue.ready.pop_front() {
             MutexGuard::unlocked(&mut queue, || {
                 let bytes = frames.iter().map(|frame| frame.ops.len()).sum();
-                let flight = Arc::new(Flight { proposals: self.clone(), bytes });
+                let flight = Arc::new(Flight { proposals: self.clone(), bytes, began: clock::now() });
                 entries_of(frames).into_iter().for_each(|frames| self.submit(frames, flight.clone()));
             });
         }
@@ -287,11 +310,26 @@ impl Proposals {
         Failure { retry_after_ms: Some(10), ..Failure::new(Reason::GroupNotReady, message) }
     }
 
-    fn proposal_done(self: &Arc<Self>, bytes: usize) {
+    fn proposal_done(self: &Arc<Self>, bytes: usize, began: Instant) {
         let mut queue = self.queue.lock();
         queue.in_flight = queue.in_flight.saturating_sub(1);
         queue.in_flight_bytes -= bytes;
         queue.is_stuck = false;
+        let rest = queue.pacing.as_mut().and_then(|pacing| pacing.note(bytes, began.elapsed(), clock::now()));
+        let rest = rest.filter(|_| !std::mem::replace(&mut queue.is_resting, true));
+        self.advance(queue);
+        // Without a runtime, the node has stopped.
+        if let Some(rest) = rest
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(self.clone().rest(rest));
+        }
+    }
+
+    async fn rest(self: Arc<Self>, time: Duration) {
+        tokio::time::sleep(time).await;
+        let mut queue = self.queue.lock();
+        queue.is_resting = false;
         self.advance(queue);
     }
 }
@@ -353,11 +391,12 @@ fn merge(frames: &[Waiting]) -> (Bytes, u32) {
 struct Flight {
     proposals: Arc<Proposals>,
     bytes: usize,
+    began: Instant,
 }
 
 impl Drop for Flight {
     fn drop(&mut self) {
-        self.proposals.proposal_done(self.bytes);
+        self.proposals.proposal_done(self.bytes, self.began);
     }
 }
 
@@ -475,7 +514,14 @@ mod tests {
 
     fn waiting(count: u32, bytes: usize) -> Waiting {
         let reply = ReplySlot::new(Box::new(|_| {}));
-        Waiting { ops: Bytes::from(vec![0; bytes]), count, deadline: clock::now(), reply, shard: None }
+        Waiting {
+            ops: Bytes::from(vec![0; bytes]),
+            count,
+            deadline: clock::now(),
+            paced_until: clock::now(),
+            reply,
+            shard: None,
+        }
     }
 
     #[test]
@@ -498,12 +544,26 @@ mod tests {
     }
 
     #[test]
+    fn a_paced_group_holds_frames_back_until_they_have_waited_long() {
+        let mut queue = Queue { pacing: Some(Pacing::new(100)), is_resting: true, ..Queue::default() };
+        let later = clock::now() + Duration::from_secs(3_600);
+        queue.waiting.push_back(Waiting { paced_until: later, ..waiting(1, 10) });
+        assert!(queue.is_held());
+        queue.is_resting = false;
+        assert!(!queue.is_held());
+        queue.in_flight_bytes = 100;
+        assert!(queue.is_held());
+        queue.waiting.push_front(waiting(1, 10));
+        assert!(!queue.is_held());
+    }
+
+    #[test]
     fn a_group_that_commits_nothing_proposes_little_and_drops_what_has_timed_out() {
         let kept = || {
             let mut queue = Queue { is_stuck: true, ..Queue::default() };
             (0..3).for_each(|_| queue.push(waiting(1, SHARED_IN_FLIGHT_BYTES)));
             let now = clock::now();
-            queue.push(Waiting { deadline: now + std::time::Duration::from_secs(1), ..waiting(7, 10) });
+            queue.push(Waiting { deadline: now + Duration::from_secs(1), ..waiting(7, 10) });
             queue.take_expired(now);
             assert_eq!(queue.ready.len(), 1);
             queue.waiting.iter().map(|frame| frame.count).collect::<Vec<_>>()

@@ -5,7 +5,7 @@ use crate::group::consensus::types::LogId;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 /// A checkpoint of fewer bytes of commands can wait.
@@ -19,8 +19,8 @@ const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
 pub struct Upkeep {
     last_checkpoint: Mutex<Instant>,
     is_purge_due: AtomicBool,
-    /// The applied index at the last upkeep.
-    applied: AtomicU64,
+    /// The applied index at the last upkeep, and its time.
+    applied: Mutex<(u64, Instant)>,
     recovered: AtomicBool,
     recover_to: u64,
 }
@@ -32,7 +32,7 @@ impl Upkeep {
         Upkeep {
             last_checkpoint: Mutex::new(now),
             is_purge_due: AtomicBool::new(false),
-            applied: AtomicU64::new(0),
+            applied: Mutex::new((0, now)),
             recovered: AtomicBool::new(recover_to == 0),
             recover_to,
         }
@@ -44,8 +44,12 @@ impl Group {
     /// last one covers.
     pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
         let applied = self.0.replica.applied_index();
-        if self.0.upkeep.applied.swap(applied, Ordering::Relaxed) != applied {
-            self.0.proposals.set_contended(self.0.options.fair_share.note(self.id(), now));
+        let (before, at) = std::mem::replace(&mut *self.0.upkeep.applied.lock(), (applied, now));
+        if before != applied {
+            let (id, share) = (self.id(), &self.0.options.fair_share);
+            let rate =
+                self.0.log.bytes_after(before) as f64 / now.saturating_duration_since(at).as_secs_f64();
+            self.0.proposals.set_contended(share.note(id, now), share.note_rate(id, rate, now));
         }
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);

@@ -1,0 +1,74 @@
+//! Slows a group that writes much, while that delays the small writes of other groups.
+//!
+//! Those may be led elsewhere, so their latency is not known here. But all groups wait in the same queues, so the group
+//! judges by its own proposals: if they take much longer than they can, it has fewer bytes in flight, and if one proposal
+//! at a time is still too much, it rests in between. With idle disks and cores, it keeps its speed.
+
+use std::time::{Duration, Instant};
+
+/// A proposal has waited in queues if it took twice as long as the fastest one, and this much more.
+const DELAY_MAX: Duration = Duration::from_millis(2);
+/// The network may have become slower, so the fastest proposal counts only for this long.
+const FASTEST_KEPT: Duration = Duration::from_secs(10);
+const REST_MAX: Duration = Duration::from_millis(50);
+/// The window grows by this part of each proposal that was not delayed.
+const GROWTH_PART: usize = 8;
+
+/// The pace of one group.
+#[derive(Debug)]
+pub(super) struct Pacing {
+    window_bytes: usize,
+    window_bytes_max: usize,
+    /// How long it took, and when it ended.
+    fastest: Option<(Duration, Instant)>,
+}
+
+impl Pacing {
+    pub fn new(window_bytes_max: usize) -> Pacing {
+        Pacing { window_bytes: window_bytes_max, window_bytes_max, fastest: None }
+    }
+
+    /// With this many bytes in flight, the group proposes no more. Never 0.
+    pub fn window_bytes(&self) -> usize {
+        self.window_bytes
+    }
+
+    /// Notes a proposal that has ended now. Returns how long the group should rest.
+    pub fn note(&mut self, bytes: usize, took: Duration, now: Instant) -> Option<Duration> {
+        self.fastest.take_if(|(fastest, at)| took <= *fastest || now >= *at + FASTEST_KEPT);
+        let (fastest, _) = *self.fastest.get_or_insert((took, now));
+        if took > 2 * fastest + DELAY_MAX {
+            self.window_bytes = self.window_bytes.div_ceil(2).max(bytes / 4);
+        } else {
+            self.window_bytes = (self.window_bytes + bytes / GROWTH_PART).min(self.window_bytes_max);
+        }
+        (self.window_bytes < bytes)
+            .then(|| took.mul_f64(bytes as f64 / self.window_bytes as f64 - 1.0).min(REST_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_node_base::clock;
+
+    const FRAME: usize = 256 << 10;
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn a_slow_network_alone_does_not_slow_the_group() {
+        let (mut pacing, now) = (Pacing::new(8 * FRAME), clock::now());
+        assert!([40, 50, 70, 45].iter().all(|ms| pacing.note(FRAME, *ms * MS, now).is_none()));
+        assert_eq!(pacing.window_bytes(), 8 * FRAME);
+    }
+
+    #[test]
+    fn delays_narrow_the_window_then_cause_rests_and_both_pass() {
+        let (mut pacing, now) = (Pacing::new(8 * FRAME), clock::now());
+        pacing.note(FRAME, MS, now);
+        let rests = [10; 6].map(|ms| pacing.note(FRAME, ms * MS, now).map_or(0, |rest| rest.as_millis()));
+        assert_eq!(rests, [0, 0, 0, 10, 30, 30]);
+        (0..100).for_each(|_| _ = pacing.note(FRAME, 10 * MS, now + FASTEST_KEPT));
+        assert_eq!(pacing.window_bytes(), 8 * FRAME);
+    }
+}
