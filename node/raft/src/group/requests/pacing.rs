@@ -6,8 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-/// A proposal has waited in queues if it took twice as long as the fastest one, and this much more.
-const DELAY_MAX: Duration = Duration::from_millis(2);
+/// A proposal has waited in queues if it took twice as long as the fastest one, and this much more, ...
+const DELAY_MAX: Duration = Duration::from_millis(1);
+/// ... besides the time for its own bytes at about 1 Gbit/s.
+const NANOS_PER_BYTE: u64 = 10;
 /// The network may have become slower, so the fastest proposal counts only for this long.
 const FASTEST_KEPT: Duration = Duration::from_secs(10);
 const REST_MAX: Duration = Duration::from_millis(50);
@@ -37,7 +39,7 @@ impl Pacing {
     pub fn note(&mut self, bytes: usize, took: Duration, now: Instant) -> Option<Duration> {
         self.fastest.take_if(|(fastest, at)| took <= *fastest || now >= *at + FASTEST_KEPT);
         let (fastest, _) = *self.fastest.get_or_insert((took, now));
-        if took > 2 * fastest + DELAY_MAX {
+        if took > 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE) {
             self.window_bytes = self.window_bytes.div_ceil(2).max(bytes / 4);
         } else {
             self.window_bytes = (self.window_bytes + bytes / GROWTH_PART).min(self.window_bytes_max);
@@ -59,6 +61,14 @@ mod tests {
     fn a_slow_network_alone_does_not_slow_the_group() {
         let (mut pacing, now) = (Pacing::new(8 * FRAME), clock::now());
         assert!([40, 50, 70, 45].iter().all(|ms| pacing.note(FRAME, *ms * MS, now).is_none()));
+        assert_eq!(pacing.window_bytes(), 8 * FRAME);
+    }
+
+    #[test]
+    fn a_large_proposal_may_take_longer_than_a_small_one() {
+        let (mut pacing, now) = (Pacing::new(8 * FRAME), clock::now());
+        pacing.note(100, MS / 2, now);
+        pacing.note(FRAME, 4 * MS, now);
         assert_eq!(pacing.window_bytes(), 8 * FRAME);
     }
 

@@ -35,7 +35,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::future::IntoFuture;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
@@ -107,6 +107,9 @@ impl Queue {
             && !self.is_held()
             && self.waiting.len() < DIRECT_OPS_MIN as usize
             && !self.waiting.iter().any(Waiting::is_large);
+        // The frame cannot overtake the others, so they must not be paced for longer than it may.
+        let earlier = self.waiting.iter_mut().rev().take_while(|other| other.paced_until > frame.paced_until);
+        earlier.for_each(|other| other.paced_until = frame.paced_until);
         self.waiting.push_back(frame);
         if starts {
             self.in_flight += 1;
@@ -250,17 +253,18 @@ impl Proposals {
         }
     }
 
-    /// Starts the next proposal if it may, and passes on those that have started.
+    /// Starts the proposals that may start, and passes on those that have started.
     fn advance(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) {
-        let batch = take_batch(&mut queue);
-        queue.ready.extend(batch);
+        while let Some(batch) = take_batch(&mut queue) {
+            queue.ready.push_back(batch);
+        }
         if std::mem::replace(&mut queue.is_submitting, true) {
             return;
         }
         while let Some(frames) = queue.ready.pop_front() {
             MutexGuard::unlocked(&mut queue, || {
                 let bytes = frames.iter().map(|frame| frame.ops.len()).sum();
-                let flight = Arc::new(Flight { proposals: self.clone(), bytes, began: clock::now() });
+                let flight = Arc::new(Flight { proposals: self.clone(), bytes, took: OnceLock::new() });
                 entries_of(frames).into_iter().for_each(|frames| self.submit(frames, flight.clone()));
             });
         }
@@ -310,12 +314,12 @@ impl Proposals {
         Failure { retry_after_ms: Some(10), ..Failure::new(Reason::GroupNotReady, message) }
     }
 
-    fn proposal_done(self: &Arc<Self>, bytes: usize, began: Instant) {
+    fn proposal_done(self: &Arc<Self>, bytes: usize, took: Option<Duration>) {
         let mut queue = self.queue.lock();
         queue.in_flight = queue.in_flight.saturating_sub(1);
         queue.in_flight_bytes -= bytes;
         queue.is_stuck = false;
-        let rest = queue.pacing.as_mut().and_then(|pacing| pacing.note(bytes, began.elapsed(), clock::now()));
+        let rest = queue.pacing.as_mut().and_then(|pacing| pacing.note(bytes, took?, clock::now()));
         let rest = rest.filter(|_| !std::mem::replace(&mut queue.is_resting, true));
         self.advance(queue);
         // Without a runtime, the node has stopped.
@@ -336,7 +340,11 @@ impl Proposals {
 
 /// Takes the frames of the next proposal, if one may start.
 fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
-    if queue.in_flight >= IN_FLIGHT_BEFORE_MERGE || queue.waiting.is_empty() || queue.is_held() {
+    let is_large_next = || queue.waiting.iter().take(DIRECT_OPS_MIN as usize).any(Waiting::is_large);
+    if queue.waiting.is_empty()
+        || queue.is_held()
+        || queue.in_flight >= IN_FLIGHT_BEFORE_MERGE && !is_large_next()
+    {
         return None;
     }
     let (mut count, mut bytes, mut frames) = (0, 0, 0);
@@ -391,12 +399,13 @@ fn merge(frames: &[Waiting]) -> (Bytes, u32) {
 struct Flight {
     proposals: Arc<Proposals>,
     bytes: usize,
-    began: Instant,
+    /// The time until its first entry was committed, if it was.
+    took: OnceLock<Duration>,
 }
 
 impl Drop for Flight {
     fn drop(&mut self) {
-        self.proposals.proposal_done(self.bytes, self.began);
+        self.proposals.proposal_done(self.bytes, self.took.get().copied());
     }
 }
 
@@ -413,7 +422,9 @@ impl Completion {
         let (frames, proposals) = (std::mem::take(&mut self.frames), &self.flight.proposals);
         match result {
             Ok(response) => {
-                proposals.metrics.proposal_seconds.observe(self.proposed_at.elapsed().as_secs_f64());
+                let took = self.proposed_at.elapsed();
+                proposals.metrics.proposal_seconds.observe(took.as_secs_f64());
+                let _ = self.flight.took.set(took);
                 answer_frames(frames, response.data);
             }
             Err(error) => {
@@ -553,8 +564,16 @@ mod tests {
         assert!(!queue.is_held());
         queue.in_flight_bytes = 100;
         assert!(queue.is_held());
-        queue.waiting.push_front(waiting(1, 10));
-        assert!(!queue.is_held());
+        queue.push(waiting(1, 10));
+        assert!(!queue.is_held(), "a frame behind it has no more time");
+    }
+
+    #[test]
+    fn large_frames_that_were_held_back_fill_the_window_again() {
+        let mut queue = Queue { is_contended: true, paused: 1, ..Queue::default() };
+        (0..6).for_each(|_| queue.push(waiting(1, SHARED_IN_FLIGHT_BYTES / 4)));
+        queue.paused = 0;
+        assert_eq!(std::iter::from_fn(|| take_batch(&mut queue)).count(), 4);
     }
 
     #[test]

@@ -121,9 +121,11 @@ impl Reads {
         (self.holds_lease() || planted::has(Mistake::LeaseNotCheckedAgain)).then_some(found)
     }
 
-    /// Call this before a follower may answer reads in this term.
-    pub(super) fn share(&self, term: u64) {
+    /// Call this after a round, before a follower may answer reads. Returns the term in which it may.
+    pub(super) fn share(&self) -> u64 {
+        let term = self.confirmed_term.load(Ordering::Acquire);
         self.shared_term.fetch_max(term, Ordering::SeqCst);
+        term
     }
 
     /// A follower can apply an entry before its leader does, and show it to a reader who then asks here.

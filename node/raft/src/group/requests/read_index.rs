@@ -135,8 +135,7 @@ impl Group {
         tokio::spawn(async move {
             let replica = &group.0.replica;
             let answer = group.confirm_committed().await.and_then(|index| {
-                let term = replica.applied_term();
-                group.0.reads.share(term);
+                let term = group.0.reads.share();
                 let has_ttls = replica.state()?.machine.tree.next_deadline().is_some();
                 Ok(pb::ReadIndex { index, term, clock_ms: has_ttls.then(|| replica.clock_ms()) })
             });
