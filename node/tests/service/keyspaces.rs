@@ -198,3 +198,11 @@ async fn a_shard_refuses_what_an_outdated_map_sends_to_it() {
     assert_eq!(send(map.clone(), "cart.alice").await, Ok(Code::WrongShard as u8));
     assert_eq!(send(map.clone(), "cart.bob").await, Ok(Code::Success as u8));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_an_empty_disk_does_not_say_that_a_keyspace_is_missing() {
+    let node = Running::start_empty(|_| {}).await;
+    let request = GetKeyspaceRequest { name: "carts".into(), fresh: false };
+    let status = node.admin().await.get_keyspace(request).await.expect_err("it cannot know");
+    assert_eq!(failure(&status).reason(), Reason::GroupNotReady);
+}

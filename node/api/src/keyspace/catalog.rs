@@ -66,6 +66,12 @@ impl Service {
         if !is_fresh && let Ok(keyspace) = look() {
             return Ok(keyspace);
         }
+        // Its clients would believe that the keyspace is gone, and not ask another node.
+        if self.0.store.cluster_id().is_empty() {
+            let message =
+                "this node has not joined a cluster yet; ask another node, or see dtkv cluster init --help";
+            return Err(Failure::new(Reason::GroupNotReady, message));
+        }
         Box::pin(self.refresh_catalog(deadline)).await.and_then(|()| look())
     }
 
