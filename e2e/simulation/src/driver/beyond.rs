@@ -97,6 +97,8 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         SecondSnapshotDeleted => "a second snapshot that arrives during the installation of the first",
         HangingDisksCounted => "hanging disks on a majority, and then a successor that no entry has warned",
         ClockSetBackInTerm => "an outage within a term, and a successor whose clock is still ahead",
+        ReadIndexServesLaterReads => "a write between two plain reads that wait on the same follower",
+        LeaseReadBehindFollower => "a plain read on a follower, then a lease read, during one slow apply",
         SessionNotPinned => "a first attempt that its retry and the eviction of its client overtake",
         _ => return None,
     })

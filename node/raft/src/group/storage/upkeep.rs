@@ -19,10 +19,17 @@ const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
 pub struct Upkeep {
     last_checkpoint: Mutex<Instant>,
     is_purge_due: AtomicBool,
-    /// The applied index at the last upkeep, and its time.
-    applied: Mutex<(u64, Instant)>,
+    written: Mutex<Written>,
     recovered: AtomicBool,
     recover_to: u64,
+}
+
+/// What the last upkeep saw.
+struct Written {
+    applied: u64,
+    /// In bytes a second, since the upkeep before.
+    rate: f64,
+    at: Instant,
 }
 
 impl Upkeep {
@@ -32,7 +39,7 @@ impl Upkeep {
         Upkeep {
             last_checkpoint: Mutex::new(now),
             is_purge_due: AtomicBool::new(false),
-            applied: Mutex::new((0, now)),
+            written: Mutex::new(Written { applied: 0, rate: 0.0, at: now }),
             recovered: AtomicBool::new(recover_to == 0),
             recover_to,
         }
@@ -43,16 +50,24 @@ impl Group {
     /// Checks whether other groups are written to, begins a checkpoint if one is due, and purges log entries that the
     /// last one covers.
     pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
-        let applied = self.0.replica.applied_index();
-        let (before, at) = std::mem::replace(&mut *self.0.upkeep.applied.lock(), (applied, now));
-        if before != applied {
-            let (id, share) = (self.id(), &self.0.options.fair_share);
-            let rate =
-                self.0.log.bytes_after(before) as f64 / now.saturating_duration_since(at).as_secs_f64();
-            self.0.proposals.set_contended(share.note(id, now), share.note_rate(id, rate, now));
-        }
+        self.note_writes(now);
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);
+    }
+
+    fn note_writes(&self, now: Instant) {
+        let (applied, mut last) = (self.0.replica.applied_index(), self.0.upkeep.written.lock());
+        let bytes = if applied == last.applied { 0 } else { self.0.log.bytes_after(last.applied) };
+        let rate = bytes as f64 / now.saturating_duration_since(last.at).as_secs_f64();
+        let before = std::mem::replace(&mut *last, Written { applied, rate, at: now });
+        drop(last);
+        if applied != before.applied {
+            let (id, share) = (self.id(), &self.0.options.fair_share);
+            // The end of a burst is not a group that writes little.
+            self.0
+                .proposals
+                .set_contended(share.note(id, now), share.note_rate(id, rate.max(before.rate), now));
+        }
     }
 
     /// Whether the replica has applied the log that it had at its start. Computed on demand, because the
