@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 /// How long a group counts after its last write.
 const REMEMBERED: Duration = Duration::from_secs(10);
+/// How long it is spared. Pacing costs the others much, so a rare write does not cause it for long.
+const SPARED: Duration = Duration::from_secs(1);
 
 /// In bytes a second: a group that writes less is spared by those that write more than the second rate.
 const LITTLE_RATE_MAX: f64 = 256_000.0;
@@ -33,11 +35,8 @@ impl LastTwo {
         }
     }
 
-    fn has_other(&self, group: GroupId, now: Instant) -> bool {
-        self.0
-            .iter()
-            .flatten()
-            .any(|(id, at)| *id != group && now.saturating_duration_since(*at) < REMEMBERED)
+    fn has_other(&self, group: GroupId, now: Instant, within: Duration) -> bool {
+        self.0.iter().flatten().any(|(id, at)| *id != group && now.saturating_duration_since(*at) < within)
     }
 }
 
@@ -46,7 +45,7 @@ impl FairShare {
     pub fn note(&self, group: GroupId, now: Instant) -> bool {
         let mut all = self.all.lock();
         all.add(group, now);
-        all.has_other(group, now)
+        all.has_other(group, now, REMEMBERED)
     }
 
     /// Notes how many bytes a second a group writes. Returns whether that is much, while another one writes little.
@@ -57,7 +56,7 @@ impl FairShare {
         } else {
             little.0.iter_mut().for_each(|last| _ = last.take_if(|(id, _)| *id == group));
         }
-        rate >= MUCH_RATE_MIN && little.has_other(group, now)
+        rate >= MUCH_RATE_MIN && little.has_other(group, now, SPARED)
     }
 }
 
@@ -71,7 +70,7 @@ mod tests {
         let is_paced = |group, rate| fair_share.note_rate(GroupId(group), rate, now);
         assert!(!is_paced(1, 1e3) && !is_paced(1, 1e7) && !is_paced(2, 1e7));
         assert!(!is_paced(3, 1e3) && is_paced(1, 1e7) && !is_paced(2, 1e6));
-        assert!(!fair_share.note_rate(GroupId(1), 1e7, now + REMEMBERED));
+        assert!(!fair_share.note_rate(GroupId(1), 1e7, now + SPARED));
     }
 
     #[test]

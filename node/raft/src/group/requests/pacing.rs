@@ -23,11 +23,12 @@ pub(super) struct Pacing {
     window_bytes_max: usize,
     /// How long it took, and when it ended.
     fastest: Option<(Duration, Instant)>,
+    narrowed_at: Option<Instant>,
 }
 
 impl Pacing {
     pub fn new(window_bytes_max: usize) -> Pacing {
-        Pacing { window_bytes: window_bytes_max, window_bytes_max, fastest: None }
+        Pacing { window_bytes: window_bytes_max, window_bytes_max, fastest: None, narrowed_at: None }
     }
 
     /// With this many bytes in flight, the group proposes no more. Never 0.
@@ -40,7 +41,11 @@ impl Pacing {
         self.fastest.take_if(|(fastest, at)| took <= *fastest || now >= *at + FASTEST_KEPT);
         let (fastest, _) = *self.fastest.get_or_insert((took, now));
         if took > 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE) {
-            self.window_bytes = self.window_bytes.div_ceil(2).max(bytes / 4);
+            // Proposals that were in flight together have seen the same delay, which counts once.
+            if self.narrowed_at.is_none_or(|at| now >= at + took) {
+                (self.window_bytes, self.narrowed_at) =
+                    (self.window_bytes.div_ceil(2).max(bytes / 4), Some(now));
+            }
         } else {
             self.window_bytes = (self.window_bytes + bytes / GROWTH_PART).min(self.window_bytes_max);
         }
@@ -76,8 +81,11 @@ mod tests {
     fn delays_narrow_the_window_then_cause_rests_and_both_pass() {
         let (mut pacing, now) = (Pacing::new(8 * FRAME), clock::now());
         pacing.note(FRAME, MS, now);
-        let rests = [10; 6].map(|ms| pacing.note(FRAME, ms * MS, now).map_or(0, |rest| rest.as_millis()));
-        assert_eq!(rests, [0, 0, 0, 10, 30, 30]);
+        (0..5).for_each(|_| _ = pacing.note(FRAME, 10 * MS, now));
+        assert_eq!(pacing.window_bytes(), 4 * FRAME, "they were in flight together");
+        let rests = [1, 2, 3, 4, 5]
+            .map(|turn| pacing.note(FRAME, 10 * MS, now + turn * 10 * MS).map_or(0, |rest| rest.as_millis()));
+        assert_eq!(rests, [0, 0, 10, 30, 30]);
         (0..100).for_each(|_| _ = pacing.note(FRAME, 10 * MS, now + FASTEST_KEPT));
         assert_eq!(pacing.window_bytes(), 8 * FRAME);
     }
