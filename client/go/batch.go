@@ -1,0 +1,193 @@
+package dtkv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+const (
+	batchItemsMax    = 1024
+	batchBytesMax    = 4 << 20
+	partitionsAtOnce = 32
+)
+
+// Item is a key with its value.
+type Item struct {
+	Key   string
+	Value []byte
+}
+
+// ItemResult is the outcome for one item of a batch.
+type ItemResult struct {
+	Code  Code // Like SUCCESS, SUCCESS_OVERWRITE or NOT_FOUND. Empty if the item's request has failed as a whole.
+	Index uint64
+	Err   error
+}
+
+// BatchGet returns the node of each key, or nil if it is missing. A large batch is read in several steps.
+func (s *Store) BatchGet(ctx context.Context, keys []string) ([]*Node, error) {
+	nodes := make([]*Node, 0, len(keys))
+	for rest := entriesOf(keys); len(rest) > 0; {
+		request := &pb.BatchGetRequest{GroupId: s.group, Keys: keysOf(firstPart(rest)), Consistency: s.consistency}
+		response := &pb.BatchGetResponse{}
+		if err := s.call(ctx, op{name: "batch get"}, pb.Kv_BatchGetPage_FullMethodName, request, response, nil); err != nil {
+			return nil, err
+		}
+		for i, item := range response.Items {
+			if err := except(op{"batch get", rest[i].Key}.check(item.Code), ErrNotFound); err != nil {
+				return nil, err
+			}
+			nodes = append(nodes, nodeOf(item.Node))
+		}
+		rest = rest[len(response.Items):]
+	}
+	return nodes, nil
+}
+
+// BatchPut writes any number of items. It splits them by partition and size, and applies each part exactly once.
+//
+// There is no rollback, so it always returns a result for each item. It also returns an error if any item has
+// failed, which matches [ErrDidNotHappen] only if no item was written.
+func (s *Store) BatchPut(ctx context.Context, items []Item, options ...BatchPutOption) ([]ItemResult, error) {
+	o, entries := op{name: "batch put"}, make([]entry, len(items))
+	for i, item := range items {
+		entries[i] = entry{item, i}
+	}
+	return s.batch(ctx, o, entries, func(part []entry, response answer) error {
+		request := &pb.BatchPutRequest{GroupId: s.group, Guard: s.guard, AllowEmpty: s.allowEmpty}
+		with(request, options, BatchPutOption.batchPut)
+		for _, e := range part {
+			request.Items = append(request.Items, &pb.KeyValue{Key: []byte(e.Key), Value: e.Value})
+		}
+		return s.write(ctx, o, pb.Kv_BatchPut_FullMethodName, request, &request.Session, response)
+	})
+}
+
+// BatchRemove removes values and empty directories in the way of [Store.BatchPut]. A missing key is no failure.
+func (s *Store) BatchRemove(ctx context.Context, keys []string) ([]ItemResult, error) {
+	o := op{name: "batch remove"}
+	return s.batch(ctx, o, entriesOf(keys), func(part []entry, response answer) error {
+		request := &pb.BatchRemoveRequest{GroupId: s.group, Guard: s.guard, Keys: keysOf(part)}
+		return s.write(ctx, o, pb.Kv_BatchRemove_FullMethodName, request, &request.Session, response)
+	})
+}
+
+// entry is an item with its position in the caller's batch.
+type entry struct {
+	Item
+	position int
+}
+
+// batch writes partitions concurrently, and the parts of each in order. It starts no part after one has failed.
+func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]entry, answer) error) ([]ItemResult, error) {
+	results := make([]ItemResult, len(entries))
+	fail := func(part []entry, err error) {
+		for _, e := range part {
+			results[e.position].Err = err
+		}
+	}
+	partitions, err := s.partitions(ctx, o, entries)
+	if err != nil {
+		fail(entries, err)
+		return results, err
+	}
+	var workers sync.WaitGroup
+	var failure atomic.Pointer[error]
+	slots, skipped := make(chan struct{}, partitionsAtOnce), o.error("", "not sent, because another part has failed")
+	for _, rest := range partitions {
+		slots <- struct{}{}
+		workers.Go(func() {
+			defer func() { <-slots }()
+			for len(rest) > 0 && failure.Load() == nil {
+				part, response := firstPart(rest), &pb.BatchWriteResponse{}
+				rest = rest[len(part):]
+				if err := send(part, response); err != nil {
+					failure.CompareAndSwap(nil, &err)
+					fail(part, err)
+					break
+				}
+				for i, code := range response.Codes {
+					err := except(op{o.name, part[i].Key}.check(code), ErrNotFound)
+					results[part[i].position] = ItemResult{Code(code.String()), response.Index, err}
+				}
+			}
+			fail(rest, skipped)
+		})
+	}
+	workers.Wait()
+	if first := failure.Load(); first != nil {
+		err = *first
+	}
+	return results, summarize(results, err)
+}
+
+// summarize returns the error of a whole batch: that of the part that has stopped it, or else that of an item.
+func summarize(results []ItemResult, first error) error {
+	failed, touched := 0, false
+	for _, r := range results {
+		touched = touched || !errors.Is(r.Err, ErrDidNotHappen)
+		if r.Err != nil {
+			failed, first = failed+1, cmp.Or(first, r.Err)
+		}
+	}
+	e, ok := errors.AsType[*Error](first)
+	if !ok {
+		return first
+	}
+	summary := *e
+	summary.Op, summary.Unknown = fmt.Sprintf("%d of %d items failed, see their results: %s", failed, len(results), e.Op), touched
+	return &summary
+}
+
+func (s *Store) partitions(ctx context.Context, o op, entries []entry) (map[string][]entry, error) {
+	// The depth is not cached, because a keyspace can be created again with another one.
+	keyspace := &pb.Keyspace{}
+	if s.named && len(entries) > 1 {
+		request := &pb.GetKeyspaceRequest{Name: s.keyspace}
+		if err := s.call(ctx, o, pb.Admin_GetKeyspace_FullMethodName, request, keyspace, nil); err != nil {
+			return nil, err
+		}
+	}
+	depth, partitions := int(keyspace.PartitionDepth), map[string][]entry{}
+	for _, e := range entries {
+		names := strings.SplitN(e.Key, ".", depth+1)
+		name := strings.Join(names[:min(depth, len(names))], ".")
+		partitions[name] = append(partitions[name], e)
+	}
+	if s.guard != nil && len(partitions) > 1 {
+		return nil, o.error(ErrCrossPartition, "a guarded batch must stay within the partition of its lock")
+	}
+	return partitions, nil
+}
+
+// firstPart returns as many entries as one request takes, and at least one.
+func firstPart(entries []entry) []entry {
+	bytes := 0
+	for i, e := range entries {
+		if bytes += len(e.Key) + len(e.Value); i == batchItemsMax || i > 0 && bytes > batchBytesMax {
+			return entries[:i]
+		}
+	}
+	return entries
+}
+
+func entriesOf(keys []string) (entries []entry) {
+	for i, key := range keys {
+		entries = append(entries, entry{Item{Key: key}, i})
+	}
+	return entries
+}
+
+func keysOf(entries []entry) (keys [][]byte) {
+	for _, e := range entries {
+		keys = append(keys, []byte(e.Key))
+	}
+	return keys
+}

@@ -1,0 +1,32 @@
+package dtkv
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+func TestCanceledLockCannotBeGrantedLater(t *testing.T) {
+	s, try, drop := newScript(t), &pb.TryLockRequest{}, &pb.DropOwnerRequest{}
+	ctx, cancel := context.WithCancel(t.Context())
+	lock := background(func() (*Lock, error) { return s.Lock(ctx, "a", time.Hour) })
+	s.expect("TryLock", try)
+	cancel()
+	s.expect("DropOwner", drop).answer(&pb.OwnedResponse{})
+	equal(t, string(drop.Session.ClientId), string(try.Session.ClientId))
+	equal(t, drop.Session.AcknowledgedBelow, try.Session.Sequence+1)
+	_, err := lock()
+	is(t, err, context.Canceled)
+}
+
+func TestClockReportsLossBeforeTheTTL(t *testing.T) {
+	o := &owner{ttl: time.Hour, ctx: t.Context()}
+	equal(t, o.begin(time.Now().Add(-31*time.Minute)), nil)
+	held := o.begin(time.Now())
+	is(t, held.err(), nil)
+	held.sent.Store(new(time.Now().Add(-55 * time.Minute)))
+	is(t, held.err(), ErrLost)
+	is(t, held.ctx.Err(), context.Canceled)
+}

@@ -1,0 +1,163 @@
+package dtkv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+const (
+	ttlMin = 100 * time.Millisecond
+	// Owners reuse their ids, because a group remembers each id for an hour.
+	sparesMax = 1024
+	// A failed or canceled acquisition waits this long for its cleanup, which then continues in the background.
+	cleanupWait = time.Second
+)
+
+// owner is the client id behind one lock or registration. Each has its own, so goroutines exclude each other as
+// processes do, and renewing or dropping all that the id owns affects nothing else.
+type owner struct {
+	op
+	store   *Store
+	ttl     time.Duration
+	ctx     context.Context // Ends when the owner or the client is closed.
+	end     context.CancelCauseFunc
+	dropped chan struct{}
+	dropErr error
+}
+
+// start runs acquire and returns its error. In the background, it then runs keep, and finally drops the owner.
+func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Context) error, keep func()) error {
+	if o.ttl < ttlMin {
+		return o.error("INVALID_TTL", fmt.Sprintf("the TTL is %v, it must be at least %v; 10s outlasts an election", o.ttl, ttlMin))
+	}
+	o.store, o.dropped = &Store{route: s.route, allowEmpty: s.allowEmpty}, make(chan struct{})
+	select {
+	case o.store.session = <-s.spares:
+	default:
+		o.store.session = newSession(s.client.ownerPrefix)
+	}
+	o.ctx, o.end = context.WithCancelCause(s.client.life)
+	ctx, cancel := until(ctx, o.ctx)
+	defer cancel()
+	acquired := make(chan error, 1)
+	err := s.client.spawn(o.op, func() {
+		defer close(o.dropped)
+		defer o.end(ErrClosed)
+		err := acquire(ctx)
+		if acquired <- err; err == nil {
+			keep()
+		}
+		if !errors.Is(err, ErrLocked) {
+			o.dropErr = o.drop()
+		}
+		if o.dropErr == nil {
+			select {
+			case s.spares <- o.store.session:
+			default:
+			}
+		} else if err == nil {
+			s.client.config.Logger.Warn("dtkv: leaving a key to expire", "error", o.dropErr)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if err = <-acquired; err != nil {
+		select {
+		case <-o.dropped:
+		case <-time.After(cleanupWait):
+		}
+	}
+	return err
+}
+
+// shard returns the store for calls that would otherwise go to all shards.
+func (o *owner) shard() *Store {
+	view := *o.store
+	view.partition = o.key
+	return &view
+}
+
+// drop is a numbered write, so the store also refuses earlier requests that are still under way.
+func (o *owner) drop() error {
+	ctx, cancel := context.WithTimeout(context.Background(), o.ttl)
+	defer cancel()
+	request := &pb.DropOwnerRequest{GroupId: o.store.group}
+	return o.shard().write(ctx, op{"release", o.key}, pb.Kv_DropOwner_FullMethodName, request, &request.Session, &pb.OwnedResponse{})
+}
+
+func (o *owner) close() error {
+	o.end(ErrClosed)
+	<-o.dropped
+	return o.dropErr
+}
+
+// term is the time from an acquisition to its loss or release.
+type term struct {
+	owner *owner
+	ctx   context.Context
+	end   context.CancelCauseFunc
+	sent  atomic.Pointer[time.Time] // Of the last request that has started the TTL.
+}
+
+// begin returns nil if the request was sent so long ago that too little of the TTL is certain.
+func (o *owner) begin(sent time.Time) *term {
+	if time.Since(sent) > o.ttl/2 {
+		return nil
+	}
+	t := &term{owner: o}
+	t.ctx, t.end = context.WithCancelCause(o.ctx)
+	t.sent.Store(&sent)
+	return t
+}
+
+// deadline leaves a tenth of the TTL for the program to stop, and for clocks that run at different rates.
+func (t *term) deadline() time.Time { return t.sent.Load().Add(t.owner.ttl - t.owner.ttl/10) }
+
+func (t *term) lose(why string) {
+	t.end(fmt.Errorf("dtkv: %s %q: %w: %s", t.owner.name, t.owner.key, ErrLost, why))
+}
+
+// err reads the clock itself, because after a pause of the process the caller may run before any timer does.
+func (t *term) err() error {
+	if !time.Now().Before(t.deadline()) {
+		t.lose("it could not be renewed in time")
+	}
+	return context.Cause(t.ctx)
+}
+
+// renew keeps this number of nodes alive, and returns when the term has ended.
+func (t *term) renew(nodes uint32) {
+	o, s := t.owner, t.owner.shard()
+	request := &pb.KeepAliveRequest{GroupId: s.group, Session: &pb.Session{ClientId: s.session.id[:]}}
+	for t.err() == nil && sleep(t.ctx, o.ttl/3-time.Since(*t.sent.Load())) {
+		ctx, cancel := context.WithDeadline(t.ctx, t.deadline())
+		// The loss is reported in time even if the call hangs, for example in a logger.
+		stop := context.AfterFunc(ctx, func() { _ = t.err() })
+		sent, response := time.Now(), &pb.OwnedResponse{}
+		err := s.read(ctx, op{"renew", o.key}, pb.Kv_KeepAlive_FullMethodName, request, response)
+		stop()
+		cancel()
+		switch {
+		case t.err() != nil || isTransient(err):
+		case err != nil:
+			t.lose(err.Error())
+		case response.Count != nodes:
+			t.lose("it has expired or was removed")
+		default:
+			t.sent.Store(&sent)
+		}
+	}
+}
+
+// tooSlow is the error of an acquisition for which begin has returned nil.
+func (o *owner) tooSlow() error {
+	e := o.error("TIMEOUT", fmt.Sprintf("the store took more than half of the TTL of %v; choose a longer one", o.ttl))
+	e.transient = true
+	return e
+}

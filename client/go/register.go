@@ -1,0 +1,121 @@
+package dtkv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// Registration is a temporary value that the client renews. After a loss, it writes the value again as soon as it can.
+type Registration struct {
+	owner owner
+	value []byte
+
+	mu       sync.Mutex
+	term     *term
+	replaced chan struct{} // Closed when the next term begins.
+}
+
+// Register creates a temporary value and its parents, and keeps it until the registration or the client is closed.
+// If the process dies, the value expires after the TTL. The context limits only this call.
+//
+// After a crash, the key still belongs to the previous process. So Register waits for up to the TTL plus the client's
+// timeout before it fails with [ErrNotOwner].
+func (s *Store) Register(ctx context.Context, key string, value []byte, ttl time.Duration) (*Registration, error) {
+	r := &Registration{owner: owner{op: op{"register", key}, ttl: ttl}, value: bytes.Clone(value), replaced: make(chan struct{})}
+	if err := r.owner.start(ctx, s, r.acquire, r.keep); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r *Registration) acquire(ctx context.Context) error {
+	o, began := &r.owner, time.Now()
+	for failures := 0; ; failures++ {
+		err, patience := r.put(ctx), o.store.client.config.Timeout
+		if errors.Is(err, ErrNotOwner) {
+			patience += o.ttl
+		} else if !isTransient(err) {
+			return err
+		}
+		if time.Since(began) >= patience {
+			return err
+		}
+		if !sleep(ctx, backoff(failures)) {
+			e, _ := errors.AsType[*Error](err)
+			e.cause = whyDone(ctx)
+			return e
+		}
+	}
+}
+
+func (r *Registration) put(ctx context.Context) error {
+	o, sent := &r.owner, time.Now()
+	if _, err := o.store.Put(ctx, o.key, r.value, CreateParents, TTL(o.ttl)); err != nil {
+		return err
+	}
+	t := o.begin(sent)
+	if t == nil {
+		return o.tooSlow()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	close(r.replaced)
+	r.term, r.replaced = t, make(chan struct{})
+	return nil
+}
+
+func (r *Registration) keep() {
+	for o := &r.owner; o.ctx.Err() == nil; {
+		t, _ := r.current()
+		t.renew(1)
+		for err := t.err(); err != nil && o.ctx.Err() == nil; {
+			o.store.client.config.Logger.Warn("dtkv: not registered, trying again", "error", err)
+			if err = r.acquire(o.ctx); err != nil && !isTransient(err) {
+				sleep(o.ctx, max(o.ttl/3, time.Second))
+			}
+		}
+	}
+}
+
+func (r *Registration) current() (*term, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.term, r.replaced
+}
+
+// Err returns nil while the key is registered. Otherwise the error matches [ErrLost] or [ErrClosed].
+func (r *Registration) Err() error {
+	t, _ := r.current()
+	return cmp.Or(context.Cause(r.owner.ctx), t.err())
+}
+
+// Lost returns a channel that is closed once the registration is lost or closed. After [Registration.Wait], call it
+// again for the next loss.
+func (r *Registration) Lost() <-chan struct{} {
+	t, _ := r.current()
+	return t.ctx.Done()
+}
+
+// Wait returns nil as soon as the key is registered, or an error once the context or the registration has ended.
+func (r *Registration) Wait(ctx context.Context) error {
+	ctx, cancel := until(ctx, r.owner.ctx)
+	defer cancel()
+	for ctx.Err() == nil {
+		t, replaced := r.current()
+		if t.err() == nil {
+			return nil
+		}
+		select {
+		case <-replaced:
+		case <-ctx.Done():
+		}
+	}
+	return r.owner.wrap(whyDone(ctx))
+}
+
+// Close removes the key, unless another owner has it by now. If that fails, the key expires.
+func (r *Registration) Close() error { return r.owner.close() }

@@ -1,0 +1,88 @@
+package dtkv
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+// A group remembers this many answers of a client. Writes wait rather than displace one that a retry may need.
+const window = 1024
+
+// session is a client id with the numbers of its writes.
+type session struct {
+	id    [16]byte
+	slots chan struct{} // Holds one element for each sequence from oldest up to next.
+
+	mu           sync.Mutex
+	oldest, next uint64
+	finished     map[uint64]bool // Only sequences above oldest.
+}
+
+func newSession(ownerPrefix []byte) *session {
+	s := &session{slots: make(chan struct{}, window), oldest: 1, next: 1, finished: map[uint64]bool{}}
+	rand.Read(s.id[:])
+	s.id[6], s.id[8] = s.id[6]&0x0f|0x40, s.id[8]&0x3f|0x80 // A UUID of version 4.
+	copy(s.id[:], ownerPrefix)
+	return s
+}
+
+// begin numbers a write. It returns nil if the context ends first.
+func (s *session) begin(ctx context.Context) *pb.Session {
+	select {
+	case s.slots <- struct{}{}:
+	case <-ctx.Done():
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.next++
+	return &pb.Session{ClientId: s.id[:], Sequence: s.next - 1, AcknowledgedBelow: s.oldest}
+}
+
+// finish notes that a write will not be sent again.
+func (s *session) finish(sequence uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.finished[sequence] = true; s.finished[s.oldest]; s.oldest++ {
+		delete(s.finished, s.oldest)
+		<-s.slots
+	}
+}
+
+type answer interface {
+	proto.Message
+	GetCode() pb.Code
+}
+
+// write sends a request exactly once, and turns a refusal into an error. field points to the request's session.
+func (s *Store) write(ctx context.Context, o op, method string, request proto.Message, field **pb.Session, response answer) error {
+	ctx, cancel := context.WithTimeout(ctx, s.client.config.Timeout)
+	defer cancel()
+	for failures := 0; ; failures++ {
+		numbered := s.session.begin(ctx)
+		if numbered == nil {
+			return o.wrap(whyDone(ctx))
+		}
+		*field = numbered
+		err := s.call(ctx, o, method, request, response, numbered)
+		s.session.finish(numbered.Sequence)
+		if err != nil {
+			return err
+		}
+		code := response.GetCode()
+		if code != pb.Code_SESSION_EXPIRED {
+			return o.check(code)
+		}
+		// Unless an attempt is in doubt, nothing has happened, and the write can take a new number.
+		if numbered.Retry || !sleep(ctx, backoff(failures)) {
+			e := o.error(Code(code.String()), advice[code])
+			e.Unknown, e.transient = numbered.Retry, true
+			return e
+		}
+	}
+}

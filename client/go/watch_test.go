@@ -1,0 +1,37 @@
+package dtkv
+
+import (
+	"fmt"
+	"testing"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+func TestWatchNeverGoesBehindItsListing(t *testing.T) {
+	s, list, watch, key := newScript(t), &pb.ListRequest{}, &pb.WatchEventsRequest{}, []byte("a.b")
+	watched := background(func() (seen string, err error) {
+		for event, err := range s.WithConsistency(Stale).Watch(t.Context(), "a") {
+			if err != nil {
+				return seen, err
+			}
+			seen += fmt.Sprintf("%s %d, ", event.Kind, event.Index)
+		}
+		return seen, nil
+	})
+	put := func(index uint64) *pb.WatchedEvent {
+		return &pb.WatchedEvent{Kind: pb.EventKind_EVENT_PUT, Key: key, Index: index}
+	}
+	s.expect("List", list).answer(&pb.ListResponse{Index: 10, Continuation: []byte("more")})
+	s.expect("List", list).answer(&pb.ListResponse{Index: 12, Nodes: []*pb.Node{{Key: key, UpdateIndex: 12}}})
+	equal(t, list.Consistency, pb.Consistency_LINEARIZABLE)
+	events := []*pb.WatchedEvent{put(11), put(12), put(13)}
+	s.expect("WatchEvents", watch).answer(&pb.WatchEventsResponse{Events: events, Cursor: &pb.WatchCursor{Index: 14}})
+	equal(t, watch.Cursor.Index, 11)
+	s.expect("WatchEvents", watch).answer(&pb.WatchEventsResponse{End: &pb.WatchEnd{Code: pb.Code_COMPACTED}})
+	equal(t, watch.Cursor.Index, 14)
+	s.expect("List", list).answer(&pb.ListResponse{Code: pb.Code_NOT_FOUND, Index: 20})
+	s.expect("WatchEvents", watch).fail(pb.Failure_FORBIDDEN, false)
+	seen, err := watched()
+	is(t, err, ErrForbidden)
+	equal(t, seen, "RESYNC 10, PUT 13, RESYNC 20, ")
+}
