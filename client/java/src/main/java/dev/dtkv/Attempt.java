@@ -1,0 +1,138 @@
+package dev.dtkv;
+
+import com.google.protobuf.Any;
+import com.google.protobuf.InvalidProtocolBufferException;
+import dev.dtkv.v1.Failure;
+import dev.dtkv.v1.Failure.Reason;
+import io.grpc.Attributes;
+import io.grpc.CallOptions;
+import io.grpc.ClientCall;
+import io.grpc.ClientStreamTracer;
+import io.grpc.Context;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.grpc.protobuf.StatusProto;
+import java.lang.System.Logger.Level;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+
+/** One gRPC call: a request, and its responses or the reason why there are none. */
+final class Attempt<R> extends ClientCall.Listener<R> {
+  private static final Metadata.Key<String> CLUSTER_ID = header("dtkv-cluster-id");
+  private static final Set<Reason> TRANSIENT = Set.of(Reason.NOT_LEADER, Reason.GROUP_NOT_READY, Reason.OVERLOADED,
+      Reason.STOPPING, Reason.TIMEOUT, Reason.UNAUTHENTICATED, Reason.CLUSTER_MISMATCH);
+
+  /** Completes after the last response, also if the call has succeeded. */
+  final CompletableFuture<Failure> ended = new CompletableFuture<>();
+  private final Connection connection;
+  private final Connection.Link link;
+  private final Consumer<R> receiver;
+  private ClientCall<?, R> call;
+  private volatile boolean wasSent;
+
+  Attempt(Connection connection, Consumer<R> receiver) {
+    this.connection = connection;
+    this.link = connection.link();
+    this.receiver = receiver;
+  }
+
+  static boolean isTransient(Reason reason) {
+    return TRANSIENT.contains(reason);
+  }
+
+  private static Metadata.Key<String> header(String name) {
+    return Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER);
+  }
+
+  <Q> void send(MethodDescriptor<Q, R> method, Q request, Map<String, String> headers, CallOptions options) {
+    var metadata = new Metadata();
+    headers.forEach((name, value) -> metadata.put(header(name), value));
+    Optional.ofNullable(connection.clusterId.get()).ifPresent(id -> metadata.put(CLUSTER_ID, id));
+    if (!link.credentials().token().isEmpty()) {
+      metadata.put(header("authorization"), "Bearer " + link.credentials().token());
+    }
+    // A watch or a release must outlive the gRPC request that the calling thread may be serving.
+    Context.ROOT.run(() -> {
+      var started = link.channel().newCall(
+          method, options.withCompression(connection.gzip ? "gzip" : null).withStreamTracerFactory(new Tracer()));
+      call = started;
+      started.start(this, metadata);
+      started.request(2);
+      started.sendMessage(request);
+      started.halfClose();
+    });
+  }
+
+  void requestNext() {
+    call.request(1);
+  }
+
+  synchronized void cancel() {
+    call.cancel("the stream is closed", null);
+  }
+
+  void leaveNode() {
+    connection.leave(link);
+  }
+
+  @Override
+  public void onHeaders(Metadata headers) {
+    connection.clusterId.compareAndSet(null, headers.get(CLUSTER_ID));
+  }
+
+  @Override
+  public void onMessage(R response) {
+    receiver.accept(response);
+  }
+
+  @Override
+  public void onClose(Status status, Metadata trailers) {
+    ended.complete(fromNode(status, trailers).orElseGet(() -> fromTransport(status)));
+  }
+
+  private static Optional<Failure> fromNode(Status status, Metadata trailers) {
+    try {
+      for (Any detail : StatusProto.fromStatusAndTrailers(status, trailers).getDetailsList()) {
+        if (detail.is(Failure.class)) {
+          return Optional.of(detail.unpack(Failure.class));
+        }
+      }
+    } catch (InvalidProtocolBufferException | IllegalArgumentException damaged) {
+      Tasks.LOG.log(Level.DEBUG, "ignoring damaged error details", damaged);
+    }
+    return Optional.empty();
+  }
+
+  private Failure fromTransport(Status status) {
+    var message = new StringBuilder("no answer from ").append(link.address().getAuthority());
+    message.append(": ").append(Objects.requireNonNullElse(status.getDescription(), status.getCode()));
+    for (var cause = status.getCause(); cause != null; cause = cause.getCause()) {
+      message.append(cause.getCause() == null ? ": " + cause.getMessage() : "");
+    }
+    var reason = switch (status.getCode()) {
+      case RESOURCE_EXHAUSTED, OUT_OF_RANGE, UNIMPLEMENTED -> Reason.INVALID_ARGUMENT;
+      // The caller sees this only once its time is up.
+      default -> Reason.TIMEOUT;
+    };
+    return Failure.newBuilder().setReason(reason).setMessage(message.toString())
+        .setOutcomeUnknown(wasSent && status.getCode() != Status.Code.UNIMPLEMENTED).build();
+  }
+
+  /** A request that never got a connection did not happen. */
+  private final class Tracer extends ClientStreamTracer.Factory {
+    @Override
+    public ClientStreamTracer newClientStreamTracer(ClientStreamTracer.StreamInfo info, Metadata headers) {
+      return new ClientStreamTracer() {
+        @Override
+        public void streamCreated(Attributes transport, Metadata sent) {
+          wasSent = true;
+        }
+      };
+    }
+  }
+}

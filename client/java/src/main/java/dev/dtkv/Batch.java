@@ -1,0 +1,151 @@
+package dev.dtkv;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import dev.dtkv.v1.BatchGetRequest;
+import dev.dtkv.v1.BatchPutRequest;
+import dev.dtkv.v1.BatchRemoveRequest;
+import dev.dtkv.v1.BatchWriteResponse;
+import dev.dtkv.v1.Code;
+import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.KeyValue;
+import dev.dtkv.v1.KvGrpc;
+import dev.dtkv.v1.Session;
+import io.grpc.MethodDescriptor;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+
+/** Splits a batch into parts that each fit into one request and one partition, and joins their results. */
+final class Batch {
+  private static final int ITEMS_MAX = 1_024;
+  private static final int BYTES_MAX = 4 << 20;
+  private static final int PARTS_AT_ONCE = 32;
+
+  private final Settings settings;
+  private final Target target;
+  private final List<KeyValue> items;
+
+  Batch(Settings settings, Stream<? extends Map.Entry<String, ByteString>> entries) {
+    this.settings = settings;
+    target = settings.target();
+    items = entries.map(
+        entry -> KeyValue.newBuilder().setKey(Keys.encode(entry.getKey())).setValue(entry.getValue()).build()).toList();
+  }
+
+  Batch(Settings settings, List<String> keys) {
+    this(settings, keys.stream().map(key -> Map.entry(key, ByteString.EMPTY)));
+  }
+
+  CompletableFuture<List<Optional<Node>>> get(Call call) {
+    return getRest(call, IntStream.range(0, items.size()).boxed().toList(), new ArrayList<>());
+  }
+
+  private CompletableFuture<List<Optional<Node>>> getRest(Call call, List<Integer> all, List<Optional<Node>> nodes) {
+    if (nodes.size() == all.size()) {
+      return completedFuture(List.copyOf(nodes));
+    }
+    var request = BatchGetRequest.newBuilder().setGroupId(target.group).setConsistency(settings.consistency());
+    part(all, nodes.size()).forEach(at -> request.addKeys(items.get(at).getKey()));
+    return call.send(KvGrpc.getBatchGetPageMethod(), request.build()).thenCompose(page -> {
+      page.getItemsList().forEach(item -> nodes.add(Node.found(item.getCode(), key(nodes.size()), item.getNode())));
+      return getRest(call, all, nodes);
+    });
+  }
+
+  CompletableFuture<List<Code>> put(Call call) {
+    return write(call, KvGrpc.getBatchPutMethod(), (part, session) -> {
+      var request = BatchPutRequest.newBuilder().setGroupId(target.group).setSession(session);
+      settings.guard().ifPresent(request::setGuard);
+      part.forEach(at -> request.addItems(items.get(at)));
+      return request.setCreateParents(settings.createParents()).setAllowEmpty(settings.allowEmpty()).build();
+    });
+  }
+
+  CompletableFuture<List<Code>> remove(Call call) {
+    return write(call, KvGrpc.getBatchRemoveMethod(), (part, session) -> {
+      var request = BatchRemoveRequest.newBuilder().setGroupId(target.group).setSession(session);
+      settings.guard().ifPresent(request::setGuard);
+      part.forEach(at -> request.addKeys(items.get(at).getKey()));
+      return request.build();
+    });
+  }
+
+  private <Q> CompletableFuture<List<Code>> write(
+      Call call, MethodDescriptor<Q, BatchWriteResponse> method, BiFunction<List<Integer>, Session, Q> request) {
+    var codes = new Code[items.size()];
+    var mayHaveHappened = new AtomicBoolean();
+    Function<List<Integer>, CompletableFuture<Void>> send = part -> call
+        .write(target.sequences, method, session -> request.apply(part, session), BatchWriteResponse::getCode)
+        .whenComplete((response, error) -> {
+          if (error == null ? response.getCode() == Code.SUCCESS
+              : Tasks.unwrap(error) instanceof UnknownOutcomeException) {
+            mayHaveHappened.set(true);
+          }
+        })
+        .thenAccept(response -> {
+          RefusedException.check(response.getCode(), "the batch");
+          IntStream.range(0, part.size()).forEach(at -> codes[part.get(at)] = response.getCodes(at));
+        });
+    return target.depth(call).thenCompose(depth -> sendParts(depth, send)).handle((sent, error) -> {
+      if (error == null) {
+        return List.of(codes);
+      }
+      target.forgetDepth();
+      if (mayHaveHappened.get() && Tasks.unwrap(error) instanceof DidNotHappenException cause) {
+        throw new UnknownOutcomeException(cause.reason(), "a part of the batch failed: " + cause.problem, cause);
+      }
+      throw new CompletionException(Tasks.unwrap(error));
+    });
+  }
+
+  /** The parts of a partition share a lane, so that they are applied in order. */
+  private CompletableFuture<Void> sendParts(int depth, Function<List<Integer>, CompletableFuture<Void>> send) {
+    var partitions = IntStream.range(0, items.size()).boxed()
+        .collect(Collectors.groupingBy(at -> Keys.partition(key(at), depth)));
+    if (partitions.size() > 1 && settings.guard().isPresent()) {
+      throw new DidNotHappenException(Reason.CROSS_PARTITION, "a lock guards only its own partition", null);
+    }
+    var lanes = new ArrayDeque<CompletableFuture<Void>>(Collections.nCopies(PARTS_AT_ONCE, completedFuture(null)));
+    for (var positions : partitions.values()) {
+      var lane = lanes.remove();
+      int from = 0;
+      while (from < positions.size()) {
+        var part = part(positions, from);
+        lane = lane.thenCompose(previous -> send.apply(part));
+        from += part.size();
+      }
+      lanes.add(lane);
+    }
+    return CompletableFuture.allOf(lanes.toArray(CompletableFuture<?>[]::new));
+  }
+
+  /** As many positions as fit into one request, and at least one. */
+  private List<Integer> part(List<Integer> positions, int from) {
+    int end = from;
+    for (long bytes = 0; end < positions.size() && end - from < ITEMS_MAX; end++) {
+      var item = items.get(positions.get(end));
+      bytes += item.getKey().size() + item.getValue().size();
+      if (bytes > BYTES_MAX && end > from) {
+        break;
+      }
+    }
+    return positions.subList(from, end);
+  }
+
+  private String key(int position) {
+    return Keys.decode(items.get(position).getKey());
+  }
+}

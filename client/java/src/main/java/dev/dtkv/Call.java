@@ -1,0 +1,149 @@
+package dev.dtkv;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import dev.dtkv.v1.Code;
+import dev.dtkv.v1.Failure;
+import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.Session;
+import io.grpc.CallOptions;
+import io.grpc.MethodDescriptor;
+import java.lang.System.Logger.Level;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+
+/** One call of the user: requests that share a deadline, and are retried until then. */
+final class Call {
+  private static final long ATTEMPT_MS_MIN = 1_000;
+  private static final long ATTEMPT_MS_MAX = 3_000;
+
+  private final Connection connection;
+  private final Map<String, String> headers;
+  private final long timeout;
+  private final long deadline;
+  private volatile boolean isStopped;
+  private volatile long sentAt;
+
+  Call(Connection connection, Map<String, String> headers, long timeout) {
+    this.connection = connection;
+    this.headers = headers;
+    this.timeout = timeout;
+    this.deadline = Tasks.now() + timeout;
+  }
+
+  /** Prevents further attempts. Those under way run to their end. */
+  void stop() {
+    isStopped = true;
+  }
+
+  /** When the latest attempt began. */
+  long sentAt() {
+    return sentAt;
+  }
+
+  /** Sends a write that is harmless to repeat. */
+  <Q, R> CompletableFuture<R> writeRepeatable(MethodDescriptor<Q, R> method, Q request) {
+    return new Retries<>(method, true, isRetry -> request).start();
+  }
+
+  /** Sends a request whose outcome does not matter if it fails, such as a read. */
+  <Q, R> CompletableFuture<R> send(MethodDescriptor<Q, R> method, Q request) {
+    return new Retries<>(method, false, isRetry -> request).start();
+  }
+
+  /** Sends a write with a number, so that the store applies it once. */
+  <Q, R> CompletableFuture<R> write(
+      Sequences sequences, MethodDescriptor<Q, R> method, Function<Session, Q> request, Function<R, Code> code) {
+    return sequences.take(deadline - Tasks.now()).thenCompose(number -> {
+      var retries = new Retries<>(method, true, isRetry -> request.apply(sequences.session(number, isRetry)));
+      return retries.start().whenComplete((response, error) -> sequences.release(number)).thenCompose(response -> {
+        if (code.apply(response) != Code.SESSION_EXPIRED) {
+          return completedFuture(response);
+        }
+        if (retries.isUnknown) {
+          throw retries.error(Reason.UNSPECIFIED, "SESSION_EXPIRED: the store has forgotten the first attempt");
+        }
+        // No copy of it was applied. The id is ours alone, so the next number is unused.
+        return Tasks.pause(Tasks.backoff(0)).thenCompose(over -> write(sequences, method, request, code));
+      });
+    });
+  }
+
+  /** The attempts of one request, one after another. */
+  private final class Retries<Q, R> {
+    private final CompletableFuture<R> result = new CompletableFuture<>();
+    private final MethodDescriptor<Q, R> method;
+    private final boolean isWrite;
+    private final Function<Boolean, Q> request;
+    private long patience = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
+    private int failures;
+    private boolean isUnknown;
+    private Failure last = Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("no time was left").build();
+
+    Retries(MethodDescriptor<Q, R> method, boolean isWrite, Function<Boolean, Q> request) {
+      this.method = method;
+      this.isWrite = isWrite;
+      this.request = request;
+    }
+
+    CompletableFuture<R> start() {
+      try {
+        attempt();
+      } catch (RuntimeException error) {
+        result.completeExceptionally(error);
+      }
+      return result;
+    }
+
+    private void attempt() {
+      long began = Tasks.now();
+      if (isStopped || connection.isClosed()) {
+        throw error(Reason.UNSPECIFIED, DidNotHappenException.closed().problem);
+      }
+      if (began >= deadline) {
+        throw error(last.getReason(), last.getReason() + " after " + timeout + " ms: " + last.getMessage());
+      }
+      sentAt = began;
+      long limit = Math.min(patience, deadline - began);
+      var attempt = new Attempt<R>(connection, result::complete);
+      var options = CallOptions.DEFAULT.withDeadlineAfter(limit, MILLISECONDS);
+      attempt.send(method, request.apply(isUnknown), headers, options);
+      attempt.ended.thenAccept(failure -> {
+        if (!result.isDone()) {
+          recover(attempt, failure, limit, Tasks.now() - began >= limit * 3 / 4);
+        }
+      });
+    }
+
+    private void recover(Attempt<R> attempt, Failure failure, long limit, boolean hasTimedOut) {
+      // A later definite failure says nothing about this attempt.
+      isUnknown |= isWrite && failure.getOutcomeUnknown();
+      if (!Attempt.isTransient(failure.getReason())) {
+        result.completeExceptionally(error(failure.getReason(), failure.getReason() + ": " + failure.getMessage()));
+        return;
+      }
+      Tasks.LOG.log(Level.DEBUG, "retrying {0}: {1}", method.getBareMethodName(), failure.getMessage());
+      // An attempt that had hardly any time is no evidence against the node.
+      boolean wasCutShort = hasTimedOut && limit < ATTEMPT_MS_MIN;
+      if (!wasCutShort || failures == 0) {
+        last = failure;
+      }
+      if (!wasCutShort && failure.getReason() != Reason.OVERLOADED) {
+        attempt.leaveNode();
+      }
+      if (hasTimedOut) {
+        // A large request on a slow network must get through in the end.
+        patience += patience / 2;
+      }
+      long pause = Tasks.backoff(failures++) + failure.getRetryAfterMs();
+      Tasks.after(Math.min(pause, deadline - Tasks.now()), this::start);
+    }
+
+    DtkvException error(Reason reason, String problem) {
+      return isUnknown ? new UnknownOutcomeException(reason, problem, null)
+          : new DidNotHappenException(reason, problem, null);
+    }
+  }
+}

@@ -1,0 +1,40 @@
+package dev.dtkv;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import io.grpc.CallOptions;
+import io.grpc.MethodDescriptor;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Function;
+
+/** A stream of responses for one reader. It buffers two; the rest waits on the node. */
+final class Feed<T> implements AutoCloseable {
+  final Attempt<?> attempt;
+  private final BlockingQueue<Optional<T>> responses = new LinkedBlockingQueue<>();
+
+  <Q, R> Feed(Target target, MethodDescriptor<Q, R> method, Q request, Function<R, T> convert) {
+    var stream = new Attempt<R>(target.client.connection, next -> responses.add(Optional.of(convert.apply(next))));
+    stream.ended.thenRun(() -> responses.add(Optional.empty()));
+    stream.send(method, request, target.headers, CallOptions.DEFAULT);
+    attempt = stream;
+  }
+
+  /** Empty if the stream has ended, or is silent until then. */
+  Optional<T> poll(long until) {
+    try {
+      var next = Objects.requireNonNullElse(responses.poll(until - Tasks.now(), MILLISECONDS), Optional.<T>empty());
+      next.ifPresent(response -> attempt.requestNext());
+      return next;
+    } catch (InterruptedException interrupt) {
+      throw Tasks.interrupted(interrupt, false);
+    }
+  }
+
+  @Override
+  public void close() {
+    attempt.cancel();
+  }
+}

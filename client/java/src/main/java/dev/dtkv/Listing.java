@@ -1,0 +1,42 @@
+package dev.dtkv;
+
+import com.google.protobuf.ByteString;
+import dev.dtkv.v1.ListRequest;
+import java.util.List;
+
+/** What to list: at first the direct children of a directory, with their values, in pages of up to 1 MiB. */
+public final class Listing {
+  final ListRequest request;
+
+  private Listing(ListRequest.Builder request) {
+    this.request = request.build();
+  }
+
+  /** The empty key is the root. */
+  public static Listing of(String directory) {
+    return new Listing(ListRequest.newBuilder().setKey(Keys.encode(directory)));
+  }
+
+  /** Lists all nodes below the directory, depth first. */
+  public Listing recursive() {
+    return new Listing(request.toBuilder().setRecursive(true));
+  }
+
+  /** Omits the values. */
+  public Listing keysOnly() {
+    return new Listing(request.toBuilder().setKeysOnly(true));
+  }
+
+  /** Limits the nodes on each page. */
+  public Listing pageSize(int nodes) {
+    return new Listing(request.toBuilder().setLimit(nodes));
+  }
+
+  /** Continues after the page with this continuation. */
+  public Listing after(ByteString continuation) {
+    return new Listing(request.toBuilder().setContinuation(continuation));
+  }
+
+  /** One page, read at its own index. The continuation of the last page is empty. */
+  public record Page(List<Node> nodes, long index, ByteString continuation) {}
+}

@@ -1,0 +1,116 @@
+package dev.dtkv;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+import static java.util.concurrent.CompletableFuture.failedFuture;
+
+import dev.dtkv.v1.Code;
+import dev.dtkv.v1.DropOwnerRequest;
+import dev.dtkv.v1.Guard;
+import dev.dtkv.v1.KeepAliveRequest;
+import dev.dtkv.v1.KvGrpc;
+import dev.dtkv.v1.OwnedResponse;
+import dev.dtkv.v1.Session;
+import io.grpc.MethodDescriptor;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * The client id of one registration, or of one request for a lock.
+ *
+ * <p>An id of its own makes threads exclude each other, and keeps late requests away from later grants. So its requests
+ * are harmless to repeat, need no numbers, and take up no session in the store.
+ */
+final class Owner {
+  final String key;
+  final long ttl;
+  final Session session;
+  final Settings settings;
+  /** Completes as soon as the release begins. */
+  final CompletableFuture<Void> closing = new CompletableFuture<>();
+  private final Target target;
+  private final Map<String, String> headers;
+  private Call claim;
+  private CompletableFuture<?> claimed = completedFuture(null);
+  private CompletableFuture<?> released;
+  private Renewal renewal;
+
+  /** The TTL that a response confirms began no earlier than {@code sentAt}. */
+  record Answer<R>(R response, long sentAt) {}
+
+  Owner(Settings settings, String key, Duration ttl) {
+    this.settings = settings;
+    this.key = key;
+    this.ttl = Tasks.millis("the TTL", ttl, 100, TimeUnit.DAYS.toMillis(36_500));
+    target = settings.target();
+    headers = target.ownerHeaders(key);
+    session = Session.newBuilder().setClientId(target.client.newId()).build();
+    target.client.adopt(this, () -> release(true));
+  }
+
+  /** Sends a request that may create something; one at a time. */
+  synchronized <Q, R> CompletableFuture<Answer<R>> claim(MethodDescriptor<Q, R> method, Q request, long timeout) {
+    if (released != null) {
+      return failedFuture(DidNotHappenException.closed());
+    }
+    var call = call(timeout);
+    var sent = call.writeRepeatable(method, request);
+    claim = call;
+    claimed = sent.exceptionally(error -> null);
+    return sent.thenApply(response -> new Answer<>(response, call.sentAt()));
+  }
+
+  /** Puts a temporary value, and returns when its TTL began at the earliest. */
+  CompletableFuture<Long> put(Op.Put put, Optional<Guard> guard) {
+    var request = settings.applyTo(put).getPut().toBuilder()
+        .setGroupId(target.group).setSession(session).setTtlMs(ttl).setCreateParents(true);
+    guard.ifPresent(request::setGuard);
+    return claim(KvGrpc.getPutMethod(), request.build(), settings.timeout()).thenApply(answer -> {
+      RefusedException.check(answer.response.getCode(), Keys.decode(request.getKey()), Code.SUCCESS_OVERWRITE);
+      return answer.sentAt;
+    });
+  }
+
+  synchronized Renewal renewFrom(long sentAt) {
+    if (released != null) {
+      throw DidNotHappenException.closed();
+    }
+    renewal = new Renewal(ttl, this::keepAlive);
+    renewal.start(sentAt);
+    return renewal;
+  }
+
+  private CompletableFuture<Answer<OwnedResponse>> keepAlive(long timeout) {
+    var call = call(timeout);
+    var request = KeepAliveRequest.newBuilder().setGroupId(target.group).setSession(session).build();
+    return call.send(KvGrpc.getKeepAliveMethod(), request).thenApply(response -> new Answer<>(response, call.sentAt()));
+  }
+
+  /** Removes all that this id owns. The future never fails, because what remains will expire. */
+  synchronized CompletableFuture<?> release(boolean isLoss) {
+    if (released == null) {
+      Optional.ofNullable(renewal).ifPresent(current -> current.end(isLoss));
+      Optional.ofNullable(claim).ifPresent(Call::stop);
+      closing.completeAsync(() -> null, Tasks.POOL);
+      var request = DropOwnerRequest.newBuilder().setGroupId(target.group).setSession(session).build();
+      // Waits for the claim that is under way, which could otherwise arrive later.
+      released = claimed
+          .thenCompose(over -> call(Math.min(ttl, settings.timeout())).send(KvGrpc.getDropOwnerMethod(), request))
+          .handle((response, error) -> {
+            target.client.forget(this);
+            if (error != null) {
+              Tasks.LOG.log(Level.DEBUG, "cannot release " + key + "; it expires after its TTL", error);
+            }
+            return null;
+          });
+    }
+    return released;
+  }
+
+  private Call call(long timeout) {
+    return new Call(target.client.connection, headers, timeout);
+  }
+}

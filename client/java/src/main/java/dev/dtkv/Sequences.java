@@ -1,0 +1,76 @@
+package dev.dtkv;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+import static java.util.concurrent.CompletableFuture.failedFuture;
+
+import com.google.protobuf.ByteString;
+import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.Session;
+import java.util.LinkedHashSet;
+import java.util.Set;
+import java.util.SortedSet;
+import java.util.TreeSet;
+import java.util.concurrent.CompletableFuture;
+
+/** Numbers the writes of a client to one keyspace or group. */
+final class Sequences {
+  // A group remembers 1,024 answers of a client. Later writes must not displace one that a retry still needs.
+  static final int WINDOW = 512;
+  private static final int WAITING_MAX = 65_536;
+
+  private final ByteString clientId;
+  private final SortedSet<Long> open = new TreeSet<>();
+  private final Set<CompletableFuture<Long>> waiting = new LinkedHashSet<>();
+  private long next = 1;
+
+  Sequences(ByteString clientId) {
+    this.clientId = clientId;
+  }
+
+  synchronized CompletableFuture<Long> take(long timeout) {
+    if (hasRoom()) {
+      return completedFuture(openNext());
+    }
+    if (waiting.size() >= WAITING_MAX) {
+      return failedFuture(overloaded(WAITING_MAX + " writes of this client are waiting already"));
+    }
+    var turn = new CompletableFuture<Long>();
+    waiting.add(turn);
+    var timer = Tasks.after(timeout, () -> {
+      if (giveUp(turn)) {
+        turn.completeExceptionally(overloaded("the write timed out behind earlier writes of this client"));
+      }
+    });
+    return turn.whenComplete((number, error) -> timer.cancel(false));
+  }
+
+  synchronized Session session(long number, boolean isRetry) {
+    return Session.newBuilder()
+        .setClientId(clientId).setSequence(number).setAcknowledgedBelow(open.first()).setRetry(isRetry).build();
+  }
+
+  synchronized void release(long number) {
+    open.remove(number);
+    for (var queue = waiting.iterator(); queue.hasNext() && hasRoom(); queue.remove()) {
+      long opened = openNext();
+      queue.next().completeAsync(() -> opened, Tasks.POOL);
+    }
+  }
+
+  private synchronized boolean giveUp(CompletableFuture<Long> turn) {
+    return waiting.remove(turn);
+  }
+
+  private boolean hasRoom() {
+    return open.isEmpty() || next - open.first() < WINDOW;
+  }
+
+  private long openNext() {
+    open.add(next);
+    return next++;
+  }
+
+  private static DtkvException overloaded(String problem) {
+    return new DidNotHappenException(Reason.OVERLOADED, problem + "; send fewer at once", null);
+  }
+}

@@ -1,0 +1,53 @@
+package dev.dtkv;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import dev.dtkv.v1.AdminGrpc;
+import dev.dtkv.v1.GetKeyspaceRequest;
+import java.util.HashMap;
+import java.util.HexFormat;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+
+/** What all views of one keyspace or group share. */
+final class Target {
+  final Client client;
+  final int group;
+  final Map<String, String> headers;
+  final Sequences sequences;
+  private final String keyspace;
+  private volatile Integer depth;
+
+  Target(Client client, String keyspace, int group) {
+    this.client = client;
+    this.keyspace = keyspace;
+    this.group = group;
+    headers = keyspace.isEmpty() ? Map.of() : Map.of("dtkv-keyspace", keyspace);
+    sequences = new Sequences(client.newId());
+  }
+
+  /** Labels an owner, and keeps its calls on the shard of its key. */
+  Map<String, String> ownerHeaders(String key) {
+    var percent = HexFormat.of().withPrefix("%");
+    var all = new HashMap<>(headers);
+    all.put("dtkv-owner-name", percent.formatHex("%.80s".formatted(client.label).getBytes(UTF_8)));
+    if (!keyspace.isEmpty() && key.length() <= 512) {
+      // A longer key might exceed the limit of metadata. Its calls go to all shards.
+      all.put("dtkv-partition", percent.formatHex(Keys.encode(key).toByteArray()));
+    }
+    return all;
+  }
+
+  CompletableFuture<Integer> depth(Call call) {
+    Integer known = keyspace.isEmpty() ? Integer.valueOf(0) : depth;
+    return known != null ? completedFuture(known)
+        : call.send(AdminGrpc.getGetKeyspaceMethod(), GetKeyspaceRequest.newBuilder().setName(keyspace).build())
+            .thenApply(found -> depth = found.getPartitionDepth());
+  }
+
+  /** The keyspace may have been created again with another depth. */
+  void forgetDepth() {
+    depth = null;
+  }
+}

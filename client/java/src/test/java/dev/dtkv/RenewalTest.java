@@ -1,0 +1,32 @@
+package dev.dtkv;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import dev.dtkv.v1.OwnedResponse;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(120)
+class RenewalTest {
+  private static final long TTL = 10_000_000;
+
+  @Test
+  void lossComesBeforeTheExpiryEvenIfNoRenewalEverEnds() {
+    var renewal = new Renewal(TTL, timeout -> new CompletableFuture<>());
+    renewal.start(Tasks.now() - TTL * 9 / 10 + 50);
+    Tasks.await(renewal.report());
+    assertFalse(renewal.isAlive());
+  }
+
+  @Test
+  void missingNodeIsALoss() {
+    var one = OwnedResponse.newBuilder().setCount(1).build();
+    var renewal = new Renewal(TTL, timeout -> completedFuture(new Owner.Answer<>(one, Tasks.now())));
+    renewal.addNode();
+    renewal.start(Tasks.now() - TTL / 2);
+    Tasks.await(renewal.report());
+    assertFalse(renewal.isAlive());
+  }
+}

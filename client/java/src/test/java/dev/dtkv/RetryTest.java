@@ -1,0 +1,161 @@
+package dev.dtkv;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.google.protobuf.Any;
+import com.google.protobuf.ByteString;
+import dev.dtkv.v1.AdminGrpc;
+import dev.dtkv.v1.BatchPutRequest;
+import dev.dtkv.v1.BatchWriteResponse;
+import dev.dtkv.v1.Code;
+import dev.dtkv.v1.DropOwnerRequest;
+import dev.dtkv.v1.Failure;
+import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.KvGrpc;
+import dev.dtkv.v1.LockResponse;
+import dev.dtkv.v1.OwnedResponse;
+import dev.dtkv.v1.Session;
+import dev.dtkv.v1.TryLockRequest;
+import dev.dtkv.v1.WhoAmIRequest;
+import dev.dtkv.v1.WhoAmIResponse;
+import io.grpc.Server;
+import io.grpc.Status;
+import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
+import io.grpc.protobuf.StatusProto;
+import io.grpc.stub.StreamObserver;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.stream.Collectors;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** Orders of answers that a real node cannot be made to give. */
+@Timeout(300)
+class RetryTest {
+  private final Queue<Object> script = new ConcurrentLinkedQueue<>();
+  private final Set<Session> sessions = ConcurrentHashMap.newKeySet();
+  private final CompletableFuture<Void> queued = new CompletableFuture<>();
+  private final CompletableFuture<Void> dropped = new CompletableFuture<>();
+  private Server server;
+  private Client client;
+
+  @BeforeEach
+  void start() throws IOException {
+    server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
+        .addService(new Kv()).addService(new Admin()).build().start();
+    client = Client.builder().addresses("127.0.0.1:" + server.getPort()).credentials(null).connect();
+  }
+
+  @AfterEach
+  void stop() {
+    client.close();
+    server.shutdownNow();
+  }
+
+  @Test
+  void definiteFailureAfterAnUnknownOutcomeStaysUnknown() {
+    var error = assertThrows(UnknownOutcomeException.class, () -> put(1, Reason.TIMEOUT, Reason.FORBIDDEN));
+    assertEquals(Reason.FORBIDDEN, error.reason());
+    assertTrue(sessions.stream().anyMatch(Session::getRetry));
+  }
+
+  @Test
+  void definiteFailuresStayDefinite() {
+    assertThrows(DidNotHappenException.class, () -> put(1, Reason.OVERLOADED, Reason.FORBIDDEN));
+  }
+
+  @Test
+  void expiredRetryIsUnknownAndKeepsItsNumber() {
+    assertThrows(UnknownOutcomeException.class, () -> put(1, Reason.TIMEOUT, Code.SESSION_EXPIRED));
+    assertEquals(Set.of(1L), numbers());
+  }
+
+  @Test
+  void expiredFirstAttemptGetsANewNumber() {
+    assertEquals(List.of(Code.SUCCESS), put(1, Code.SESSION_EXPIRED, Code.SUCCESS));
+    assertEquals(Set.of(1L, 2L), numbers());
+  }
+
+  @Test
+  void batchThatIsAppliedInPartIsUnknown() {
+    assertThrows(RefusedException.class, () -> put(1_025, Code.FENCED));
+    assertThrows(UnknownOutcomeException.class, () -> put(1_025, Code.SUCCESS, Code.FENCED));
+  }
+
+  @Test
+  void cancelledWaiterLeavesTheQueue() {
+    var lock = client.group(1).async().lock("lock", Duration.ofHours(1));
+    Tasks.await(queued);
+    assertFalse(dropped.isDone());
+    lock.cancel(false);
+    Tasks.await(dropped);
+  }
+
+  private List<Code> put(int items, Object... answers) {
+    script.addAll(List.of(answers));
+    return client.group(1).batchPut(Collections.nCopies(items, Map.entry("key", ByteString.copyFromUtf8("value"))));
+  }
+
+  private Set<Long> numbers() {
+    return sessions.stream().map(Session::getSequence).collect(Collectors.toSet());
+  }
+
+  private static <T> void reply(StreamObserver<T> caller, T response) {
+    caller.onNext(response);
+    caller.onCompleted();
+  }
+
+  private static final class Admin extends AdminGrpc.AdminImplBase {
+    @Override
+    public void whoAmI(WhoAmIRequest request, StreamObserver<WhoAmIResponse> caller) {
+      reply(caller, WhoAmIResponse.getDefaultInstance());
+    }
+  }
+
+  private final class Kv extends KvGrpc.KvImplBase {
+    Kv() {
+      // On a slow machine, loading the descriptors could use up the time of an attempt.
+      Any.pack(Failure.getDefaultInstance());
+    }
+
+    @Override
+    public void batchPut(BatchPutRequest request, StreamObserver<BatchWriteResponse> caller) {
+      sessions.add(request.getSession());
+      Object answer = script.remove();
+      if (answer instanceof Code code) {
+        var codes = Collections.nCopies(request.getItemsCount(), code);
+        reply(caller, BatchWriteResponse.newBuilder().setCode(code).addAllCodes(codes).build());
+      } else {
+        var failure = Failure.newBuilder().setReason((Reason) answer).setOutcomeUnknown(answer == Reason.TIMEOUT);
+        caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
+            .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
+      }
+    }
+
+    @Override
+    public void tryLock(TryLockRequest request, StreamObserver<LockResponse> caller) {
+      reply(caller, LockResponse.newBuilder().setCode(Code.LOCK_BY_OTHER).build());
+      queued.complete(null);
+    }
+
+    @Override
+    public void dropOwner(DropOwnerRequest request, StreamObserver<OwnedResponse> caller) {
+      reply(caller, OwnedResponse.getDefaultInstance());
+      dropped.complete(null);
+    }
+  }
+}
