@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -108,7 +109,10 @@ func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]en
 			for len(rest) > 0 && failure.Load() == nil {
 				part, response := firstPart(rest), &pb.BatchWriteResponse{}
 				rest = rest[len(part):]
-				if err := send(part, response); err != nil {
+				if err := send(part, response); errors.Is(err, Code("ABOVE_PARTITION")) {
+					// Like any other wrong key, this one must not stop the rest.
+					response.Codes = slices.Repeat([]pb.Code{pb.Code_ABOVE_PARTITION}, len(part))
+				} else if err != nil {
 					failure.CompareAndSwap(nil, &err)
 					fail(part, err)
 					break

@@ -109,7 +109,7 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 		ls.succeeded(l, header)
 		return nil
 	}
-	e := o.failure(err, l.address, reached.Addr != nil)
+	e := o.failure(err, l.name, reached.Addr != nil)
 	switch {
 	case !e.transient:
 	case e.Code == "OVERLOADED" || errors.Is(ctx.Err(), context.Canceled) || hurried && time.Until(deadline) <= 0:
@@ -157,9 +157,9 @@ func stream[R any, P interface {
 	if ctx.Err() != nil {
 		return o.wrap(whyDone(ctx))
 	}
-	e := o.failure(err, l.address, false)
+	e := o.failure(err, l.name, false)
 	if streamCtx.Err() != nil {
-		e.Message = "no answer from " + l.address + " in time"
+		e.Message = "no answer from " + l.name + " in time"
 	}
 	// Whatever ends a stream that has worked may concern only its node. If not, the next one fails at once.
 	e.Unknown, e.transient = false, e.Code != "" && opened || e.transient

@@ -143,5 +143,6 @@ var advice = map[pb.Code]string{
 	pb.Code_CAS_MISMATCH:          "the node is not as expected; read it again",
 	pb.Code_NOT_OWNER:             "another owner has this temporary node; wait until it expires, or use another key",
 	pb.Code_FENCED:                "the lock is no longer held with this token; acquire it again before writing",
+	pb.Code_ABOVE_PARTITION:       "the key has fewer segments than a partition; use a longer one",
 	pb.Code_SESSION_EXPIRED:       "the store no longer remembers this write",
 }

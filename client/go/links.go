@@ -30,7 +30,7 @@ const (
 // link is one connection. The mutex of links guards the fields that change.
 type link struct {
 	conn           *grpc.ClientConn
-	address        string
+	name           string // For errors.
 	users, watches int
 	worked         time.Time
 }
@@ -120,9 +120,9 @@ func (ls *links) acquire(ctx context.Context, watches int, headers metadata.MD) 
 func (ls *links) dial() error {
 	e := ls.endpoints[0]
 	ls.endpoints = append(ls.endpoints[1:], e)
-	transport := insecure.NewCredentials()
+	transport, name := insecure.NewCredentials(), e.address+" (without TLS; if it needs TLS, provide credentials)"
 	if ls.tls != nil && !e.plaintext {
-		transport = credentials.NewTLS(ls.tls)
+		transport, name = credentials.NewTLS(ls.tls), e.address
 	}
 	options := []grpc.CallOption{grpc.MaxCallRecvMsgSize(responseBytesMax)}
 	if ls.config.Gzip {
@@ -139,7 +139,7 @@ func (ls *links) dial() error {
 		return err
 	}
 	ls.retire()
-	ls.current = &link{conn: conn, address: e.address, worked: time.Now()}
+	ls.current = &link{conn: conn, name: name, worked: time.Now()}
 	ls.open[ls.current] = true
 	return nil
 }

@@ -76,15 +76,3 @@ func TestWriteWithoutConnectionDidNotHappen(t *testing.T) {
 	_, err := s.startPut(ctx)()
 	is(t, err, ErrDidNotHappen, context.DeadlineExceeded)
 }
-
-func TestBatchThatFailsHalfwayReportsEachItem(t *testing.T) {
-	s, request := newScript(t), &pb.BatchRemoveRequest{}
-	remove := background(func() ([]ItemResult, error) { return s.BatchRemove(t.Context(), make([]string, 3*batchItemsMax)) })
-	s.expect("BatchRemove", request).answer(&pb.BatchWriteResponse{Codes: make([]pb.Code, batchItemsMax)})
-	s.expect("BatchRemove", request).fail(pb.Failure_FORBIDDEN, false)
-	results, err := remove()
-	is(t, err, ErrOutcomeUnknown, ErrForbidden)
-	equal(t, results[batchItemsMax-1], ItemResult{Code: "SUCCESS"})
-	is(t, results[batchItemsMax].Err, ErrDidNotHappen, ErrForbidden)
-	is(t, results[2*batchItemsMax].Err, ErrDidNotHappen)
-}

@@ -1,0 +1,30 @@
+package dtkv
+
+import (
+	"testing"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+func TestBatchThatFailsHalfwayReportsEachItem(t *testing.T) {
+	s, request := newScript(t), &pb.BatchRemoveRequest{}
+	remove := background(func() ([]ItemResult, error) { return s.BatchRemove(t.Context(), make([]string, 3*batchItemsMax)) })
+	s.expect("BatchRemove", request).answer(&pb.BatchWriteResponse{Codes: make([]pb.Code, batchItemsMax)})
+	s.expect("BatchRemove", request).fail(pb.Failure_FORBIDDEN, false)
+	results, err := remove()
+	is(t, err, ErrOutcomeUnknown, ErrForbidden)
+	equal(t, results[batchItemsMax-1], ItemResult{Code: "SUCCESS"})
+	is(t, results[batchItemsMax].Err, ErrDidNotHappen, ErrForbidden)
+	is(t, results[2*batchItemsMax].Err, ErrDidNotHappen)
+}
+
+func TestKeyAboveThePartitionsDoesNotStopBatch(t *testing.T) {
+	s, request := newScript(t), &pb.BatchRemoveRequest{}
+	remove := background(func() ([]ItemResult, error) { return s.BatchRemove(t.Context(), make([]string, batchItemsMax+1)) })
+	s.expect("BatchRemove", request).fail(pb.Failure_ABOVE_PARTITION, false)
+	s.expect("BatchRemove", request).answer(&pb.BatchWriteResponse{Codes: make([]pb.Code, 1)})
+	results, err := remove()
+	is(t, err, Code("ABOVE_PARTITION"))
+	equal(t, results[0].Code, "ABOVE_PARTITION")
+	equal(t, results[batchItemsMax].Code, "SUCCESS")
+}
