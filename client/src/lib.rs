@@ -236,6 +236,7 @@ mod group;
 pub mod input;
 mod list;
 mod lock;
+pub mod names;
 pub mod placement;
 mod retry;
 mod route;

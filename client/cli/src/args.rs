@@ -9,6 +9,7 @@ mod keys;
 mod keyspace;
 mod owners;
 mod suite;
+mod transfer;
 mod values;
 mod variables;
 
@@ -21,6 +22,7 @@ pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::KeyspaceCommand;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
 pub use suite::{Load, SuiteArgs};
+pub use transfer::{ExportArgs, ImportArgs};
 pub use values::{
     Freshness, Owner, Rooted, deserialize_duration, parse_duration, parse_keyspace, write_duration,
 };
@@ -227,6 +229,10 @@ Examples:
   printf 'put a 1\\nput b 2\\nrm c\\n' | dtkv batch
   dtkv batch items.txt --items 100 --stop-on-refusal")]
     Batch(BatchArgs),
+    /// Import keys from a file, or from an export of Consul or etcd
+    Import(ImportArgs),
+    /// Export a directory as JSON, YAML or another format
+    Export(ExportArgs),
     /// Set a new TTL for a temporary node
     #[command(after_help = "\
 Only the owner can do this; name it with --owner or DTKV_OWNER.
@@ -465,6 +471,9 @@ pub struct BatchArgs {
     /// Create missing parent directories
     #[arg(short = 'p', long)]
     pub create_parents: bool,
+    /// Accept empty values
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Stop after the first log entry with a refused item
     #[arg(long)]
     pub stop_on_refusal: bool,

@@ -6,6 +6,8 @@ pub mod batch;
 pub mod bench;
 pub mod console;
 pub mod credentials;
+pub mod export;
+pub mod import;
 pub mod keys;
 pub mod lock;
 pub mod overview;

@@ -3,7 +3,7 @@
 use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::commands::credentials::{cert, token, whoami};
 use crate::commands::{
-    admin, backup, batch, bench, console, keys, lock, overview, owners, shell, txn, watch,
+    admin, backup, batch, bench, console, export, import, keys, lock, overview, owners, shell, txn, watch,
 };
 use crate::context::Context;
 use crate::settings::{File, Settings, home};
@@ -93,6 +93,8 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Cas(args) => Box::pin(keys::cas(context, args)),
         Command::Watch(args) => Box::pin(watch::run(context, args)),
         Command::Batch(args) => Box::pin(batch::run(context, args)),
+        Command::Import(args) => Box::pin(import::run(context, args)),
+        Command::Export(args) => Box::pin(export::run(context, args)),
         Command::Ttl(args) => Box::pin(owners::ttl(context, args)),
         Command::KeepAlive(args) => Box::pin(owners::keep_alive(context, args)),
         Command::Owned(args) => Box::pin(owners::owned(context, args)),

@@ -1,7 +1,7 @@
 //! The commands for keyspaces, groups, nodes and the cluster, and `limits`.
 
 mod cluster;
-mod confirm;
+pub mod confirm;
 mod digest;
 mod external;
 mod keyspace;

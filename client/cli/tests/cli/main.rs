@@ -12,6 +12,7 @@ mod lock;
 mod owners;
 mod settings;
 mod texts;
+mod transfer;
 
 use dtkv_fake_node::{FakeNode, World};
 use nix::sys::signal::{Signal, kill};

@@ -1,0 +1,87 @@
+//! Arguments of `import` and `export`.
+
+use super::values::Rooted;
+use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use dtkv_transfer::Format;
+
+fn one_of(formats: &[Format]) -> impl TypedValueParser<Value = Format> + use<> {
+    PossibleValuesParser::new(formats.iter().map(|format| format.name()))
+        .try_map(|name| name.parse::<Format>())
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Checks the whole file, compares it with the store, and writes only what differs. An import is not
+atomic; after an interruption, run it again. Values keep the text that was written, and can be
+empty. Dots and blanks in names are escaped (node%2Eexample), and a key that also has children
+keeps its value in the child %value.
+
+--prune removes keys only after all writes have succeeded, and never temporary nodes or locks.
+
+Examples:
+  dtkv import application.yaml --under app --dry-run
+  dtkv import app.jsonl --under app --prune --yes
+  dtkv import defaults.env --under app --if-absent
+  dtkv import etcd.json --strip-prefix /
+  consul kv export | dtkv import -")]
+pub struct ImportArgs {
+    /// File to read; - = standard input
+    pub file: String,
+    /// Directory that gets the keys; . is the root
+    #[arg(long, default_value = ".", value_name = "KEY")]
+    pub under: Rooted,
+    /// Format of the file; recognized by its name and content unless given
+    #[arg(long, value_parser = one_of(&Format::ALL))]
+    pub format: Option<Format>,
+    /// Show every difference with its values, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Remove the permanent keys below --under that the file does not have
+    #[arg(long)]
+    pub prune: bool,
+    /// Do not ask before --prune removes keys
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Create missing keys, but overwrite none
+    #[arg(long)]
+    pub if_absent: bool,
+    /// What separates levels in the file; default: / for consul and etcd, otherwise keys are dotted
+    #[arg(long, value_parser = NonEmptyStringValueParser::new(), value_name = "TEXT")]
+    pub separator: Option<String>,
+    /// Remove this from the beginning of every key in the file
+    #[arg(long, value_name = "TEXT")]
+    pub strip_prefix: Option<String>,
+    /// Import keys with a lease of etcd or a session of Consul too, as permanent ones
+    #[arg(long)]
+    pub keep_leased: bool,
+    /// Import a folder entry like app/ as the empty value app.%, so that export returns it
+    #[arg(long)]
+    pub keep_folders: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Writes to standard output, with keys relative to KEY. Only jsonl holds every tree exactly. If
+another format cannot hold a value, a note names its key and the exit code is 1. Temporary nodes
+and locks are left out. Pages are read one after another, so an export is not a snapshot.
+
+Examples:
+  dtkv export app --format yaml
+  dtkv -K config export --format jsonl > config.jsonl
+  dtkv export app.db --format env > db.env
+  dtkv export --separator /")]
+pub struct ExportArgs {
+    /// Directory or value; the root if omitted
+    #[arg(default_value = ".")]
+    pub key: Rooted,
+    /// Format of the output
+    #[arg(long, default_value = "json", value_parser = one_of(&Format::EXPORTED))]
+    pub format: Format,
+    /// Write flat paths: unescaped names with this between them; default for consul: /
+    #[arg(long, value_parser = NonEmptyStringValueParser::new(), value_name = "TEXT")]
+    pub separator: Option<String>,
+    /// Write flat keys that begin with this
+    #[arg(long, value_name = "TEXT")]
+    pub prefix: Option<String>,
+}

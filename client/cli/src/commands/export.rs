@@ -1,0 +1,54 @@
+//! `dtkv export`.
+
+use crate::args::ExportArgs;
+use crate::context::Context;
+use crate::output::{count, show};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::v1::Code;
+use dtkv_client::{Error, Group, ListOptions, Node};
+use dtkv_transfer::{ExportOptions, Exporter};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use std::io::{self, BufWriter};
+
+pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
+    let ExportArgs { key, format, separator, prefix } = args;
+    let group = context.group();
+    let top = group.get(&key.0).await?.ok_or_else(|| Error::refused(Code::NotFound).context(&key.0))?;
+    let options =
+        ExportOptions { format, under: key.0.into_bytes(), separator, prefix: prefix.unwrap_or_default() };
+    let mut exporter = Exporter::new(BufWriter::new(io::stdout()), options)?;
+    let mut nodes = tree(&group, top);
+    let cut = |error| CommandError::from(error).then("The output is incomplete; export again.");
+    let mut written = Ok(());
+    while written.is_ok()
+        && let Some(node) = nodes.try_next().await.map_err(cut)?
+    {
+        written = exporter.add(&node);
+    }
+    let exported = match written.and_then(|()| exporter.finish()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Exit::Done),
+        exported => exported?,
+    };
+    print_notes(&exported.notes);
+    if exported.omitted > 0 {
+        let omitted = count(exported.omitted as usize, "key");
+        return Err(CommandError::refused(format!(
+            "the output lacks {omitted}; --format jsonl holds everything"
+        )));
+    }
+    Ok(Exit::Done)
+}
+
+/// A node and everything below it.
+pub fn tree(group: &Group, top: Node) -> impl Stream<Item = Result<Node, Error>> + Unpin {
+    let options = ListOptions { recursive: true, ..ListOptions::default() };
+    let below = top.dir.then(|| group.list_all(&top.key, options));
+    stream::iter([Ok(top)]).chain(stream::iter(below).flatten())
+}
+
+pub fn print_notes(notes: &[String]) {
+    for note in notes {
+        eprintln!("dtkv: note: {}", show(note.as_bytes()));
+    }
+}

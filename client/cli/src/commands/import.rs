@@ -1,0 +1,100 @@
+//! `dtkv import`: reads a file, compares it with the store, and applies the difference.
+
+mod apply;
+mod progress;
+mod report;
+
+use super::admin::confirm::confirm;
+use super::export::{print_notes, tree};
+use crate::args::ImportArgs;
+use crate::context::Context;
+use crate::input::source;
+use crate::output::count;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::v1::{Code, failure::Reason};
+use dtkv_client::{Consistency, Error, Group};
+use dtkv_transfer::{Diff, DiffOptions, Document, Lookup, Plan, ReadOptions};
+use futures::TryStreamExt;
+use progress::Progress;
+use report::Report;
+
+pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandError> {
+    // The store lets an owner remove its temporary nodes, and a key can become one after the comparison.
+    let group = if args.prune && context.settings.owner.is_some() {
+        context.alone().await?.group()
+    } else {
+        context.group()
+    };
+    let group = group.with_consistency(Consistency::Linearizable).with_empty_values();
+    let document = read(&args)?;
+    let format = document.format().name();
+    let plan = compare(&group, document, &args).await?;
+    let mut report = Report::new(&plan, format, args.dry_run);
+    if context.is_for_people() {
+        report.print_changes()?;
+    }
+    print_notes(&report.notes);
+    if !args.dry_run {
+        if report.counts.removed > 0 {
+            let under = if args.under.0.is_empty() { "the root" } else { &args.under.0 };
+            let keys = count(report.counts.removed, "key");
+            confirm(args.yes, &format!("--prune will remove {keys} below {under} in {group}."))?;
+        }
+        report.counts = apply::run(&group, &plan, args.if_absent).await?;
+    }
+    report.print(context.settings.layout)?;
+    Ok(Exit::Done)
+}
+
+fn read(args: &ImportArgs) -> Result<Document, CommandError> {
+    let options = ReadOptions {
+        file_name: args.file.clone(),
+        format: args.format,
+        under: args.under.0.clone().into_bytes(),
+        separator: args.separator.clone(),
+        strip_prefix: args.strip_prefix.clone().unwrap_or_default(),
+        keep_leased: args.keep_leased,
+        keep_folders: args.keep_folders,
+        ..ReadOptions::default()
+    };
+    let from = source::open(&args.file)?;
+    let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
+    options
+        .check_size(bytes)
+        .and_then(|()| dtkv_transfer::read(from, &options))
+        .map_err(|error| invalid(args, &error))
+}
+
+fn invalid(args: &ImportArgs, error: &dtkv_transfer::Error) -> CommandError {
+    source::invalid(&args.file, error).then("Nothing was changed.")
+}
+
+async fn compare(group: &Group, document: Document, args: &ImportArgs) -> Result<Plan, CommandError> {
+    let partition_depth = group.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth);
+    let options = DiffOptions { prune: args.prune, if_absent: args.if_absent, partition_depth };
+    let mut diff = Diff::new(document, options).map_err(|error| invalid(args, &error))?;
+    let conflict = |error| CommandError { exit: Exit::Refused, ..invalid(args, &error) };
+    let mut progress = Progress::new("compared", None);
+    for Lookup { key, is_recursive } in diff.lookups() {
+        match group.get(&key).await {
+            Ok(None) => {}
+            Ok(Some(node)) if !is_recursive => diff.see(&node).map_err(conflict)?,
+            Ok(Some(top)) => {
+                let mut nodes = tree(group, top);
+                while let Some(node) = nodes.try_next().await? {
+                    diff.see(&node).map_err(conflict)?;
+                    progress.add(1);
+                }
+            }
+            // Rules may open a directory, but not those above it.
+            Err(error) if !is_recursive && is_forbidden(&error) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(diff.finish())
+}
+
+fn is_forbidden(error: &Error) -> bool {
+    error.code() == Some(Code::Forbidden) || error.reason() == Reason::Forbidden
+}

@@ -1,0 +1,109 @@
+//! Prints the differences and totals of an import. There can be millions, so they are not collected first.
+
+use crate::output::{JsonBytes, Layout, show, show_short};
+use dtkv_transfer::{Action, Change, Counts, Plan};
+use serde::ser::{Error, SerializeSeq};
+use serde::{Serialize, Serializer};
+use std::collections::HashMap;
+use std::io::{self, BufWriter, Write};
+
+/// How many keys of each kind a real run shows.
+const SHOWN_MAX: usize = 20;
+const VALUE_WIDTH: usize = 60;
+
+#[derive(Serialize)]
+pub struct Report<'a> {
+    format: &'static str,
+    dry_run: bool,
+    #[serde(flatten)]
+    pub counts: Counts,
+    pub notes: Vec<String>,
+    #[serde(rename = "changes", serialize_with = "changes")]
+    plan: &'a Plan,
+}
+
+impl<'a> Report<'a> {
+    pub fn new(plan: &'a Plan, format: &'static str, dry_run: bool) -> Report<'a> {
+        Report { format, dry_run, counts: plan.counts(), notes: plan.notes(), plan }
+    }
+
+    /// Only a dry run shows values, so that the log of a deployment has no secrets.
+    pub fn print_changes(&self) -> io::Result<()> {
+        to_stdout(|out| {
+            let (mut seen, mut hidden) = (HashMap::new(), 0);
+            for change in self.plan.changes() {
+                let change = change?;
+                let nth = *seen.entry(change.action).and_modify(|nth| *nth += 1).or_insert(1);
+                if self.dry_run || nth <= SHOWN_MAX {
+                    writeln!(out, "{}", line(&change, self.dry_run))?;
+                } else {
+                    hidden += 1;
+                }
+            }
+            if hidden > 0 { writeln!(out, "and {hidden} more; --dry-run shows all") } else { Ok(()) }
+        })
+    }
+
+    pub fn print(&self, layout: Layout) -> io::Result<()> {
+        to_stdout(|out| {
+            if layout == Layout::Json {
+                serde_json::to_writer_pretty(&mut *out, self)?;
+                return writeln!(out);
+            }
+            let Counts { created, changed, same, kept, moved, removed } = self.counts;
+            write!(
+                out,
+                "{}: {created} created, {changed} changed, {same} same, {removed} removed",
+                self.format
+            )?;
+            for (count, word) in
+                [(moved, "moved"), (kept, "kept")].into_iter().filter(|(count, _)| *count > 0)
+            {
+                write!(out, ", {count} {word}")?;
+            }
+            writeln!(out, "{}", if self.dry_run { " (dry run: nothing was changed)" } else { "" })
+        })
+    }
+}
+
+fn line(change: &Change, has_values: bool) -> String {
+    let (key, own) = (show(&change.key), dtkv_client::names::OWN_VALUE);
+    let sign = match change.action {
+        Action::Moved => return format!("> {key} moves to {key}.{own}"),
+        Action::Collapsed => return format!("> {key}.{own} moves to {key}"),
+        Action::Created => '+',
+        Action::Changed => '~',
+        Action::Removed => '-',
+        Action::Same | Action::Kept => '=',
+    };
+    let quoted = |value: &Vec<u8>| format!("\"{}\"", show_short(value, VALUE_WIDTH));
+    let values: Vec<String> = change.old.iter().chain(&change.value).map(quoted).collect();
+    match (values.is_empty(), has_values) {
+        (true, _) => format!("{sign} {key} (directory)"),
+        (false, true) => format!("{sign} {key} = {}", values.join(" -> ")),
+        (false, false) => format!("{sign} {key}"),
+    }
+}
+
+fn changes<S: Serializer>(plan: &&Plan, to: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Item<'a> {
+        action: Action,
+        key: JsonBytes<'a>,
+    }
+    let mut list = to.serialize_seq(None)?;
+    for change in plan.changes() {
+        let Change { action, key, .. } = change.map_err(S::Error::custom)?;
+        list.serialize_element(&Item { action, key: JsonBytes(&key) })?;
+    }
+    list.end()
+}
+
+/// It is not an error if the reader has closed the pipe.
+fn to_stdout(print: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
+    let mut out = BufWriter::new(io::stdout().lock());
+    match print(&mut out).and_then(|()| out.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        other => other,
+    }
+}

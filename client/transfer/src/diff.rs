@@ -1,0 +1,237 @@
+//! Compares a document with the nodes of a store.
+
+use crate::document::{Document, OWN_VALUES, check_length};
+use crate::error::{Error, Result};
+use crate::key::{self, Expiring};
+use crate::plan::{Action, Plan, Stored};
+use crate::spool::Place;
+use dtkv_client::Node;
+use dtkv_client::keyspace::partition;
+use std::ops::Range;
+
+/// Up to this many children of a directory are looked up one by one, instead of listing all of it.
+const LOOKUPS_MAX: usize = 64;
+/// How much of a replaced value a preview can show.
+const OLD_BYTES_MAX: usize = 256;
+
+/// What an import may change.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiffOptions {
+    /// Remove the permanent keys that the file does not have.
+    pub prune: bool,
+    /// Do not overwrite keys.
+    pub if_absent: bool,
+    /// That of the keyspace; 0 for a group.
+    pub partition_depth: u32,
+}
+
+/// A node that a [`Diff`] must see, if it exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lookup {
+    /// Its key; empty for the root.
+    pub key: Vec<u8>,
+    /// Whether everything below it is needed too.
+    pub is_recursive: bool,
+}
+
+/// A comparison in progress.
+pub struct Diff {
+    plan: Plan,
+    options: DiffOptions,
+    expiring: Expiring,
+    /// The directories above the current node that are to go, from the top down.
+    doomed: Vec<(Vec<u8>, Fate)>,
+}
+
+enum Fate {
+    /// With the place of its key.
+    Removed(Place),
+    /// The entry at this position takes its place.
+    Replaced(usize),
+}
+
+impl Diff {
+    /// Begins a comparison.
+    ///
+    /// # Errors
+    /// A value is above the partitions, or the file is empty or incomplete and `prune` is set.
+    pub fn new(mut document: Document, options: DiffOptions) -> Result<Diff> {
+        let depth = options.partition_depth;
+        let is_above = |key: &[u8]| partition::of(key, depth).is_none();
+        for entry in document.entries.extract_if(.., |entry| is_above(&entry.key)) {
+            if !entry.is_dir {
+                let cause = format!(
+                    "{} is above the partitions: values in this keyspace need keys of at least {depth} segments. \
+                     Add levels with --under, or use a keyspace with a smaller partition depth",
+                    key::show(&entry.key)
+                );
+                return Err(Error::at(entry.line, cause));
+            }
+            document.notes.key("empty directories above the partitions are left out", &entry.key);
+        }
+        if let Some(error) = document.incomplete.take() {
+            if options.prune {
+                return Err(Error {
+                    cause: format!("{}; --prune needs a complete export", error.cause),
+                    ..error
+                });
+            }
+            document.notes.add("the file may be incomplete", error.to_string());
+        }
+        if options.prune && document.entries.is_empty() {
+            return Err(Error::new(
+                "the file is empty or has no keys, so --prune would remove everything; use dtkv rm -r for that",
+            ));
+        }
+        let plan = Plan { document, ..Plan::default() };
+        Ok(Diff { plan, options, expiring: Expiring::default(), doomed: Vec::new() })
+    }
+
+    /// What to read from the store and pass to [`Diff::see`], in this order.
+    pub fn lookups(&self) -> Vec<Lookup> {
+        let Document { entries, under, .. } = &self.plan.document;
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Vec::new() };
+        let common = key::lineage(&first.key).rfind(|dir| key::is_below(&last.key, dir)).unwrap_or_default();
+        let mut trees: Vec<&[u8]> = Vec::new();
+        for entry in entries {
+            trees.extend(key::lineage(&entry.key).find(|child| child.len() > common.len()));
+            trees.dedup();
+            if self.options.prune || trees.len() > LOOKUPS_MAX {
+                trees = vec![if self.options.prune { under } else { common }];
+                break;
+            }
+        }
+        let above = key::lineage(common).filter(|dir| key::is_below(trees[0], dir)).map(|dir| (dir, false));
+        let all = above.chain(trees.iter().map(|tree| (*tree, true)));
+        all.map(|(key, is_recursive)| Lookup { key: key.to_vec(), is_recursive }).collect()
+    }
+
+    /// Compares the next node, in the order of a recursive listing.
+    ///
+    /// # Errors
+    /// The file has a key that cannot be written because of this node.
+    pub fn see(&mut self, node: &Node) -> Result<()> {
+        if self.expiring.covers(&node.key) {
+            return Ok(());
+        }
+        self.leave_directories(&node.key);
+        let wanted = self.at_or_below(&node.key);
+        if self.expiring.begins_at(node) {
+            self.doomed.clear();
+            if self.options.prune {
+                self.plan
+                    .document
+                    .notes
+                    .key("temporary nodes and locks stay, with their directories", &node.key);
+            }
+            return self.keep(wanted, node);
+        }
+        if wanted.is_empty() {
+            return self.prune(node);
+        }
+        let Document { entries, spool, notes, .. } = &mut self.plan.document;
+        let entry = &mut entries[wanted.start];
+        let is_exact = *entry.key == *node.key;
+        match (node.dir, is_exact && !entry.is_dir) {
+            (true, false) if is_exact => entry.action = Action::Same,
+            (true, false) => {}
+            (true, true) => {
+                // The entries stay sorted, because none is below this one.
+                entry.move_to_own_value()?;
+                if self.options.prune && !self.options.if_absent {
+                    self.doomed.push((node.key.to_vec(), Fate::Replaced(wanted.start)));
+                } else {
+                    notes.key(OWN_VALUES, &node.key);
+                }
+            }
+            (false, true) if spool.get(entry.value)? == value(node) => entry.action = Action::Same,
+            (false, true) if self.options.if_absent => entry.action = Action::Kept,
+            (false, true) => {
+                (entry.action, entry.old) = (Action::Changed, spool.push(beginning(value(node)))?)
+            }
+            (false, false) => self.make_room(wanted, node)?,
+        }
+        Ok(())
+    }
+
+    /// Ends the comparison: keys that were not seen do not exist.
+    pub fn finish(mut self) -> Plan {
+        self.leave_directories(b"");
+        self.plan
+    }
+
+    fn at_or_below(&self, key: &[u8]) -> Range<usize> {
+        let entries = &self.plan.document.entries;
+        let start = entries.partition_point(|entry| key::order(&entry.key, key).is_lt());
+        let inside =
+            entries[start..].iter().take_while(|entry| *entry.key == *key || key::is_below(&entry.key, key));
+        start..start + inside.count()
+    }
+
+    /// Handles entries that a temporary node or a lock is in the way of.
+    fn keep(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
+        for entry in &mut self.plan.document.entries[wanted] {
+            if !self.options.if_absent {
+                let cause = "is a temporary node or a lock in the store; remove it there or from the file";
+                return Err(Error::at(entry.line, format!("{} {cause}", key::show(&node.key))));
+            }
+            entry.action = Action::Kept;
+        }
+        Ok(())
+    }
+
+    /// Handles a value of the store where the file has a directory.
+    fn make_room(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
+        let Document { entries, spool, notes, under, .. } = &mut self.plan.document;
+        if !key::is_below(&node.key, under) {
+            return Err(Error::new(format!(
+                "{} is a value in the store; --under needs a directory",
+                key::show(&node.key)
+            )));
+        }
+        if self.options.if_absent {
+            notes.key("keys below an existing value are left out", &node.key);
+            entries[wanted].iter_mut().for_each(|entry| entry.action = Action::Kept);
+            return Ok(());
+        }
+        let moved = Node { key: key::own_value(&node.key).into(), ..node.clone() };
+        check_length(&moved.key, entries[wanted.start].line)?;
+        let stored = Stored { key: spool.push(&node.key)?, value: Some(spool.push(value(node))?) };
+        self.plan.moves.push((stored, node.update_index));
+        self.see(&moved)
+    }
+
+    fn prune(&mut self, node: &Node) -> Result<()> {
+        let Document { spool, under, .. } = &mut self.plan.document;
+        // Directories above the partitions vanish with their content.
+        let is_removable = partition::of(&node.key, self.options.partition_depth).is_some();
+        if self.options.prune && is_removable && key::is_below(&node.key, under) {
+            let key = spool.push(&node.key)?;
+            if node.dir {
+                self.doomed.push((node.key.to_vec(), Fate::Removed(key)));
+            } else {
+                self.plan.removals.push(Stored { key, value: Some(spool.push(beginning(value(node)))?) });
+            }
+        }
+        Ok(())
+    }
+
+    /// Settles the directories that the listing has left without meeting a node that must stay.
+    fn leave_directories(&mut self, next: &[u8]) {
+        while let Some((dir, fate)) = self.doomed.pop_if(|(dir, _)| !key::is_below(next, dir)) {
+            match fate {
+                Fate::Removed(key) => self.plan.removals.push(Stored { key, value: None }),
+                Fate::Replaced(at) => self.plan.collapses.push((dir, self.plan.document.entries[at].value)),
+            }
+        }
+    }
+}
+
+fn value(node: &Node) -> &[u8] {
+    node.value.as_deref().unwrap_or_default()
+}
+
+fn beginning(value: &[u8]) -> &[u8] {
+    let end = str::from_utf8(value).map_or(OLD_BYTES_MAX, |text| text.floor_char_boundary(OLD_BYTES_MAX));
+    &value[..value.len().min(end)]
+}

@@ -1,0 +1,209 @@
+//! Writes a listing as a file, node by node.
+
+mod env;
+mod nested;
+mod quote;
+
+use crate::format::{Format, PROPERTIES_MARK};
+use crate::key::{self, Expiring};
+use crate::notes::Notes;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use dtkv_client::Node;
+use dtkv_client::names::{OWN_VALUE, key_to_path, path_to_key};
+use std::io::{self, Write};
+
+/// The text for one key, or why the format cannot hold it.
+type Rendered = Result<String, &'static str>;
+
+const BINARY_KEY: &str = "left out: this format cannot hold keys that are not UTF-8";
+const BINARY_VALUE: &str = "left out: this format cannot hold values that are not UTF-8";
+
+/// How to write a file.
+#[derive(Clone, Debug, Default)]
+pub struct ExportOptions {
+    /// One of [`Format::EXPORTED`].
+    pub format: Format,
+    /// The exported key; empty for the root. Keys in the file are relative to it. A single value keeps its last segment.
+    pub under: Vec<u8>,
+    /// Write flat paths of unescaped names, with this between them.
+    pub separator: Option<String>,
+    /// Write flat keys that begin with this.
+    pub prefix: String,
+}
+
+/// What an export has written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exported {
+    /// The values and empty directories in the file.
+    pub keys: u64,
+    /// The permanent keys that the format cannot hold. The notes name them.
+    pub omitted: u64,
+    /// What the user should know.
+    pub notes: Vec<String>,
+}
+
+/// An export in progress.
+pub struct Exporter<W> {
+    to: W,
+    options: ExportOptions,
+    expiring: Expiring,
+    /// The last directory, until the next node shows whether it is empty.
+    last_dir: Option<Vec<u8>>,
+    nested: nested::Nested,
+    variables: env::Variables,
+    keys: u64,
+    omitted: u64,
+    notes: Notes,
+}
+
+impl<W: Write> Exporter<W> {
+    /// Writes the beginning of the file.
+    ///
+    /// # Errors
+    /// Writing fails, or the format can only be read.
+    pub fn new(mut to: W, mut options: ExportOptions) -> io::Result<Exporter<W>> {
+        options.separator = options.format.separator(options.separator.as_deref());
+        match (options.format, &options.separator) {
+            (Format::Jsonl, None) => writeln!(to, r#"{{"dtkv_export":1}}"#)?,
+            (Format::Jsonl, Some(separator)) => {
+                writeln!(to, r#"{{"dtkv_export":1,"separator":{}}}"#, quote::json(separator))?
+            }
+            (Format::Properties, _) => writeln!(to, "{PROPERTIES_MARK}")?,
+            (Format::Consul, _) => write!(to, "[")?,
+            (Format::Json | Format::Yaml | Format::Env, _) => {}
+            (format, _) => {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidInput,
+                    format!("{format} can only be imported"),
+                ));
+            }
+        }
+        Ok(Exporter {
+            to,
+            nested: nested::Nested::new(options.format),
+            options,
+            expiring: Expiring::default(),
+            last_dir: None,
+            variables: env::Variables::default(),
+            keys: 0,
+            omitted: 0,
+            notes: Notes::default(),
+        })
+    }
+
+    /// Adds a node: first the exported one, then those of its recursive listing.
+    ///
+    /// # Errors
+    /// Writing fails.
+    pub fn add(&mut self, node: &Node) -> io::Result<()> {
+        if self.expiring.covers(&node.key) {
+            return Ok(());
+        }
+        if self.expiring.begins_at(node) {
+            self.notes.key("temporary nodes and locks are left out, with everything below them", &node.key);
+            return Ok(());
+        }
+        if let Some(dir) = self.last_dir.take().filter(|dir| !key::is_below(&node.key, dir)) {
+            self.write(&dir, None)?;
+        }
+        if !node.dir {
+            return self.write(&node.key, Some(node.value.as_deref().unwrap_or_default()));
+        }
+        self.last_dir = key::is_below(&node.key, &self.options.under).then(|| node.key.to_vec());
+        Ok(())
+    }
+
+    /// Writes the end of the file.
+    ///
+    /// # Errors
+    /// Writing fails.
+    pub fn finish(mut self) -> io::Result<Exported> {
+        if let Some(dir) = self.last_dir.take() {
+            self.write(&dir, None)?;
+        }
+        match self.options.format {
+            Format::Json | Format::Yaml => write!(self.to, "{}", self.nested.finish())?,
+            Format::Jsonl => writeln!(self.to, r#"{{"dtkv_end":{}}}"#, self.keys)?,
+            Format::Consul => writeln!(self.to, "\n]")?,
+            _ => {}
+        }
+        self.to.flush()?;
+        Ok(Exported { keys: self.keys, omitted: self.omitted, notes: self.notes.texts() })
+    }
+
+    /// Writes a value, or an empty directory.
+    fn write(&mut self, full: &[u8], value: Option<&[u8]>) -> io::Result<()> {
+        if value.is_none() && matches!(self.options.format, Format::Env | Format::Properties) {
+            self.notes.key("left out: this format cannot hold empty directories", full);
+            return Ok(());
+        }
+        let key =
+            key::relative(full, &self.options.under).or_else(|| key::segments(full).last()).unwrap_or(full);
+        match self.render(key, value) {
+            Ok(text) => {
+                self.to.write_all(text.as_bytes())?;
+                self.keys += 1;
+            }
+            Err(why) => {
+                self.notes.key(why, full);
+                self.omitted += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn render(&mut self, key: &[u8], value: Option<&[u8]>) -> Rendered {
+        let ExportOptions { format, ref separator, ref prefix, .. } = self.options;
+        let has_paths = separator.is_some();
+        if matches!(format, Format::Json | Format::Yaml) && !has_paths && prefix.is_empty() {
+            if key::without_own_value(key) != key {
+                self.notes.key("nested formats keep the child %value; --separator puts it back", key);
+            }
+            let names =
+                key::segments(key).enumerate().map(|(depth, segment)| key::to_name(segment, depth > 0));
+            let names: Result<Vec<_>, _> = names.map(String::from_utf8).collect();
+            return self.nested.render(&names.map_err(|_| BINARY_KEY)?, value);
+        }
+        let name = self.flat_name(key, value.is_none());
+        // A path marks a directory by the separator at its end.
+        let value = value.or(has_paths.then_some(b""));
+        if format == Format::Jsonl {
+            let content = value.map_or(r#""dir":true"#.to_owned(), |value| quote::field("value", value));
+            return Ok(format!("{{{},{content}}}\n", quote::field("key", &name)));
+        }
+        let name = String::from_utf8(name).map_err(|_| BINARY_KEY)?;
+        let text = || str::from_utf8(value.unwrap_or_default()).map_err(|_| BINARY_VALUE);
+        match format {
+            Format::Env => self.variables.render(&name, text()?, &mut self.notes),
+            Format::Properties => Ok(quote::property(&name, text()?)),
+            Format::Consul => {
+                let comma = if self.keys == 0 { "" } else { "," };
+                let (key, value) = (quote::json(&name), BASE64_STANDARD.encode(value.unwrap_or_default()));
+                Ok(format!(
+                    "{comma}\n\t{{\n\t\t\"key\": {key},\n\t\t\"flags\": 0,\n\t\t\"value\": \"{value}\"\n\t}}"
+                ))
+            }
+            _ => self.nested.render(&[name], value),
+        }
+    }
+
+    fn flat_name(&mut self, key: &[u8], is_dir: bool) -> Vec<u8> {
+        let owner = if is_dir { key } else { key::without_own_value(key) };
+        let name = match &self.options.separator {
+            Some(separator) => {
+                let mut path = key_to_path(key, separator);
+                if path_to_key(&path, separator).as_bytes() != owner && key != OWN_VALUE.as_bytes() {
+                    self.notes.key("a name with the separator or an unescaped % imports as another key", key);
+                }
+                path.extend(separator.bytes().filter(|_| is_dir));
+                path
+            }
+            None if self.options.format == Format::Jsonl => key.to_vec(),
+            None => key::segments(owner)
+                .map(|segment| key::to_name(segment, false))
+                .collect::<Vec<_>>()
+                .join(&b'.'),
+        };
+        [self.options.prefix.as_bytes(), &name].concat()
+    }
+}

@@ -1,0 +1,85 @@
+//! Writes sorted keys as nested maps of JSON or YAML.
+
+use super::{BINARY_VALUE, Rendered, quote};
+use crate::{Format, NESTING_MAX};
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+/// YAML needs a question mark before longer names.
+const SIMPLE_NAME_BYTES_MAX: usize = 1000;
+/// What some version of YAML does not read as a string.
+const YAML_WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+
+pub struct Nested {
+    is_yaml: bool,
+    has_keys: bool,
+    /// The names of the maps around the last key.
+    open: Vec<String>,
+}
+
+impl Nested {
+    pub fn new(format: Format) -> Nested {
+        Nested { is_yaml: format == Format::Yaml, has_keys: false, open: Vec::new() }
+    }
+
+    pub fn render(&mut self, names: &[String], value: Option<&[u8]>) -> Rendered {
+        let Some((name, parents)) = names.split_last().filter(|_| names.len() <= NESTING_MAX) else {
+            return Err("left out: the key has too many levels for a nested format");
+        };
+        let value = match value.map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
+            None => "{}".to_owned(),
+            Some(Ok(text)) => quote::json(text),
+            Some(Err(bytes)) if self.is_yaml => format!("!!binary {}", BASE64_STANDARD.encode(bytes)),
+            Some(Err(_)) => return Err(BINARY_VALUE),
+        };
+        let shared = self.open.iter().zip(parents).take_while(|(open, parent)| open == parent).count();
+        let mut text = self.close(shared);
+        text += match (self.is_yaml, self.has_keys) {
+            (true, false) => "",
+            (true, true) => "\n",
+            (false, false) => "{\n",
+            (false, true) => ",\n",
+        };
+        self.has_keys = true;
+        for parent in &parents[shared..] {
+            text += &self.label(parent);
+            text += if self.is_yaml { "\n" } else { " {\n" };
+            self.open.push(parent.clone());
+        }
+        Ok(format!("{text}{} {value}", self.label(name)))
+    }
+
+    pub fn finish(mut self) -> String {
+        if !self.has_keys {
+            return "{}\n".to_owned();
+        }
+        self.close(0) + if self.is_yaml { "\n" } else { "\n}\n" }
+    }
+
+    fn close(&mut self, depth: usize) -> String {
+        let mut text = String::new();
+        while self.open.len() > depth {
+            self.open.pop();
+            if !self.is_yaml {
+                text += &format!("\n{}}}", self.indent());
+            }
+        }
+        text
+    }
+
+    fn indent(&self) -> String {
+        "  ".repeat(self.open.len() + usize::from(!self.is_yaml))
+    }
+
+    fn label(&self, name: &str) -> String {
+        let is_plain = self.is_yaml
+            && name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
+            && !YAML_WORDS.iter().any(|word| name.eq_ignore_ascii_case(word));
+        let (indent, name) = (self.indent(), if is_plain { name.to_owned() } else { quote::json(name) });
+        if self.is_yaml && name.len() > SIMPLE_NAME_BYTES_MAX {
+            format!("{indent}? {name}\n{indent}:")
+        } else {
+            format!("{indent}{name}:")
+        }
+    }
+}

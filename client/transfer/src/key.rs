@@ -1,0 +1,110 @@
+//! Dotted keys as places in a tree.
+
+use dtkv_client::names::{OWN_VALUE, escape, unescape};
+use std::cmp::Ordering;
+
+pub fn segments(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    key.split(|byte| *byte == b'.')
+}
+
+/// The order of a recursive listing: a directory is directly followed by everything below it.
+pub fn order(one: &[u8], other: &[u8]) -> Ordering {
+    let rank = |byte: u8| if byte == b'.' { 0 } else { byte };
+    match one.iter().zip(other).find(|(a, b)| a != b) {
+        Some((a, b)) => rank(*a).cmp(&rank(*b)),
+        None => one.len().cmp(&other.len()),
+    }
+}
+
+/// The rest of a key that is below the directory.
+pub fn relative<'a>(key: &'a [u8], dir: &[u8]) -> Option<&'a [u8]> {
+    if dir.is_empty() { (!key.is_empty()).then_some(key) } else { key.strip_prefix(dir)?.strip_prefix(b".") }
+}
+
+pub fn is_below(key: &[u8], dir: &[u8]) -> bool {
+    relative(key, dir).is_some()
+}
+
+pub fn join(dir: &[u8], rest: &[u8]) -> Vec<u8> {
+    let dot: &[u8] = if dir.is_empty() || rest.is_empty() { b"" } else { b"." };
+    [dir, dot, rest].concat()
+}
+
+/// The key and the directories above it, from the top down, without the root.
+pub fn lineage(key: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    (1..=key.len()).filter(|end| key.get(*end).is_none_or(|byte| *byte == b'.')).map(|end| &key[..end])
+}
+
+/// The key that holds the value of a directory.
+pub fn own_value(dir: &[u8]) -> Vec<u8> {
+    join(dir, OWN_VALUE.as_bytes())
+}
+
+/// Reverses [`own_value`], except for the root. Other keys stay.
+pub fn without_own_value(key: &[u8]) -> &[u8] {
+    key.strip_suffix(OWN_VALUE.as_bytes()).and_then(|rest| rest.strip_suffix(b".")).unwrap_or(key)
+}
+
+fn is_forbidden(byte: u8) -> bool {
+    matches!(byte, 0..=b' ' | 0x7f | b'.')
+}
+
+/// Escapes only what a segment cannot contain. Unlike with [`escape`], a valid segment stays as it is.
+pub fn to_segment(name: &[u8]) -> Vec<u8> {
+    if name.is_empty() {
+        return escape(name).into_bytes();
+    }
+    let mut segment = Vec::with_capacity(name.len());
+    for &byte in name {
+        if is_forbidden(byte) { segment.extend(escape([byte]).bytes()) } else { segment.push(byte) }
+    }
+    segment
+}
+
+/// Reverses [`to_segment`]. Dots stay escaped where they would be read as levels.
+pub fn to_name(mut segment: &[u8], has_dots: bool) -> Vec<u8> {
+    let mut name = Vec::with_capacity(segment.len());
+    if segment == b"%" {
+        return name;
+    }
+    while let [first, rest @ ..] = segment {
+        if let Some((code @ [b'%', ..], rest)) = segment.split_at_checked(3)
+            && let [byte] = unescape(code)[..]
+            && is_forbidden(byte)
+            && (has_dots || byte != b'.')
+        {
+            name.push(byte);
+            segment = rest;
+        } else {
+            name.push(*first);
+            segment = rest;
+        }
+    }
+    name
+}
+
+/// A key for a message.
+pub fn show(key: &[u8]) -> String {
+    const BYTES_MAX: usize = 200;
+    let end = if key.len() > BYTES_MAX { "…" } else { "" };
+    format!("{}{end}", String::from_utf8_lossy(&key[..key.len().min(BYTES_MAX)]))
+}
+
+/// Follows a listing, to find the nodes that expire: temporary ones, locks, and everything below them.
+#[derive(Default)]
+pub struct Expiring(Option<Vec<u8>>);
+
+impl Expiring {
+    /// Whether the key is below the last node that [`Expiring::begins_at`] has accepted.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.0.as_ref().is_some_and(|top| is_below(key, top))
+    }
+
+    pub fn begins_at(&mut self, node: &dtkv_client::Node) -> bool {
+        let expires = node.temp || node.lock;
+        if expires {
+            self.0 = Some(node.key.to_vec());
+        }
+        expires
+    }
+}

@@ -1,0 +1,152 @@
+//! What an import changes, and in which order.
+
+use crate::document::{Document, Entry};
+use crate::spool::Place;
+use serde::Serialize;
+use std::io;
+
+/// The result of a comparison. Apply [`Plan::moves`], [`Plan::writes`], [`Plan::removals`] and [`Plan::collapses`] in
+/// this order, each only after the one before has succeeded. After an interruption, a new plan has what is left.
+///
+/// The iterators fail only if the temporary file of a large import cannot be read.
+#[derive(Default)]
+pub struct Plan {
+    pub(crate) document: Document,
+    /// With their update indexes.
+    pub(crate) moves: Vec<(Stored, u64)>,
+    pub(crate) removals: Vec<Stored>,
+    pub(crate) collapses: Vec<(Vec<u8>, Place)>,
+}
+
+/// A node of the store.
+pub struct Stored {
+    pub key: Place,
+    pub value: Option<Place>,
+}
+
+/// What happens to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    /// Only the file has it.
+    Created,
+    /// It gets another value.
+    Changed,
+    /// The store has it as the file does.
+    Same,
+    /// It differs, but is not overwritten.
+    Kept,
+    /// It becomes a directory, and its value moves to [`own_value`](crate::own_value).
+    Moved,
+    /// It is a directory, and the value at [`own_value`](crate::own_value) takes its place.
+    Collapsed,
+    /// Only the store has it.
+    Removed,
+}
+
+/// How many keys have each [`Action`]. Parents that are created on the way do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[allow(missing_docs, reason = "Action explains them")]
+pub struct Counts {
+    pub created: usize,
+    pub changed: usize,
+    pub same: usize,
+    pub kept: usize,
+    /// Includes the collapsed ones.
+    pub moved: usize,
+    pub removed: usize,
+}
+
+/// A difference between the file and the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// What happens.
+    pub action: Action,
+    /// The full key.
+    pub key: Vec<u8>,
+    /// The new value; `None` for directories, moves and removals.
+    pub value: Option<Vec<u8>>,
+    /// Up to 256 bytes of the value that is changed or removed.
+    pub old: Option<Vec<u8>>,
+}
+
+/// A value that makes room for a directory. In one transaction, remove it and put it at [`own_value`](crate::own_value).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The full key.
+    pub key: Vec<u8>,
+    /// The value in the store.
+    pub value: Vec<u8>,
+    /// The update index that the key must still have.
+    pub index: u64,
+}
+
+impl Plan {
+    /// Counts the keys.
+    pub fn counts(&self) -> Counts {
+        let count = |action| self.document.entries.iter().filter(|entry| entry.action == action).count();
+        Counts {
+            created: count(Action::Created),
+            changed: count(Action::Changed),
+            same: count(Action::Same),
+            kept: count(Action::Kept),
+            moved: self.moves.len() + self.collapses.len(),
+            removed: self.removals.len(),
+        }
+    }
+
+    /// What the user should know about the file and the comparison.
+    pub fn notes(&self) -> Vec<String> {
+        self.document.notes.texts()
+    }
+
+    /// All steps in their order, for a preview.
+    pub fn changes(&self) -> impl Iterator<Item = io::Result<Change>> {
+        let moves = self
+            .moves()
+            .map(|step| Ok(Change { action: Action::Moved, key: step?.key, value: None, old: None }));
+        moves.chain(self.writes()).chain(self.removals()).chain(self.collapses())
+    }
+
+    /// The values that are in the way of directories, from the top down.
+    pub fn moves(&self) -> impl Iterator<Item = io::Result<Move>> {
+        self.moves.iter().map(|(Stored { key, value }, index)| {
+            Ok(Move { key: self.get(*key)?, value: self.get(value.unwrap_or_default())?, index: *index })
+        })
+    }
+
+    /// The values and empty directories to write with their parents, in any order.
+    pub fn writes(&self) -> impl Iterator<Item = io::Result<Change>> {
+        let is_written = |entry: &&Entry| matches!(entry.action, Action::Created | Action::Changed);
+        self.document.entries.iter().filter(is_written).map(|entry| {
+            let value = (!entry.is_dir).then(|| self.get(entry.value)).transpose()?;
+            let old = (entry.action == Action::Changed).then(|| self.get(entry.old)).transpose()?;
+            Ok(Change { action: entry.action, key: entry.key.to_vec(), value, old })
+        })
+    }
+
+    /// The nodes to remove, each directory after its content. Do not remove recursively: it may have new children.
+    pub fn removals(&self) -> impl Iterator<Item = io::Result<Change>> {
+        self.removals.iter().map(|Stored { key, value }| {
+            let old = value.map(|value| self.get(value)).transpose()?;
+            Ok(Change { action: Action::Removed, key: self.get(*key)?, value: None, old })
+        })
+    }
+
+    /// The directories that become values. In one transaction, remove [`own_value`](crate::own_value) and the key, and
+    /// put the value.
+    pub fn collapses(&self) -> impl Iterator<Item = io::Result<Change>> {
+        self.collapses.iter().map(|(key, value)| {
+            Ok(Change {
+                action: Action::Collapsed,
+                key: key.clone(),
+                value: Some(self.get(*value)?),
+                old: None,
+            })
+        })
+    }
+
+    fn get(&self, place: Place) -> io::Result<Vec<u8>> {
+        self.document.spool.get(place)
+    }
+}

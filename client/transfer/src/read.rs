@@ -1,0 +1,106 @@
+//! Reads a file of any format. All readers but that of TOML take it piece by piece.
+
+mod csv;
+mod detect;
+mod env;
+mod json;
+mod properties;
+mod records;
+mod sink;
+mod text;
+mod toml;
+mod yaml;
+
+use crate::error::{Error, Result};
+use crate::{Document, Format, key};
+use dtkv_client::limits::check_key_or_root;
+use sink::Sink;
+use std::io::Read;
+use text::Text;
+
+/// How to read a file.
+#[derive(Clone, Debug)]
+pub struct ReadOptions {
+    /// Helps to recognize the format; may be empty.
+    pub file_name: String,
+    /// `None` recognizes it.
+    pub format: Option<Format>,
+    /// The directory that gets the keys; empty for the root.
+    pub under: Vec<u8>,
+    /// What separates levels in the file. By default a slash for Consul and etcd; other files have dotted keys.
+    pub separator: Option<String>,
+    /// Every key of the file begins with this, and loses it.
+    pub strip_prefix: String,
+    /// Import keys that have a lease of etcd or a session of Consul, as permanent ones.
+    pub keep_leased: bool,
+    /// Import a folder entry like `app/` as the empty value `app.%`, so that an export returns it.
+    pub keep_folders: bool,
+    /// Limits the file, and also the sum of its full keys and values.
+    pub bytes_max: usize,
+    /// Limits the number of keys.
+    pub keys_max: usize,
+}
+
+impl Default for ReadOptions {
+    fn default() -> ReadOptions {
+        ReadOptions {
+            file_name: String::new(),
+            format: None,
+            under: Vec::new(),
+            separator: None,
+            strip_prefix: String::new(),
+            keep_leased: false,
+            keep_folders: false,
+            bytes_max: 4 << 30,
+            keys_max: 10_000_000,
+        }
+    }
+}
+
+impl ReadOptions {
+    /// Checks the size of a file, which spares reading one that is too large.
+    ///
+    /// # Errors
+    /// It exceeds [`ReadOptions::bytes_max`].
+    pub fn check_size(&self, bytes: u64) -> Result<()> {
+        if bytes > self.bytes_max as u64 {
+            let limit = dtkv_client::text::size(self.bytes_max as u64);
+            return Err(Error::new(format!("the file is larger than {limit}; split it")));
+        }
+        Ok(())
+    }
+}
+
+/// Reads and checks a whole file.
+///
+/// # Errors
+/// The file is not valid, can be understood in several ways, or exceeds a limit.
+pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
+    if let Err(code) = check_key_or_root(&options.under) {
+        return Err(Error::new(format!(
+            "--under {}: {}",
+            key::show(&options.under),
+            dtkv_client::explain(code)
+        )));
+    }
+    let text = &mut Text::new(&mut from, options)?;
+    let named = detect::by_name(&options.file_name);
+    let format = options.format.map_or_else(|| detect::format(named, text.rest()), Ok)?;
+    let is_guess = options.format.or(named).is_none();
+    let mut sink = Sink::new(format, options);
+    match format {
+        _ if text.is_at_end() && text.rest().trim().is_empty() => {}
+        Format::Json if detect::has_records(text.rest()) => records::read_list(text, &mut sink)?,
+        Format::Json => json::read(text, &mut sink)?,
+        Format::Jsonl => records::read_lines(text, &mut sink)?,
+        Format::Consul => records::read_list(text, &mut sink)?,
+        Format::Etcd => records::read_etcd(text, &mut sink)?,
+        Format::Yaml => yaml::read(text, &mut sink)?,
+        Format::Toml => toml::read(text, &mut sink)?,
+        Format::Env => env::read(text, &mut sink, is_guess)?,
+        Format::Properties => properties::read(text, &mut sink, is_guess)?,
+        Format::Csv => csv::read(text, &mut sink)?,
+    }
+    sink.document.arrange()?;
+    Ok(sink.document)
+}

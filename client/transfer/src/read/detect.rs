@@ -1,0 +1,124 @@
+//! Recognizes the format of a file by its name and its beginning, the head.
+
+use super::{csv, env};
+use crate::error::{Error, Result};
+use crate::format::{Format, PROPERTIES_MARK};
+use json_event_parser::{JsonEvent, SliceJsonParser};
+
+/// Enough for etcd's header and its first key.
+const EVENTS_MAX: usize = 64;
+
+/// Also for names like `.env.local` and `app.yaml.example`.
+pub fn by_name(path: &str) -> Option<Format> {
+    let name = path.rsplit('/').next()?.to_ascii_lowercase();
+    name.split_once('.')?.1.rsplit('.').find_map(|extension| match extension {
+        "yml" => Some(Format::Yaml),
+        "ndjson" => Some(Format::Jsonl),
+        "tsv" => Some(Format::Csv),
+        "consul" | "etcd" => None,
+        other => other.parse().ok(),
+    })
+}
+
+pub fn format(named: Option<Format>, head: &str) -> Result<Format> {
+    match named {
+        Some(Format::Json) => kind_of_json(head),
+        Some(format) => Ok(format),
+        None => by_content(head),
+    }
+}
+
+pub fn ambiguous(line: u32) -> Error {
+    Error::at(line, "env, properties and toml read this line differently; name the format with --format")
+}
+
+fn by_content(head: &str) -> Result<Format> {
+    if head.starts_with(PROPERTIES_MARK) {
+        return Ok(Format::Properties);
+    }
+    let mut lines = (1..)
+        .zip(head.lines().map(str::trim))
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']));
+    let Some((line, first)) = lines.next() else { return Ok(Format::Properties) };
+    let has_header = csv::find_header(head).map(|(above, _)| above as u32 + 1);
+    let before_colon = first.split_once(": ").map(|(name, _)| name).or(first.strip_suffix(':'));
+    let is_yaml = before_colon.is_some_and(|name| !name.contains('=') || name.starts_with('"'))
+        || ["---", "%YAML", "- ", "? "].iter().any(|start| first.starts_with(start));
+    let is_variable = env::assignment(first).is_some_and(|(name, value)| {
+        !first.starts_with(name)
+            || (!name.contains('.') && (name == name.to_uppercase() || value.starts_with(['\'', '"'])))
+    });
+    Ok(match first {
+        _ if is_table(first) => Format::Toml,
+        _ if first.starts_with(['{', '[']) => return kind_of_json(head),
+        _ if has_header == Some(line) || (has_header.is_some() && first.starts_with("sep=")) => Format::Csv,
+        _ if is_yaml => Format::Yaml,
+        _ if first.contains(" = ") && toml::de::DeTable::parse(head).is_ok() => Format::Toml,
+        _ if is_variable => Format::Env,
+        _ if first.contains('=') && lines.any(|(_, line)| is_table(line)) => Format::Toml,
+        _ if first.contains('=') => Format::Properties,
+        _ if has_header.is_some() => Format::Csv,
+        _ => {
+            return Err(Error::at(
+                line,
+                "cannot recognize the format; remove a title, or name the format with --format",
+            ));
+        }
+    })
+}
+
+/// Whether the line begins a table of TOML.
+fn is_table(line: &str) -> bool {
+    line.starts_with('[') && line.trim_start_matches(['[', ' ']).starts_with(char::is_alphabetic)
+}
+
+fn events(head: &str) -> Vec<JsonEvent<'_>> {
+    SliceJsonParser::new(head.as_bytes()).map_while(Result::ok).take(EVENTS_MAX).collect()
+}
+
+fn is_name(event: &JsonEvent, names: &[&str]) -> bool {
+    matches!(event, JsonEvent::ObjectKey(name) if names.iter().any(|wanted| name.eq_ignore_ascii_case(wanted)))
+}
+
+/// Whether the object that begins with these events has the field, before any nested one.
+fn has_field(events: &[JsonEvent], name: &str) -> bool {
+    let [JsonEvent::StartObject, fields @ ..] = events else { return false };
+    let is_flat = |event: &&JsonEvent| !matches!(event, JsonEvent::StartObject | JsonEvent::EndObject);
+    fields.iter().take_while(is_flat).any(|event| is_name(event, &[name]))
+}
+
+/// Whether the JSON is a list of objects with a key and a value.
+pub fn has_records(head: &str) -> bool {
+    matches!(&events(head)[..], [JsonEvent::StartArray, first @ ..] if has_field(first, "key") && has_field(first, "value"))
+}
+
+fn kind_of_json(head: &str) -> Result<Format> {
+    let events = events(head);
+    // Our JSON has only strings, so it is never taken for another kind, whatever its names are.
+    let has_number = |names| {
+        events.windows(2).any(|pair| is_name(&pair[0], names) && matches!(pair[1], JsonEvent::Number(_)))
+    };
+    let (first, rest) = head.trim_start().split_once('\n').unwrap_or((head, ""));
+    let is_one_line = first.trim_end().ends_with('}') || rest.is_empty();
+    Ok(match &events[..] {
+        [JsonEvent::StartArray, first @ ..] if has_field(first, "key") && has_field(first, "flags") => {
+            Format::Consul
+        }
+        _ if has_records(head) => {
+            return Err(Error::at(
+                1,
+                "a list of keys and values: add --format consul if the values are Base64, or else --format json",
+            ));
+        }
+        [_, name, ..]
+            if is_name(name, &["header", "kvs", "count"])
+                && has_number(&["cluster_id", "raft_term", "mod_revision"]) =>
+        {
+            Format::Etcd
+        }
+        _ if has_number(&["dtkv_export", "dtkv_end"]) => Format::Jsonl,
+        _ if is_one_line && rest.trim_start().starts_with('{') => Format::Jsonl,
+        first if is_one_line && has_field(first, "key") && has_field(first, "value") => Format::Jsonl,
+        _ => Format::Json,
+    })
+}

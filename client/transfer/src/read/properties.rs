@@ -1,0 +1,93 @@
+//! Java's `.properties`. The crate `java-properties` refuses surrogate pairs, and comments like `# C:\users`.
+
+use super::sink::Sink;
+use super::text::{Text, check_item, unindent};
+use crate::error::{Error, Result};
+use crate::format::PROPERTIES_MARK;
+
+const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
+
+pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
+    let is_guess = is_guess && !text.rest().starts_with(PROPERTIES_MARK);
+    while let Some((line, content)) = logical_line(text)? {
+        let mut ends = content.match_indices([' ', '\t', '\x0c', '=', ':']).map(|(at, _)| at);
+        let end = ends.find(|at| !ends_with_escape(&content[..*at])).unwrap_or(content.len());
+        let (name, rest) = (&content[..end], content[end..].trim_start_matches(BLANKS));
+        let assigned = rest.strip_prefix(['=', ':']);
+        // Java takes any line for a key, even a title, or a section or comment of an INI file.
+        if (assigned.is_none() || name.starts_with(';')) && sink.options.format.is_none() {
+            let cause = "expected key=value; begin a comment with #, or read the line as Java does with --format properties";
+            return Err(Error::at(line, cause));
+        }
+        let value = assigned.unwrap_or(rest).trim_start_matches(BLANKS);
+        if is_guess && (value.starts_with(['"', '\'']) || value.contains(" #")) {
+            return Err(super::detect::ambiguous(line));
+        }
+        if value.ends_with(BLANKS) {
+            sink.note("blanks at the end of a line are part of the value, as in Java", line);
+        }
+        let (name, value) = (unescape(name, line, sink)?, unescape(value, line, sink)?);
+        sink.pair(name, value, line)?;
+    }
+    Ok(())
+}
+
+/// Skips comments, and joins lines that end with a backslash.
+fn logical_line(text: &mut Text) -> Result<Option<(u32, String)>> {
+    while let Some((line, mut part)) = text.next_line()? {
+        if matches!(unindent(&part).chars().next(), None | Some('#' | '!')) {
+            continue;
+        }
+        let mut content = unindent(&part).to_owned();
+        while ends_with_escape(&part) {
+            content.pop();
+            (_, part) = text.next_line()?.unwrap_or_default();
+            content += unindent(&part);
+            check_item(content.len(), line)?;
+        }
+        if !content.is_empty() {
+            return Ok(Some((line, content)));
+        }
+    }
+    Ok(None)
+}
+
+fn ends_with_escape(text: &str) -> bool {
+    (text.len() - text.trim_end_matches('\\').len()) % 2 == 1
+}
+
+/// The character that a letter stands for after a backslash.
+pub fn control(letter: char) -> Option<char> {
+    match letter {
+        'n' => Some('\n'),
+        'r' => Some('\r'),
+        't' => Some('\t'),
+        'f' => Some('\x0c'),
+        _ => None,
+    }
+}
+
+fn unescape(text: &str, line: u32, sink: &mut Sink) -> Result<String> {
+    if !text.contains('\\') {
+        return Ok(text.to_owned());
+    }
+    let invalid =
+        || Error::at(line, r"\u needs the four hexadecimal digits of a character; write a backslash as \\");
+    let (mut units, mut chars) = (Vec::new(), text.chars());
+    while let Some(mut c) = chars.next() {
+        if c == '\\' {
+            let escaped = chars.next().unwrap_or(c);
+            if escaped == 'u' {
+                let unit = (0..4).try_fold(0, |unit, _| Some(unit * 16 + chars.next()?.to_digit(16)?));
+                units.push(unit.ok_or_else(invalid)? as u16);
+                continue;
+            }
+            c = control(escaped).unwrap_or(escaped);
+            if c.is_alphanumeric() {
+                sink.note(r"a single backslash is dropped, as in Java; write it as \\", line);
+            }
+        }
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
+    }
+    String::from_utf16(&units).map_err(|_| invalid())
+}

@@ -1,0 +1,59 @@
+//! TOML. Its parser needs the whole file, and many times its size in memory.
+
+use super::sink::{Path, Sink};
+use super::text::Text;
+use crate::error::{Error, Result};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+const BYTES_MAX: usize = 4 << 20;
+
+struct Source<'a> {
+    text: &'a str,
+    line_ends: Vec<usize>,
+}
+
+pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
+    while text.fill()? {
+        if text.rest().len() > BYTES_MAX {
+            return Err(Error::new(format!(
+                "TOML is limited to {} MiB; split the file, or use JSON",
+                BYTES_MAX >> 20
+            )));
+        }
+    }
+    let text = text.rest();
+    let source = Source { text, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() };
+    let table = DeTable::parse(text).map_err(|error| Error {
+        line: error.span().map(|span| source.line(span.start)),
+        cause: format!("not valid TOML: {}", error.message()),
+    })?;
+    source.table(table.get_ref(), &sink.root(1), sink)
+}
+
+impl Source<'_> {
+    fn line(&self, offset: usize) -> u32 {
+        self.line_ends.partition_point(|end| *end < offset) as u32 + 1
+    }
+
+    fn table(&self, table: &DeTable, path: &Path, sink: &mut Sink) -> Result<()> {
+        sink.nest(path, |sink| {
+            table.iter().try_for_each(|(name, value)| self.child(path, name.get_ref(), value, sink))
+        })
+    }
+
+    fn child(&self, parent: &Path, name: &str, value: &Spanned<DeValue>, sink: &mut Sink) -> Result<()> {
+        let path = &sink.child(parent, name, self.line(value.span().start))?;
+        match value.get_ref() {
+            DeValue::Table(table) => self.table(table, path, sink),
+            DeValue::Array(items) => sink.nest(path, |sink| {
+                items
+                    .iter()
+                    .enumerate()
+                    .try_for_each(|(at, item)| self.child(path, &at.to_string(), item, sink))
+            }),
+            DeValue::String(text) => sink.value(path, text.as_bytes()),
+            _ => sink.value(path, &self.text.as_bytes()[value.span()]),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! YAML, from the events of its parser: scalars keep their text, and aliases expand within a budget.
+
+use super::sink::{Path, Sink, too_deep};
+use super::text::{Text, check_item};
+use crate::NESTING_MAX;
+use crate::error::{Error, Result};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use granit_parser::{ErrorKind, Event, ParseResult, Parser, ScalarStyle, ScanError};
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
+use std::hash::BuildHasher;
+
+/// Limits all copies for anchors, aliases and merges together.
+const COPIED_BYTES_MAX: usize = 32 << 20;
+/// What a copied token costs beside its text.
+const TOKEN_BYTES: usize = 64;
+
+#[derive(Clone)]
+enum Token {
+    Map,
+    List,
+    End,
+    /// Only a plain scalar can mean null or a merge.
+    Scalar {
+        text: Vec<u8>,
+        is_plain: bool,
+    },
+}
+
+struct Reader<'a> {
+    events: &'a mut dyn Iterator<Item = ParseResult<'static>>,
+    line: u32,
+    anchors: HashMap<usize, Vec<Token>>,
+    /// Tokens to read before the next event, the first one last.
+    pending: Vec<Token>,
+    copied_bytes: usize,
+    /// The first line with a tag of an application.
+    tagged: Option<u32>,
+}
+
+pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
+    let (mut failure, since_event) = (None, Cell::new(0));
+    let chars = std::iter::from_fn(|| {
+        since_event.update(|chars| chars + 1);
+        let next = check_item(since_event.get(), text.line()).and_then(|()| text.next_char());
+        next.map_err(|error| failure = Some(error)).ok()?
+    });
+    let options = granit_parser::options! {
+        emit_comments: false,
+        block_nesting_limit: NESTING_MAX + 2,
+        flow_nesting_limit: NESTING_MAX + 2,
+    };
+    let result = Reader {
+        events: &mut Parser::new_from_iter_with_options(chars.fuse(), options)
+            .inspect(|_| since_event.set(0)),
+        line: 1,
+        anchors: HashMap::new(),
+        pending: Vec::new(),
+        copied_bytes: 0,
+        tagged: None,
+    }
+    .documents(sink);
+    // To the parser, a failure of the text looks like its end.
+    failure.map_or(result, Err)
+}
+
+fn invalid(error: &ScanError) -> Error {
+    let line = error.marker().line() as u32;
+    match error.kind() {
+        ErrorKind::RecursionLimitExceeded => too_deep(line),
+        _ => Error::at(line, format!("not valid YAML: {}", error.info())),
+    }
+}
+
+fn is_null(text: &[u8]) -> bool {
+    matches!(text, b"" | b"~" | b"null" | b"Null" | b"NULL")
+}
+
+impl Reader<'_> {
+    fn documents(mut self, sink: &mut Sink) -> Result<()> {
+        while let Some(first) = self.item()? {
+            if matches!(&first, Token::Scalar { text, is_plain: true } if is_null(text)) {
+                continue;
+            }
+            if !sink.document.entries.is_empty() {
+                return Err(Error::at(
+                    self.line,
+                    "a second YAML document begins; import each from a file of its own",
+                ));
+            }
+            self.node(first, &sink.root(self.line), sink)?;
+        }
+        if let Some(line) = self.tagged {
+            sink.note("tags like !name are dropped from here on, and their values imported", line);
+        }
+        Ok(())
+    }
+
+    fn node(&mut self, first: Token, path: &Path, sink: &mut Sink) -> Result<()> {
+        match first {
+            Token::Scalar { text, is_plain: true } if is_null(&text) => sink.value(path, b""),
+            Token::Scalar { text, .. } => sink.value(path, &text),
+            Token::Map => sink.nest(path, |sink| self.map(path, sink, &mut HashSet::new(), 0)),
+            Token::List => sink.nest(path, |sink| {
+                for position in 0u64.. {
+                    let Some(first) = self.item()? else { break };
+                    self.node(first, &sink.child(path, position.to_string(), self.line)?, sink)?;
+                }
+                Ok(())
+            }),
+            Token::End => Ok(()),
+        }
+    }
+
+    /// Reads a map, and then the maps that it merges with `<<`. Those add only names that are not yet `seen`, which has
+    /// hashes because a map can have millions of names.
+    fn map(&mut self, path: &Path, sink: &mut Sink, seen: &mut HashSet<u64>, merges: usize) -> Result<()> {
+        let mut merged = Vec::new();
+        while let Some(name) = self.item()? {
+            let line = self.line;
+            let Token::Scalar { text: name, is_plain } = name else {
+                return Err(Error::at(line, "a name is a map or a list; quote it, or fill in the template"));
+            };
+            let first = self.next()?;
+            if is_plain && name == b"<<" {
+                match &self.collect(first)?[..] {
+                    [Token::List, maps @ .., _] | maps => merged.extend_from_slice(maps),
+                }
+            } else if seen.insert(seen.hasher().hash_one(&name)) || merges == 0 {
+                self.node(first, &sink.child(path, name, line)?, sink)?;
+            } else {
+                self.collect(first)?;
+            }
+        }
+        self.pending.push(Token::End);
+        self.pending.extend(merged.into_iter().rev());
+        while let Some(first) = self.item()? {
+            match first {
+                Token::Map if merges == NESTING_MAX => return Err(too_deep(self.line)),
+                Token::Map => self.map(path, sink, seen, merges + 1)?,
+                _ => return Err(Error::at(self.line, "<< needs a map or a list of maps")),
+            }
+        }
+        Ok(())
+    }
+
+    fn item(&mut self) -> Result<Option<Token>> {
+        Ok(Some(self.next()?).filter(|token| !matches!(token, Token::End)))
+    }
+
+    fn next(&mut self) -> Result<Token> {
+        loop {
+            if let Some(token) = self.pending.pop() {
+                return Ok(token);
+            }
+            let Some(event) = self.events.next() else { return Ok(Token::End) };
+            let (event, span) = event.map_err(|error| invalid(&error))?;
+            self.line = span.start.line() as u32;
+            if let Event::Alias(anchor) = event {
+                self.expand(anchor)?;
+            } else if let Some(token) = self.token(&event)? {
+                let Some(anchor) = event.anchor_id() else { return Ok(token) };
+                let tokens = self.collect(token)?;
+                self.pending.extend(tokens.iter().rev().cloned());
+                self.anchors.insert(anchor, tokens);
+                self.line = span.start.line() as u32;
+            }
+        }
+    }
+
+    fn token(&mut self, event: &Event) -> Result<Option<Token>> {
+        let tag = event.tag().map(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:"));
+        if tag == Some(None) {
+            self.tagged.get_or_insert(self.line);
+        }
+        let tag = tag.flatten();
+        Ok(Some(match event {
+            Event::MappingStart(..) => Token::Map,
+            Event::SequenceStart(..) => Token::List,
+            Event::MappingEnd | Event::SequenceEnd => Token::End,
+            Event::Scalar(text, ..) if tag.as_deref() == Some("binary") => {
+                let decoded = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
+                let text =
+                    decoded.map_err(|_| Error::at(self.line, "a !!binary value is not valid Base64"))?;
+                Token::Scalar { text, is_plain: false }
+            }
+            Event::Scalar(text, style, ..) => {
+                let is_plain = *style == ScalarStyle::Plain && tag.as_deref() != Some("str");
+                Token::Scalar { text: text.as_bytes().to_vec(), is_plain }
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    fn expand(&mut self, anchor: usize) -> Result<()> {
+        let Some(tokens) = self.anchors.get(&anchor).cloned() else {
+            return Err(Error::at(self.line, "an alias is inside its own anchor, so it expands without end"));
+        };
+        tokens.iter().try_for_each(|token| self.charge(token))?;
+        self.pending.extend(tokens.into_iter().rev());
+        Ok(())
+    }
+
+    /// All tokens of the node that begins with this one.
+    fn collect(&mut self, mut token: Token) -> Result<Vec<Token>> {
+        let (mut tokens, mut open) = (Vec::new(), 0);
+        loop {
+            self.charge(&token)?;
+            match token {
+                Token::Map | Token::List => open += 1,
+                Token::End => open -= 1,
+                Token::Scalar { .. } => {}
+            }
+            tokens.push(token);
+            if open <= 0 {
+                return Ok(tokens);
+            }
+            token = self.next()?;
+        }
+    }
+
+    fn charge(&mut self, token: &Token) -> Result<()> {
+        self.copied_bytes +=
+            TOKEN_BYTES + if let Token::Scalar { text, .. } = token { text.len() } else { 0 };
+        if self.copied_bytes > COPIED_BYTES_MAX {
+            let cause =
+                format!("anchors and aliases expand to more than {} MiB; use fewer", COPIED_BYTES_MAX >> 20);
+            return Err(Error::at(self.line, cause));
+        }
+        Ok(())
+    }
+}

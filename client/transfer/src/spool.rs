@@ -1,0 +1,55 @@
+//! Keeps values until they are needed: the newest in memory, the others in a temporary file without a name.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+
+const MEMORY_BYTES_MAX: usize = 32 << 20;
+/// Enough for the longest value.
+const LENGTH_BITS: u32 = 24;
+
+#[derive(Default)]
+pub struct Spool {
+    file: Option<File>,
+    file_bytes: u64,
+    newest: Vec<u8>,
+}
+
+/// An offset and a length, packed because there are millions. Later bytes have a greater place; the default is empty.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place(u64);
+
+impl Spool {
+    pub fn push(&mut self, bytes: &[u8]) -> io::Result<Place> {
+        if self.newest.len() + bytes.len() > MEMORY_BYTES_MAX {
+            self.spill().map_err(|error| {
+                io::Error::other(format!(
+                    "cannot write a temporary file: {error}; name another directory in TMPDIR"
+                ))
+            })?;
+        }
+        let offset = self.file_bytes + self.newest.len() as u64;
+        self.newest.extend_from_slice(bytes);
+        Ok(Place((offset << LENGTH_BITS) | bytes.len() as u64))
+    }
+
+    fn spill(&mut self) -> io::Result<()> {
+        let file = self.file.take().map_or_else(tempfile::tempfile, Ok)?;
+        self.file.insert(file).write_all(&self.newest)?;
+        self.file_bytes += self.newest.len() as u64;
+        self.newest.clear();
+        Ok(())
+    }
+
+    pub fn get(&self, Place(place): Place) -> io::Result<Vec<u8>> {
+        let (offset, length) = (place >> LENGTH_BITS, (place % (1 << LENGTH_BITS)) as usize);
+        match &self.file {
+            Some(file) if offset < self.file_bytes => {
+                let mut bytes = vec![0; length];
+                file.read_exact_at(&mut bytes, offset)?;
+                Ok(bytes)
+            }
+            _ => Ok(self.newest[(offset - self.file_bytes) as usize..][..length].to_vec()),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+use super::*;
+
+/// Name, content and keys.
+const FILES: &[(&str, &str, &str)] = &[
+    (
+        "a.json",
+        "{\n\"a\": {\"n\": 1.10, \"x.y z\": null},\n\"a.l\": [true, 1E3, {}], \"é\": \"😀\"}",
+        "a.n=1.10 a.x%2Ey%20z= a.l.0=true a.l.1=1E3 a.l.2 é=😀",
+    ),
+    (
+        "a.jsonl",
+        "{\"key\":\"a\",\"value\":1.10}\n\n{\"key\":\"a.b.\",\"value\":null}\n",
+        "a.%value=1.10 a.b.%=",
+    ),
+    (
+        "a.yml",
+        "# c\na: 007\nb: no\nc: 2024-01-02\nd:\ne: 'null'\nf: [1.10]\n---\n",
+        "a=007 b=no c=2024-01-02 d= e=null f.0=1.10",
+    ),
+    (
+        "a.yaml",
+        "a: &a {x: 1, y: {p: 1}}\nb: &b {x: 2, z: 2}\nc:\n  <<: [*a, *b]\n  y: {q: 3}\n",
+        "a.x=1 a.y.p=1 b.x=2 b.z=2 c.x=1 c.z=2 c.y.q=3",
+    ),
+    (
+        "a.toml",
+        "v = 1.10\n[a]\nn = 0x1_F\n'x.y' = 1979-05-27t07:32:00.50z\n[[l]]\ns = \"\\u00e9\"\n",
+        "v=1.10 a.n=0x1_F a.x%2Ey=1979-05-27t07:32:00.50z l.0.s=é",
+    ),
+    (
+        ".env.local",
+        "export A=0\nA=007 # c\nB=\nC=\"$HOME\\\"\" # c\nD=a#b\nE='\\n'\n",
+        "A=007 B= C=$HOME\" D=a#b E=\\n",
+    ),
+    (
+        "a.properties",
+        "# C:\\users\na.b=\na = 1,\\\n  2\nx\\ y: \\ud83d\\ude00\n%dev.p=é\n",
+        "a.b= a.%value=1,2 x%20y=😀 %dev.p=é",
+    ),
+    ("a.csv", "key,value\na.b,\"1,\"\"2\"\n\nc,\n", "a.b=1,\"2 c="),
+    ("a.csv", "Settings;;\n\nNote;\"Value\";Key\n\"x\ny\";1,5;a\n;;\n", "a=1,5"),
+    (
+        "consul.json",
+        r#"[{"key":"app/","flags":0,"value":""},{"key":"app/a.b","flags":0,"value":null},{"key":"e/","flags":0,"value":null}]"#,
+        "app.a%2Eb= e",
+    ),
+    (
+        "etcd.json",
+        r#"{"header":{"cluster_id":1},"kvs":[{"key":"L2Eu","value":"MQ=="},{"key":"/w=="},{"key":"bA==","lease":7}],"count":3}"#,
+        "%.a%2E=1 %FF=",
+    ),
+];
+
+#[test]
+fn every_format_is_recognized_however_it_was_saved() {
+    for (name, text, keys) in FILES {
+        for line_end in ["\n", "\r\n", "\r"] {
+            let text = text.replace('\n', line_end);
+            let marked = format!("\u{feff}{text}");
+            let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+            for file in
+                [text.as_bytes(), marked.as_bytes(), &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)]
+            {
+                assert_eq!(import(file, &named(name)), Ok(Tree::of(keys)), "{name}: {text}");
+                assert_eq!(import(file, &named("-")), Ok(Tree::of(keys)), "{text}");
+            }
+        }
+    }
+}
+
+#[track_caller]
+fn refused(name: &str, file: impl AsRef<[u8]>, cause: &str) {
+    let error = import(file, &named(name)).unwrap_err().to_string();
+    assert!(error.contains(cause), "{error}");
+}
+
+#[test]
+fn doubtful_files_are_refused_with_line_and_cause() {
+    refused("a.env", b"A=1\nB=caf\xe9", "line 2: not valid UTF-8");
+    refused("a.env", b"A\0=\0x\0", "line 1: a zero byte");
+    refused("a.env", "A=1\nB='x\nC=2", "line 2: a quote is never closed");
+    refused("a.env", "A='x' y", "line 1: text follows");
+    refused("a.properties", "My settings\na=1", "line 1: expected key=value");
+    refused("a.properties", "a=1\nb=C:\\users", "line 2: \\u needs");
+    refused("-", "a.b=1\nc=\"x\"", "line 2: env, properties and toml");
+    refused("a.csv", "a,1\nb,2", "header");
+    refused("a.csv", "key,value\na,1,5", "line 2: the cells do not match");
+    refused("a.csv", "key,value\na,\"1\nb,\"2\"", "line 2: a quote is not closed");
+    refused("a.json", "{\"a\": {\"b\": 1},\n\"a.b\": 2}", "line 2: a.b has another value on line 1");
+    refused("a.json", "{\n\"a\": 1,\n}", "line 3: not valid JSON");
+    refused("a.json", "{\n\"a\": 1}\n{}", "line 3: text follows");
+    refused("a.json", r#"[{"key": "a", "value": "MQ=="}]"#, "--format consul");
+    refused("a.json", r#"{"header":{"raft_term":1},"kvs":[{"key":"YQ=="}]}"#, "--keys-only");
+    refused(
+        "a.jsonl",
+        "{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\"}",
+        "line 2: an entry has no field \"value\"",
+    );
+    refused("a.yaml", "a: 1\n---\nb: 2", "line 3: a second YAML document");
+    refused("a.yaml", "A=1\nB=2", "line 1: a value has no key");
+    refused("a.toml", "a = 1\nb = x", "line 2: not valid TOML");
+}
+
+#[test]
+fn limits_stop_large_deep_and_expanding_files() {
+    let deep = "[".repeat(10_000);
+    refused("a.json", &deep, "64 levels");
+    refused("a.yaml", &deep, "64 levels");
+    refused("a.toml", format!("a = {deep}"), "line 1");
+    let levels: Vec<_> = (1..40).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]", n - 1)).collect();
+    refused("a.yaml", format!("a0: &a0 {}\n{}", "x".repeat(1000), levels.join("\n")), "expand to more than");
+    refused("a.yaml", "a: &a [*a]", "without end");
+    refused("a.env", format!("A={}", "x".repeat((1 << 20) + 1)), "the limit is 1048576");
+    refused("a.env", format!("{}=1", "x".repeat(8193)), "the limit is 8192");
+    for name in ["a.env", "a.toml", "a.properties"] {
+        assert!(
+            dtkv_transfer::read(std::io::repeat(b'a'), &named(name)).err().unwrap().cause.contains("MiB")
+        );
+    }
+    for options in [ReadOptions { keys_max: 1, ..named("") }, ReadOptions { bytes_max: 6, ..named("") }] {
+        assert!(import("a=1\nb=2", &options).unwrap_err().cause.ends_with("split it"));
+    }
+}
+
+#[test]
+fn characters_and_line_ends_can_span_the_pieces_of_a_file() {
+    for shift in 0..12 {
+        let file = format!("#{}\r\na=é\\\r\n😀", "x".repeat((256 << 10) - 4 - shift));
+        assert_eq!(import(file, &named("a.properties")), Ok(Tree::of("a=é😀")));
+    }
+    refused("a.yaml", format!("a: 1\n#{}\n\0", "x".repeat(300_000)), "line 3: a zero byte");
+}
+
+#[test]
+fn values_beyond_the_memory_come_back() {
+    let value = |n: usize| n.to_string().repeat(500_000);
+    let lines: Vec<String> = (10..46).rev().map(|n| format!("k{n}={}", value(n))).collect();
+    let tree = import(lines.join("\n"), &named("a.properties")).unwrap();
+    assert!(tree.0.into_values().eq((10..46).map(|n| Some(value(n).into_bytes()))));
+}
+
+proptest! {
+    #[test]
+    fn damaged_files_give_valid_keys_or_an_error(file in prop::sample::select(FILES), at: prop::sample::Index, damage in bytes(r#"[\[\]{}"'\\,:\n&*é\u{feff}]{0,3}"#)) {
+        let (mut text, at) = (file.1.as_bytes().to_vec(), at.index(file.1.len()));
+        text.splice(at..=at, damage);
+        drop(import(text, &named(file.0)));
+    }
+}
