@@ -46,7 +46,7 @@ impl Group {
     {
         let mut packer = Packer::default();
         for (key, value) in items {
-            packer.push(&options.op(key.as_ref(), value.as_ref()))?;
+            packer.push(&options.op(key.as_ref(), value.as_ref()).allow_empty(self.allow_empty))?;
         }
         write(self, packer).await
     }
@@ -173,6 +173,7 @@ fn put_request(group_id: u32, ops: &Bytes) -> v1::BatchPutRequest {
     let mut request = v1::BatchPutRequest { group_id, ..Default::default() };
     for op in packed::ops(ops).flatten() {
         request.create_parents |= op.create_parents;
+        request.allow_empty |= op.uses_empty_value();
         request.items.push(v1::KeyValue { key: ops.slice_ref(op.key), value: ops.slice_ref(op.value) });
     }
     request

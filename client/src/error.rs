@@ -172,6 +172,11 @@ impl From<Failure> for Error {
         let reason = failure.reason();
         let kind = match reason {
             _ if failure.outcome_unknown => ErrorKind::OutcomeUnknown,
+            // How releases before 0.23.0 refuse the flag of an empty value. The client sends no other such operation.
+            Reason::InvalidArgument if failure.message.ends_with("does not take recursive") => {
+                let message = "the node cannot store empty values; upgrade all nodes to 0.23.0 or later";
+                return Error::did_not_happen(Reason::Precondition, message);
+            }
             Reason::InvalidArgument => ErrorKind::InvalidRequest,
             Reason::CrossPartition => return Error::refused_with(Code::CrossPartition, &failure.message),
             Reason::AbovePartition => return Error::refused_with(Code::AbovePartition, &failure.message),
@@ -264,7 +269,9 @@ pub fn explain(code: Code) -> &'static str {
         Code::InvalidKey => {
             "keys are segments separated by single dots, without control characters or blanks, and not empty"
         }
-        Code::InvalidValue => "values have at least 1 byte; to delete a key use remove",
+        Code::InvalidValue => {
+            "values have at least 1 byte unless the write allows an empty one; to delete a key use remove"
+        }
         Code::ParentDirNotExists => {
             "the parent directory is missing; create it first, or use the option that creates parents"
         }

@@ -56,6 +56,7 @@ pub struct Group {
     pub(crate) consistency: Consistency,
     pub(crate) timeout: Duration,
     pub(crate) guard: Option<LockToken>,
+    pub(crate) allow_empty: bool,
 }
 
 #[derive(Clone)]
@@ -90,7 +91,15 @@ impl Group {
     fn new(handle: &Arc<Handle>, target: Target) -> Group {
         let options = &handle.shared().options;
         let (consistency, timeout) = (options.consistency, options.request_timeout);
-        Group { handle: handle.clone(), target, partition: None, consistency, timeout, guard: None }
+        Group {
+            handle: handle.clone(),
+            target,
+            partition: None,
+            consistency,
+            timeout,
+            guard: None,
+            allow_empty: false,
+        }
     }
 
     pub(crate) fn name(&self) -> Name {
@@ -146,6 +155,16 @@ impl Group {
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Group {
         self.timeout = timeout;
+        self
+    }
+
+    /// Returns the same group, in which puts, batches, transactions and compare-and-set accept empty values. Otherwise
+    /// they refuse them with `InvalidValue`. In a batch or transaction that you pack yourself, use [`Op::allow_empty`].
+    ///
+    /// Until all store nodes run 0.23.0, a call with an empty value fails with the reason `Precondition`.
+    #[must_use]
+    pub fn with_empty_values(mut self) -> Group {
+        self.allow_empty = true;
         self
     }
 
@@ -383,14 +402,14 @@ impl Group {
         if kind.operation().is_read() { LaneKind::Read(self.consistency) } else { LaneKind::Write }
     }
 
-    /// Adds the group's guard, and the owner if the frame does not name it. `None` if nothing is missing.
+    /// Adds the group's options, and the owner if the frame does not name it. `None` if nothing is missing.
     #[inline]
     fn complete<'a>(&'a self, op: &Op<'a>) -> Option<Op<'a>> {
         let options = &self.handle.shared().options;
-        if self.guard.is_none() && options.exactly_once {
+        if self.guard.is_none() && !self.allow_empty && options.exactly_once {
             return None;
         }
-        let mut op = *op;
+        let mut op = if self.allow_empty { op.allow_empty(true) } else { *op };
         if let (Some(token), None, true) = (&self.guard, op.guard, op.kind.operation().is_guarded) {
             op.guard = Some((token.fencing_token(), token.lock()));
         }

@@ -161,7 +161,7 @@ impl TxnOp {
         TxnOp { expect_index: Some(index), ..self }
     }
 
-    fn pack(&self, out: &mut Vec<u8>) -> Result<(), Error> {
+    fn pack(&self, allow_empty: bool, out: &mut Vec<u8>) -> Result<(), Error> {
         let op = Op {
             ttl_ms: self.ttl.map(ttl_ms).transpose()?,
             expect_index: self.expect_index,
@@ -170,7 +170,8 @@ impl TxnOp {
             create_parents: self.create_parents,
             recursive: self.recursive,
             ..Op::new(self.kind, &self.key, &self.value)
-        };
+        }
+        .allow_empty(allow_empty);
         crate::check::check(&op)?;
         op.pack(out);
         Ok(())
@@ -268,7 +269,8 @@ impl Txn {
             [(true, &self.then_ops, &mut then_ops), (false, &self.else_ops, &mut else_ops)]
         {
             for (position, op) in ops.iter().enumerate() {
-                op.pack(packed).map_err(|error| error.context(place(succeeded, position)))?;
+                op.pack(self.group.allow_empty, packed)
+                    .map_err(|error| error.context(place(succeeded, position)))?;
             }
         }
         let compares = self.compares.iter().map(Compare::packed).collect();

@@ -72,6 +72,7 @@ pub async fn put_back(
     backup.verify(&sources, progress).await?;
     progress.begin("writing", sources.len());
     let (mut outcome, mut is_found) = (Outcome::default(), options.prefix.is_empty());
+    let target = &target.clone().with_empty_values();
     for source in sources {
         is_found |= copy(backup, source, target, options, progress, &mut outcome).await?;
         progress.add_group();

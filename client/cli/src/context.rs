@@ -88,6 +88,12 @@ impl Context {
         }
     }
 
+    /// The same, for a command that writes values.
+    pub fn writing(&self, guarded: &Guarded, allow_empty: bool) -> Group {
+        let group = self.guarded(guarded);
+        if allow_empty { group.with_empty_values() } else { group }
+    }
+
     /// The owner that the user named, mapped to the identity. Commands that need one are useless with a random id.
     pub fn named_owner(&self) -> Result<[u8; 16], CommandError> {
         let advice = "this command needs an owner; name it with --owner NAME or DTKV_OWNER";

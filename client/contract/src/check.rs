@@ -4,10 +4,11 @@
 pub mod txn;
 
 use crate::limits::{
-    BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_key_or_root, check_lock_key, check_ttl, check_value,
+    BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_key_or_root, check_lock_key, check_ttl,
+    check_value_with,
 };
 use crate::operation::option::{
-    CREATE_PARENTS, EXPECT_INDEX, EXPECT_VALUE, GUARD, NEW_VALUE, RECURSIVE, SESSION, TTL,
+    CREATE_PARENTS, EMPTY_VALUE, EXPECT_INDEX, EXPECT_VALUE, GUARD, NEW_VALUE, RECURSIVE, SESSION, TTL,
 };
 use crate::operation::{KeyRule, Owner, ValueRule};
 use crate::packed::{Kind, Op};
@@ -46,7 +47,8 @@ pub fn check_options(op: &Op<'_>) -> Result<(), String> {
     if !op.key.is_empty() && operation.key == KeyRule::None {
         return Err(format!("{kind:?} does not take a key"));
     }
-    let wrong = op.options() & !operation.takes;
+    let takes = operation.takes | if op.uses_empty_value() { EMPTY_VALUE } else { 0 };
+    let wrong = op.options() & !takes;
     if wrong != 0 {
         let name = NAMES.iter().find(|(option, _)| wrong & option != 0).map_or("an option", |(_, name)| name);
         return Err(format!("{kind:?} does not take {name}"));
@@ -104,7 +106,7 @@ pub fn check_rules(op: &Op<'_>) -> Result<(), Code> {
         check_ttl(op.ttl_ms.unwrap_or(0))?;
     }
     match operation.value {
-        ValueRule::Stored => check_value(op.value)?,
+        ValueRule::Stored => check_value_with(op.value, op.uses_empty_value())?,
         ValueRule::Wait if wait_ms(op) > op.ttl_ms.unwrap_or(0) => return Err(Code::InvalidTtl),
         _ => {}
     }
@@ -125,7 +127,7 @@ fn wait_ms(op: &Op<'_>) -> u64 {
 fn check_new_value(op: &Op<'_>) -> Result<(), Code> {
     let must_not_exist = op.expect_index.map_or(op.expect.is_none(), |index| index == 0);
     match (op.has_new_value, must_not_exist) {
-        (true, _) => check_value(op.value),
+        (true, _) => check_value_with(op.value, op.uses_empty_value()),
         (false, true) => Err(Code::InvalidValue),
         (false, false) => Ok(()),
     }

@@ -56,7 +56,7 @@ impl Cost {
     fn of_single(op: &Op<'_>, counted: &[u8]) -> Cost {
         let node = if op.kind.operation().growth == Growth::None { 0 } else { CREATED_NODE_BYTES };
         let parents = if op.create_parents { parent_bytes(op.key, shared_len(op.key, counted)) } else { 0 };
-        Cost { created_bytes: node + parents, read_bytes: 0, removes: usize::from(op.recursive) }
+        Cost { created_bytes: node + parents, read_bytes: 0, removes: usize::from(op.is_recursive_remove()) }
     }
 
     fn of_batch(items: &[u8]) -> Cost {
@@ -172,5 +172,6 @@ mod tests {
         assert_eq!(txn(&[get; 100], &[]).read_bytes, BATCH_BYTES_MAX);
         let remove = Op { recursive: true, ..Op::new(Kind::Remove, b"k", b"") };
         assert_eq!((txn(&[remove; 100], &[remove]).removes, batch(&[remove; 100]).removes), (1, 100));
+        assert_eq!(batch(&[Op::new(Kind::Put, b"k", b"").allow_empty(true); 100]).removes, 0);
     }
 }

@@ -152,6 +152,15 @@ pub fn check_value(value: &[u8]) -> Result<(), Code> {
     }
 }
 
+/// Like [`check_value`], for a write that may allow an empty value.
+///
+/// # Errors
+/// See [`check_value`].
+#[inline]
+pub fn check_value_with(value: &[u8], allow_empty: bool) -> Result<(), Code> {
+    if allow_empty && value.is_empty() { Ok(()) } else { check_value(value) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

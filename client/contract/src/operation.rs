@@ -19,6 +19,9 @@ pub mod option {
     pub const CREATE_PARENTS: u8 = 0x20;
     /// Remove the whole subtree.
     pub const RECURSIVE: u8 = 0x40;
+    /// The value of a put, or one of a compare-and-set, is empty on purpose. All bits were taken, so it has that of
+    /// [`RECURSIVE`], which these kinds do not accept.
+    pub const EMPTY_VALUE: u8 = RECURSIVE;
     /// Apply only while a lock is held with this fencing token.
     pub const GUARD: u8 = 0x80;
 }

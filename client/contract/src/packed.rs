@@ -69,7 +69,7 @@ pub struct Op<'a> {
     pub has_new_value: bool,
     /// Create missing parent directories.
     pub create_parents: bool,
-    /// Remove the whole subtree.
+    /// Remove: the whole subtree. For put and compare-and-set, see [`Op::allow_empty`].
     pub recursive: bool,
     /// Apply only while the lock with this key is held with this fencing token.
     pub guard: Option<(u64, &'a [u8])>,
@@ -91,6 +91,37 @@ impl<'a> Op<'a> {
             recursive: false,
             guard: None,
         }
+    }
+
+    /// Sets whether a put or compare-and-set may store or expect an empty value. An operation without such a value
+    /// does not change, so every release accepts it.
+    #[inline]
+    #[must_use]
+    pub fn allow_empty(self, is_allowed: bool) -> Op<'a> {
+        if self.has_empty_value() { Op { recursive: is_allowed, ..self } } else { self }
+    }
+
+    /// Whether it stores or expects an empty value, and [may do so](Op::allow_empty).
+    #[inline]
+    pub fn uses_empty_value(&self) -> bool {
+        self.recursive && self.has_empty_value()
+    }
+
+    #[inline]
+    fn has_empty_value(&self) -> bool {
+        match self.kind {
+            Kind::Put => self.value.is_empty(),
+            Kind::CompareAndSet => {
+                self.has_new_value && self.value.is_empty() || self.expect.is_some_and(<[u8]>::is_empty)
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether it removes a whole subtree.
+    #[inline]
+    pub fn is_recursive_remove(&self) -> bool {
+        self.recursive && self.kind == Kind::Remove
     }
 
     /// The flags of the packed form: which options are set.
@@ -219,6 +250,21 @@ pub struct Ops<'a> {
 /// Reads packed operations.
 pub fn ops(bytes: &[u8]) -> Ops<'_> {
     Ops { reader: Reader { bytes, at: 0 } }
+}
+
+/// Reads well-formed operations, with those inside batches and transactions in their place.
+#[doc(hidden)]
+pub fn single_ops(bytes: &[u8]) -> impl Iterator<Item = Op<'_>> {
+    ops(bytes).flatten().flat_map(|op| {
+        let (own, inside): (_, [&[u8]; 2]) = match op.kind {
+            Kind::Batch => (None, [op.value, b""]),
+            Kind::Txn => {
+                (None, txn::Txn::read(op.value).map_or([b"", b""], |txn| [txn.then_ops, txn.else_ops]))
+            }
+            _ => (Some(op), [b"", b""]),
+        };
+        own.into_iter().chain(inside.into_iter().flat_map(|bytes| ops(bytes).flatten()))
+    })
 }
 
 impl<'a> Ops<'a> {

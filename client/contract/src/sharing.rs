@@ -3,6 +3,9 @@
 //! Two calls may not if one writes a key that the other writes too, or a key below it. That also covers the keys that a
 //! call changes without naming them: parents, the contents of a directory, and the entries of a lock. Their
 //! [costs](crate::cost) together must be bounded as well.
+//!
+//! Calls with empty values share only with each other, because a cluster that cannot store those yet refuses the whole
+//! frame.
 
 use crate::cost::Cost;
 use crate::packed::txn::Txn;
@@ -19,6 +22,8 @@ pub struct Company {
     calls: u32,
     /// A call can write any key.
     is_everywhere: bool,
+    /// The last call uses an empty value.
+    has_empty_value: bool,
     cost: Cost,
 }
 
@@ -56,7 +61,14 @@ const KEYS_KEPT_MAX: usize = 1024;
 impl Default for Company {
     fn default() -> Company {
         let seed = RandomState::new().hash_one(0_u8);
-        Company { keys: HashMap::default(), seed, calls: 0, is_everywhere: false, cost: Cost::default() }
+        Company {
+            keys: HashMap::default(),
+            seed,
+            calls: 0,
+            is_everywhere: false,
+            has_empty_value: false,
+            cost: Cost::default(),
+        }
     }
 }
 
@@ -83,7 +95,7 @@ impl Company {
     #[inline]
     fn add<'a>(&mut self, ops: impl Iterator<Item = Op<'a>>) -> bool {
         self.calls += 1;
-        let mut is_apart = true;
+        let (mut is_apart, had_empty_value) = (true, std::mem::take(&mut self.has_empty_value));
         for op in ops {
             self.cost = self.cost + Cost::of(&op);
             is_apart &= match op.kind {
@@ -93,7 +105,7 @@ impl Company {
                 _ => self.note(&op),
             };
         }
-        is_apart && !self.is_everywhere && self.cost.is_bounded()
+        is_apart && !self.is_everywhere && self.cost.is_bounded() && self.has_empty_value == had_empty_value
     }
 
     fn note_all(&mut self, ops: &[u8]) -> bool {
@@ -106,6 +118,7 @@ impl Company {
         match op.kind {
             Kind::Get | Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Scope => true,
             Kind::Put | Kind::Remove | Kind::Mkdir | Kind::CompareAndSet | Kind::TryLock | Kind::Unlock => {
+                self.has_empty_value |= op.uses_empty_value();
                 self.note_key(op.key)
             }
             // An expired holder passes its lock to a client that the operation does not name.
@@ -197,6 +210,15 @@ mod tests {
         for alone in [&[op(Kind::DropOwner, "")][..], &[op(Kind::Expire, "")], &removes] {
             assert_eq!(entries(&[alone, &[a], &[b], alone, &[a]]), [1, 2, 1, 1]);
         }
+    }
+
+    #[test]
+    fn calls_with_empty_values_share_only_with_each_other() {
+        let empty = |key| op(Kind::Put, key).allow_empty(true);
+        let mut items = Vec::new();
+        empty("a").pack(&mut items);
+        let (batch, other) = (Op::new(Kind::Batch, b"", &items), op(Kind::KeepAlive, ""));
+        assert_eq!(entries(&[&[other], &[batch], &[empty("b")], &[other], &[other]]), [1, 2, 2]);
     }
 
     #[test]

@@ -99,7 +99,7 @@ pub(super) enum Delivered {
 
 impl Delivered {
     /// Copies key and value, so that a buffered change does not keep a whole response in memory.
-    pub fn of(delivery: &Delivery<'_>) -> Delivered {
+    pub fn of(delivery: &Delivery<'_>, keys_only: bool) -> Delivered {
         let bytes = Bytes::from([delivery.key, delivery.value].concat());
         let value = bytes.slice(delivery.key.len()..);
         let kind = match delivery.kind {
@@ -114,8 +114,7 @@ impl Delivered {
         Delivered::Event(Change::Event(Event {
             kind,
             key: bytes.slice(..delivery.key.len()),
-            // Values have at least one byte.
-            value: (!value.is_empty()).then_some(value),
+            value: (kind == EventKind::Put && !keys_only).then_some(value),
             dir: delivery.dir,
             index: delivery.index,
             time_ms: delivery.time_ms,

@@ -408,11 +408,14 @@ impl Task {
                 tracing::warn!(node = %address, "malformed delivery; moving watches to another replica");
                 return self.move_all(address);
             };
-            let delivered = Delivered::of(&delivery);
+            // The watches that share an event agree in `keys_only`.
+            let mut shared = None;
             for watch_id in ids.iter() {
                 let Some(id) = self.by_watch_id.get(&watch_id).copied() else { continue };
                 let Some(registration) = self.registrations.get_mut(&id) else { continue };
-                let full = registration.deliver(&delivered);
+                let delivered =
+                    shared.get_or_insert_with(|| Delivered::of(&delivery, registration.spec.keys_only));
+                let full = registration.deliver(delivered);
                 self.set_aside(id, full);
             }
         }

@@ -144,7 +144,8 @@ impl Watch {
         let replaced = shared.channels.get(&address)?.replaced;
         loop {
             if response.end.is_none() || !response.events.is_empty() {
-                self.deliver(response.events.iter().filter_map(change).collect(), &response);
+                let changes = response.events.iter().filter_map(|event| change(event, self.spec.keys_only));
+                self.deliver(changes.collect(), &response);
             }
             if let Some(end) = response.end {
                 return self.ended(end.code());
@@ -208,11 +209,11 @@ fn lost(address: &str) -> Error {
 }
 
 /// Copies key and value, so that a change does not keep a whole response in memory.
-fn change(event: &v1::WatchedEvent) -> Option<Change> {
+fn change(event: &v1::WatchedEvent, keys_only: bool) -> Option<Change> {
     let kinds = [EventKind::Put, EventKind::Remove, EventKind::Expire, EventKind::Mkdir];
     let kind = kinds.into_iter().find(|kind| event.kind() == (*kind).into())?;
     let v1::WatchedEvent { dir, index, time_ms, prev_index, ref key, ref value, .. } = *event;
-    let (key, value) =
-        (Bytes::copy_from_slice(key), (!value.is_empty()).then(|| Bytes::copy_from_slice(value)));
+    let key = Bytes::copy_from_slice(key);
+    let value = (kind == EventKind::Put && !keys_only).then(|| Bytes::copy_from_slice(value));
     Some(Change::Event(Event { kind, key, value, dir, index, time_ms, prev_index }))
 }

@@ -21,7 +21,8 @@ use std::time::Duration;
 /// were killed right after they had made the temporary node with an idempotency key, so only their logs have that write.
 /// That of 0.15.0 has a pinned session. The sixth is the same after 0.21.0 has added two nodes with labels and was killed.
 /// To that, 0.22.0 has added two keyspaces, and was killed right after it had made the second one.
-const FORMATS: [&[u8]; 7] = [
+/// 0.23.0 has added an empty value before a checkpoint and one after it, and was killed.
+const FORMATS: [&[u8]; 8] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
@@ -29,6 +30,7 @@ const FORMATS: [&[u8]; 7] = [
     include_bytes!("../data/format-5.tar.gz"),
     include_bytes!("../data/format-6.tar.gz"),
     include_bytes!("../data/format-7.tar.gz"),
+    include_bytes!("../data/format-8.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,8 +52,12 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
             let ready = client.admin().wait_ready(&[1, 2], Duration::from_secs(30), |_, _| {}).await;
             ready.with_context(|| node.log())?;
             is_whole(&client).await?;
-            if format == FORMATS[6] {
+            if FORMATS[6..].contains(&format) {
                 has_keyspaces(&client).await?;
+            }
+            for key in ["empty.stored", "empty.logged"] {
+                let found = client.group(2).get(key).await?.and_then(|node| node.value);
+                promise!(found == (format == FORMATS[7]).then(Default::default), "{key}: {found:?}");
             }
             let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
             promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
@@ -79,7 +85,7 @@ async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result
                 let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
                 let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
                 let has_tables = files.map(|file| file.path()).any(is_table);
-                Ok(if format == "dtkv data format 7\n" && has_tables { Ok(()) } else { Err(format) })
+                Ok(if format == "dtkv data format 8\n" && has_tables { Ok(()) } else { Err(format) })
             })
             .await?;
             node.terminate(Duration::from_secs(15)).await?;
@@ -160,6 +166,20 @@ async fn forwards_or_refers(cluster: &Cluster, node: u64, group_id: u32) -> Resu
     Ok(())
 }
 
+/// A put of an empty value happens or definitely does not, and never makes a concurrent call fail.
+async fn stores_empty_values_once_all_can(cluster: &Cluster, group_id: u32) -> Result<()> {
+    let (group, key) =
+        (cluster.client().group(group_id).with_empty_values(), format!("empty{}", rand::random::<u32>()));
+    let (empty, other) = tokio::join!(group.put(&key, ""), group.put("beside", "v"));
+    other?;
+    if let Err(error) = &empty {
+        let is_mixed = cluster.running().any(|node| cluster.node(node).program.is_some());
+        ensure!(is_mixed && error.is_definite() && error.message().contains("empty values"), "{error}");
+    }
+    promise!(group.get(&key).await?.is_some() == empty.is_ok(), "{key} after {empty:?}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() -> Result<()> {
     let Some(earlier) = earlier("dtkv-node") else {
@@ -184,6 +204,9 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
                 Ok(if behind { Err(status) } else { Ok(()) })
             })
             .await?;
+            for group in cluster.groups() {
+                stores_empty_values_once_all_can(&cluster, group).await?;
+            }
             for node in cluster.running().filter(|node| cluster.node(*node).program.is_none()) {
                 speaks_http(&cluster, node).await?;
                 for group in cluster.groups() {

@@ -228,7 +228,7 @@ calls! {
     }
 
     BatchPut(v1::BatchPutRequest) -> v1::BatchWriteResponse, write => {
-        let item = |item| put_item(item, request.create_parents);
+        let item = |item| put_item(item, request);
         let items: Vec<Op<'_>> = request.items.iter().map(item).collect();
         let batch = owned(Op::new(Kind::Batch, b"", b""), &request.session, &request.guard, by)?;
         service.write_batch(request.group_id, deadline, &items, batch).await

@@ -11,7 +11,7 @@ pub use record::{
 
 /// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
 /// rolled back until then.
-pub const FORMAT_VERSION: u32 = FORMAT_KEYSPACES;
+pub const FORMAT_VERSION: u32 = FORMAT_EMPTY_VALUES;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -38,6 +38,10 @@ pub const FORMAT_ANNOTATIONS: u32 = 6;
 /// Since this format, a group can be a shard of a keyspace. Earlier releases would take it for a numbered group, and open
 /// it to the rules for those.
 pub const FORMAT_KEYSPACES: u32 = dtkv_contract::keyspace::DATA_FORMAT;
+
+/// Since this format, a write can allow an empty value. Earlier releases would refuse it when they apply the entry, and
+/// reach another state.
+pub const FORMAT_EMPTY_VALUES: u32 = 8;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.

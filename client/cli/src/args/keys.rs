@@ -15,6 +15,9 @@ pub struct PutArgs {
     /// Create missing parent directories
     #[arg(short = 'p', long)]
     pub create_parents: bool,
+    /// Accept an empty value
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Store VALUE exactly as given, even if it begins with @ or is -
     #[arg(long)]
     pub literal: bool,
@@ -103,6 +106,9 @@ pub struct CasArgs {
     pub expected: CasExpected,
     #[command(flatten)]
     pub wanted: CasWanted,
+    /// Accept empty values
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Use values exactly as given, even if they begin with @ or are -
     #[arg(long)]
     pub literal: bool,

@@ -94,6 +94,9 @@ pub struct TxnArgs {
     /// File with the transaction; - = standard input
     #[arg(default_value = "-")]
     pub file: String,
+    /// Accept empty values
+    #[arg(long)]
+    pub allow_empty: bool,
     #[command(flatten)]
     pub guarded: Guarded,
 }

@@ -8,7 +8,7 @@ use crate::output::{self, Report, count};
 use dtkv_cli::error::{CommandError, LEVELS};
 use dtkv_cli::exit::Exit;
 use dtkv_client::input::{Lines, Unreadable};
-use dtkv_client::limits::{BATCH_BYTES_MAX, check_key, check_value};
+use dtkv_client::limits::{BATCH_BYTES_MAX, check_key, check_value_with};
 use dtkv_client::v1::Code;
 use dtkv_client::{Group, PutOptions};
 use serde::Serialize;
@@ -48,9 +48,9 @@ impl Item {
     }
 
     /// Checks the rules that need no node. Items that break one are not sent.
-    fn check(&self) -> Result<(), Code> {
+    fn check(&self, allow_empty: bool) -> Result<(), Code> {
         check_key(self.key.as_bytes())?;
-        self.value.as_ref().map_or(Ok(()), |value| check_value(value.as_bytes()))
+        self.value.as_ref().map_or(Ok(()), |value| check_value_with(value.as_bytes(), allow_empty))
     }
 }
 
@@ -140,7 +140,7 @@ pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, CommandErro
         if entry.is_empty() {
             break;
         }
-        let answer = send(&context.guarded(&args.guarded), entry, &args)
+        let answer = send(&context.writing(&args.guarded, args.allow_empty), entry, &args)
             .await
             .map_err(|error| with_progress(error, &totals))?;
         totals.items += answer.items.len();
@@ -179,7 +179,8 @@ fn with_progress(error: CommandError, totals: &Totals) -> CommandError {
 
 /// Sends the valid items and answers the others locally.
 async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<EntryReport, CommandError> {
-    let mut codes: Vec<Code> = entry.iter().map(|item| item.check().err().unwrap_or(Code::Success)).collect();
+    let mut codes: Vec<Code> =
+        entry.iter().map(|item| item.check(args.allow_empty).err().unwrap_or(Code::Success)).collect();
     let valid: Vec<usize> = (0..entry.len()).filter(|&at| codes[at] == Code::Success).collect();
     let mut index = None;
     if !valid.is_empty() {
@@ -260,9 +261,9 @@ mod tests {
     #[test]
     fn invalid_items_are_refused_without_a_node() {
         let item = |text| item(1, text).unwrap();
-        assert_eq!(item("put a..b 1").check(), Err(Code::InvalidKey));
-        assert_eq!(item("put a ''").check(), Err(Code::InvalidValue));
-        assert_eq!(item("rm a").check(), Ok(()));
+        assert_eq!(item("put a..b 1").check(false), Err(Code::InvalidKey));
+        assert_eq!(item("put a ''").check(false), Err(Code::InvalidValue));
+        assert_eq!(item("rm a").check(false), Ok(()));
     }
 
     #[test]

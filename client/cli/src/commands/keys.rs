@@ -23,7 +23,7 @@ const PARTITIONS_AT_ONCE: u32 = 256;
 pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError> {
     let value = value(&args.value, args.literal)?;
     let options = PutOptions { create_parents: args.create_parents, expect_index: args.if_index };
-    let group = context.guarded(&args.guarded);
+    let group = context.writing(&args.guarded, args.allow_empty);
     let written = match args.ttl {
         Some(ttl) => group.put_temp_with(&args.key, &value, ttl, options).await?,
         None => group.put_with(&args.key, &value, options).await?,
@@ -238,7 +238,8 @@ pub async fn cas(context: &Context, args: CasArgs) -> Result<Exit, CommandError>
     };
     let wanted = args.wanted.set.as_deref().map(|text| value(text, args.literal)).transpose()?;
     let new = wanted.as_deref().map_or(New::Delete, New::Value);
-    let (done, exit) = match context.guarded(&args.guarded).compare_and_set(&args.key, expect, new).await? {
+    let group = context.writing(&args.guarded, args.allow_empty);
+    let (done, exit) = match group.compare_and_set(&args.key, expect, new).await? {
         CasOutcome::Swapped { index } => {
             let what = if wanted.is_some() { "set" } else { "deleted" };
             (Done::new(&args.key, what, Code::Success, index), Exit::Done)

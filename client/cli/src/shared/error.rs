@@ -51,6 +51,9 @@ impl From<Error> for CommandError {
     fn from(error: Error) -> CommandError {
         let message = match error.code() {
             Some(Code::ParentDirNotExists) => format!("{error}\n{LEVELS}"),
+            Some(Code::InvalidValue) => {
+                format!("{error}\nIf a value is meant to be empty, add --allow-empty.")
+            }
             _ => error.to_string(),
         };
         CommandError { exit: Exit::from(&error), message }

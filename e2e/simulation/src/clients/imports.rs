@@ -4,7 +4,7 @@ use super::{Place, Program, noted};
 use crate::plan::{FAULTS_END, spread};
 use crate::time::{self, Ms};
 use crate::trace::require;
-use dtkv_client::{Error, ListOptions, PutOptions, RemoveOptions};
+use dtkv_client::{Error, Group, ListOptions, PutOptions, RemoveOptions};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -38,7 +38,8 @@ pub(super) async fn import(
 ) -> Result<(), Error> {
     let (group, directory) = (program.place(group), format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
     let keys = spread(rng, 32, 400) as usize;
-    let filled = fill(&group, &directory, keys, spread(rng, 100, 6_000) as usize).await;
+    let value_bytes = spread(rng, 100, 6_000) as usize;
+    let filled = fill(&group, &directory, keys, if keys.is_multiple_of(8) { 0 } else { value_bytes }).await;
     time::sleep(lasts).await;
     if filled.is_ok()
         && let Ok(found) = count(&group, &directory).await
@@ -60,6 +61,7 @@ async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -
     let keys: Vec<String> = (0..keys).map(|key| group.key(&format!("{directory}.{key}"))).collect();
     let (value, options) =
         (vec![b'x'; value_bytes], PutOptions { create_parents: true, ..PutOptions::default() });
+    let group = Group::clone(group).with_empty_values();
     for some in keys.chunks(20) {
         group.batch_put_with(some.iter().map(|key| (key, &value)), options).await?;
     }

@@ -112,7 +112,7 @@ impl Lines<'_> {
         let (holder, outcome) = (&self.pass.holder, Outcome::of(op, code));
         // Without a rule, the write has been logged as a refusal.
         let Some(grant) = holder.grants.find(Verb::Write, &self.realm, op.key) else { return };
-        let is_drastic = || op.recursive || holder.grants.may_operate();
+        let is_drastic = || op.is_recursive_remove() || holder.grants.may_operate();
         let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(&self.realm, op.key);
         if grant.audits_each || is_drastic() && self.policy.audited.iter().any(is_audited_for_others) {
             let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };

@@ -8,7 +8,7 @@ pub(crate) fn put_op(request: &v1::PutRequest) -> Op<'_> {
         create_parents: request.create_parents,
         ttl_ms: request.ttl_ms,
         expect_index: request.expect_index,
-        ..Op::new(Kind::Put, &request.key, &request.value)
+        ..Op::new(Kind::Put, &request.key, &request.value).allow_empty(request.allow_empty)
     }
 }
 
@@ -35,6 +35,7 @@ pub(crate) fn compare_and_set_op(request: &v1::CompareAndSetRequest) -> Op<'_> {
         has_new_value: request.new.is_some(),
         ..Op::new(Kind::CompareAndSet, &request.key, request.new.as_deref().unwrap_or_default())
     }
+    .allow_empty(request.allow_empty)
 }
 
 pub(crate) fn update_ttl_op(request: &v1::UpdateTtlRequest) -> Op<'_> {

@@ -119,6 +119,7 @@ impl Service {
             Checked::All => &submission.ops,
             Checked::Partly(partly) => &partly.ops,
         };
+        self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
         self.check_quota(group, proceeding)?;
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;

@@ -313,8 +313,9 @@ pub(crate) fn owned<'a>(
     Ok(Write { op: Op { session, guard, ..op }, scope, generation, stamp, pass })
 }
 
-pub(crate) fn put_item(item: &v1::KeyValue, create_parents: bool) -> Op<'_> {
-    Op { create_parents, ..Op::new(Kind::Put, &item.key, &item.value) }
+pub(crate) fn put_item<'a>(item: &'a v1::KeyValue, batch: &v1::BatchPutRequest) -> Op<'a> {
+    let put = Op::new(Kind::Put, &item.key, &item.value).allow_empty(batch.allow_empty);
+    Op { create_parents: batch.create_parents, ..put }
 }
 
 /// The codes of all items: those refused here, and the results of the others.

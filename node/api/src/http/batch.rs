@@ -2,7 +2,7 @@
 
 use super::exchange::Exchange;
 use super::input::{self, bounded};
-use super::parameters::PARENTS;
+use super::parameters::{ALLOW_EMPTY, PARENTS};
 use super::problem::{ProblemDetails, accepted};
 use super::reply::{self, Headers, HttpResult};
 use super::tree_node::ItemResult;
@@ -75,7 +75,8 @@ pub async fn put(exchange: Exchange) -> HttpResult {
     })?;
     let (group_id, create_parents, guard) =
         (exchange.group_id, exchange.query.flag(PARENTS), exchange.guard()?);
-    let request = v1::BatchPutRequest { group_id, items, create_parents, session: None, guard };
+    let allow_empty = exchange.query.flag(ALLOW_EMPTY);
+    let request = v1::BatchPutRequest { group_id, items, create_parents, allow_empty, session: None, guard };
     written(&exchange.write::<calls::BatchPut>(&request).await?)
 }
 

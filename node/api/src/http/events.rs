@@ -46,8 +46,9 @@ pub struct Event {
     place: Place,
 }
 
-impl From<&v1::WatchedEvent> for Event {
-    fn from(change: &v1::WatchedEvent) -> Event {
+impl Event {
+    fn of(change: &v1::WatchedEvent, keys_only: bool) -> Event {
+        let has_value = change.kind() == EventKind::EventPut && !change.lock && !keys_only;
         Event {
             event: match change.kind() {
                 EventKind::EventMkdir => "mkdir",
@@ -55,7 +56,7 @@ impl From<&v1::WatchedEvent> for Event {
                 EventKind::EventExpire => "expire",
                 EventKind::EventPut | EventKind::EventUnspecified => "put",
             },
-            content: Content::new(&change.key, if change.lock { &[] } else { &change.value }),
+            content: Content::new(&change.key, has_value.then_some(&change.value)),
             place: Place::of(change.lock, &change.value),
             kind: Some(tree_node::kind(change.lock, change.dir)),
             index: change.index,
@@ -118,13 +119,16 @@ pub async fn watch(exchange: &Exchange) -> HttpResult {
             keys_only,
             generation: last.unwrap_or_default().generation,
         };
-        return send(exchange.watch(StateWatch::new(request)).await?, states).await;
+        return send(exchange.watch(StateWatch::new(request)).await?, move |response| {
+            states(response, keys_only)
+        })
+        .await;
     }
     let cursor = last.or(query.number(FROM).map(|index| WatchCursor { index, ..Default::default() }));
     let request =
         v1::WatchEventsRequest { group_id, keys: vec![key.clone()], cursor, keys_only, kinds: Vec::new() };
     let mut cursor = cursor.unwrap_or_default();
-    send(exchange.watch(request).await?, move |response| changes(&mut cursor, response)).await
+    send(exchange.watch(request).await?, move |response| changes(&mut cursor, response, keys_only)).await
 }
 
 async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<String>) -> HttpResult {
@@ -135,10 +139,11 @@ async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<Strin
         ));
     }
     let cursor = last.map(Bytes::from).or(query.text(CURSOR)).as_deref().map(read_cursor).transpose()?;
+    let keys_only = query.flag(KEYS_ONLY);
     let request = v1::WatchKeyspaceRequest {
         keys: vec![key.clone()],
         cursor: cursor.unwrap_or_default(),
-        keys_only: query.flag(KEYS_ONLY),
+        keys_only,
         kinds: Vec::new(),
     };
     let responses = service
@@ -148,9 +153,10 @@ async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<Strin
     // Each id has a position for every shard, so the text of all events of a response could be very large.
     let parts =
         responses.map_ok(move |response| stream::iter(one_by_one(&mut last, response).map(Ok))).try_flatten();
-    send(parts.boxed(), |part: v1::WatchKeyspaceResponse| {
+    send(parts.boxed(), move |part: v1::WatchKeyspaceResponse| {
         check_end(part.end).map_err(|problem| problem.at(format!("shard {}", part.shard)))?;
-        Ok(block(&write_cursor(&part.cursor), part.events.first().map(Event::from).as_ref()))
+        let event = part.events.first().map(|change| Event::of(change, keys_only));
+        Ok(block(&write_cursor(&part.cursor), event.as_ref()))
     })
     .await
 }
@@ -183,24 +189,29 @@ async fn send<R: 'static>(
     Ok(Response::new(body).with("content-type", reply::EVENTS).with("x-accel-buffering", "no"))
 }
 
-fn changes(cursor: &mut WatchCursor, response: v1::WatchEventsResponse) -> Result<String, ProblemDetails> {
+fn changes(
+    cursor: &mut WatchCursor,
+    response: v1::WatchEventsResponse,
+    keys_only: bool,
+) -> Result<String, ProblemDetails> {
     check_end(response.end)?;
     let (next, mut text) = (response.cursor.unwrap_or_default(), String::new());
     for change in &response.events {
         let skip = if change.index == cursor.index { cursor.skip.saturating_add(1) } else { 1 };
         *cursor = WatchCursor { index: change.index, skip, ..next };
-        text += &block(&write_id(*cursor), Some(&change.into()));
+        text += &block(&write_id(*cursor), Some(&Event::of(change, keys_only)));
     }
     // The id of a quiet watch must keep up with the history.
     Ok(if text.is_empty() { block(&write_id(next), None) } else { text })
 }
 
-fn states(response: v1::WatchStateResponse) -> Result<String, ProblemDetails> {
+fn states(response: v1::WatchStateResponse, keys_only: bool) -> Result<String, ProblemDetails> {
     check_end(response.end)?;
     let Some(state) = response.states.last() else { return Ok(":\n\n".to_owned()) };
+    let has_value = state.exists && !state.dir && !state.lock && !keys_only;
     let event = Event {
         event: "state",
-        content: Content::new(&state.key, if state.lock { &[] } else { &state.value }),
+        content: Content::new(&state.key, has_value.then_some(&state.value)),
         place: Place::of(state.lock, &state.value),
         kind: state.exists.then_some(tree_node::kind(state.lock, state.dir)),
         index: state.index,

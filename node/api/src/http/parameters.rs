@@ -72,6 +72,8 @@ parameters! {
     PARTITION = "partition", Kind::Text;
     /// Creates missing parent directories.
     PARENTS = "parents", Kind::Flag;
+    /// A value may be empty.
+    ALLOW_EMPTY = "allow_empty", Kind::Flag;
     /// Creates a directory. The body must be empty.
     DIR = "dir", Kind::Flag;
     /// The node expires after this time unless it is renewed.

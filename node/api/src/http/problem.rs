@@ -132,7 +132,7 @@ impl From<Code> for ProblemDetails {
             Code::HasChildren => "the directory is not empty; remove its children first, or add ?recursive",
             Code::IsTempNode => "the node is temporary; add ?ttl, or remove it first",
             Code::InvalidValue => {
-                "values have at least 1 byte; send one as the body, or add ?dir for a directory"
+                "values have at least 1 byte unless you add ?allow_empty; send one as the body, or add ?dir for a directory"
             }
             code => dtkv_client::explain(code),
         };

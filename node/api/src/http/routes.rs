@@ -63,10 +63,12 @@ routes! {
          IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR]
         read::get, Takes::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
-    Put: PUT "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+    Put: PUT "/v1/groups/{group}/keys/{key}"
+        [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, ALLOW_EMPTY]
         write_key::put, Takes::Value => write_key::Written;
     /// The same as PUT, for `curl -d`.
-    Post: POST "/v1/groups/{group}/keys/{key}" [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+    Post: POST "/v1/groups/{group}/keys/{key}"
+        [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, ALLOW_EMPTY]
         write_key::put, Takes::Value => write_key::Written;
     /// Gives a temporary node a new TTL, starting now.
     UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
@@ -80,13 +82,13 @@ routes! {
     BatchGet: POST "/v1/groups/{group}/batch/get" [CONSISTENCY]
         batch::get, json::<batch::Batch<batch::Key>>() => batch::BatchResult;
     /// Stores many values in one step. If an item fails, the others still happen.
-    BatchPut: POST "/v1/groups/{group}/batch/put" [PARENTS, GUARD, IDEMPOTENCY_KEY]
+    BatchPut: POST "/v1/groups/{group}/batch/put" [PARENTS, GUARD, IDEMPOTENCY_KEY, ALLOW_EMPTY]
         batch::put, json::<batch::Batch<batch::KeyValue>>() => batch::BatchResult;
     /// Removes many nodes in one step. If an item fails, the others still happen.
     BatchRemove: POST "/v1/groups/{group}/batch/remove" [OWNER, GUARD, IDEMPOTENCY_KEY]
         batch::remove, json::<batch::Batch<batch::Key>>() => batch::BatchResult;
     /// Applies a transaction: all or nothing. Without `else`, conditions that do not hold return 412.
-    Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY]
+    Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY, ALLOW_EMPTY]
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
 
     /// Shows who holds a lock and who waits for it.

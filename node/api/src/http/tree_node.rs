@@ -98,14 +98,13 @@ impl ItemResult {
 }
 
 impl Content {
-    /// An empty value is none.
-    pub fn new(key: &[u8], value: &[u8]) -> Content {
-        let text = as_text(value);
+    pub fn new(key: &[u8], value: Option<&[u8]>) -> Content {
+        let text = value.and_then(as_text);
         Content {
             key: String::from_utf8_lossy(key).into_owned(),
             key_base64: std::str::from_utf8(key).is_err().then(|| BASE64_STANDARD.encode(key)),
-            value: text.filter(|text| !text.is_empty()).map(str::to_owned),
-            value_base64: text.is_none().then(|| BASE64_STANDARD.encode(value)),
+            value: text.map(str::to_owned),
+            value_base64: value.filter(|_| text.is_none()).map(|value| BASE64_STANDARD.encode(value)),
         }
     }
 }
@@ -113,7 +112,7 @@ impl Content {
 impl From<&v1::Node> for Node {
     fn from(node: &v1::Node) -> Node {
         Node {
-            content: Content::new(&node.key, if node.lock { &[] } else { node.value() }),
+            content: Content::new(&node.key, node.value.as_deref().filter(|_| !node.lock)),
             kind: kind(node.lock, node.dir),
             create_index: node.create_index,
             create_time_ms: node.create_time_ms,

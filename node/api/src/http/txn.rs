@@ -2,6 +2,7 @@
 
 use super::exchange::Exchange;
 use super::input::{self, bounded};
+use super::parameters::ALLOW_EMPTY;
 use super::problem::{ProblemDetails, accepted};
 use super::query::milliseconds;
 use super::reply::{self, Headers, HttpResult};
@@ -126,7 +127,7 @@ impl Condition {
 }
 
 impl Operation {
-    fn convert(self) -> Result<v1::TxnOp, ProblemDetails> {
+    fn convert(self, allow_empty: bool) -> Result<v1::TxnOp, ProblemDetails> {
         let key = input::bytes("key", self.key, self.key_base64)?;
         let value = input::optional_bytes("value", self.value, self.value_base64)?;
         let ttl_ms = self
@@ -137,9 +138,14 @@ impl Operation {
             .map_err(|advice| ProblemDetails::invalid(advice).at("ttl"))?;
         let op = match (self.op, value, ttl_ms, self.parents, self.recursive) {
             (Verb::Get, None, None, false, false) => Op::Get(v1::GetRequest { key, ..Default::default() }),
-            (Verb::Put, Some(value), ttl_ms, create_parents, false) => {
-                Op::Put(v1::PutRequest { key, value, ttl_ms, create_parents, ..Default::default() })
-            }
+            (Verb::Put, Some(value), ttl_ms, create_parents, false) => Op::Put(v1::PutRequest {
+                key,
+                value,
+                ttl_ms,
+                create_parents,
+                allow_empty,
+                ..Default::default()
+            }),
             (Verb::Mkdir, None, ttl_ms, create_parents, false) => {
                 Op::Mkdir(v1::MkdirRequest { key, ttl_ms, create_parents, ..Default::default() })
             }
@@ -169,11 +175,12 @@ impl Verb {
 
 pub async fn commit(exchange: Exchange) -> HttpResult {
     let Transaction { conditions, then, otherwise } = input::json(&exchange.body)?;
+    let allow_empty = exchange.query.flag(ALLOW_EMPTY);
     let request = v1::TxnRequest {
         group_id: exchange.group_id,
         compares: input::each("if", conditions, Condition::convert)?,
-        then_ops: input::each("then", then, Operation::convert)?,
-        else_ops: input::each("else", otherwise, Operation::convert)?,
+        then_ops: input::each("then", then, |op| op.convert(allow_empty))?,
+        else_ops: input::each("else", otherwise, |op| op.convert(allow_empty))?,
         session: exchange.owner()?.session(),
         guard: exchange.guard()?,
     };

@@ -2,7 +2,7 @@
 
 use super::conditions::{Conditions, compare};
 use super::exchange::Exchange;
-use super::parameters::{DIR, OWNER, PARENTS, RECURSIVE, TTL};
+use super::parameters::{ALLOW_EMPTY, DIR, OWNER, PARENTS, RECURSIVE, TTL};
 use super::problem::{ProblemDetails, accepted};
 use super::reply::{self, Headers, HttpResult};
 use super::write_options::Owner;
@@ -53,7 +53,8 @@ pub async fn put(exchange: Exchange) -> HttpResult {
         }
         true => return Err(ProblemDetails::invalid("a directory has no value; leave out the body, or ?dir")),
         false => {
-            Op::Put(v1::PutRequest { key, value: body.clone(), create_parents, ttl_ms, ..Default::default() })
+            let (value, allow_empty) = (body.clone(), query.flag(ALLOW_EMPTY));
+            Op::Put(v1::PutRequest { key, value, create_parents, ttl_ms, allow_empty, ..Default::default() })
         }
     };
     let owner = ttl_ms.map(|_| exchange.owner()).transpose()?;

@@ -11,10 +11,11 @@ use super::node::{Body, NewNode, Node};
 use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, Tree};
 use bytes::Bytes;
-use dtkv_contract::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_value};
+use dtkv_contract::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_value_with};
 use dtkv_contract::operation::option::{EXPECT_INDEX, GUARD, SESSION, TTL};
 use dtkv_contract::packed::{self, Kind, Malformed, Op, pack_batch_result, pack_refusal};
 use dtkv_contract::v1::Code;
+use dtkv_node_base::disk_format::FORMAT_EMPTY_VALUES;
 
 /// What a compare-and-set expects at its key.
 enum Expect<'a> {
@@ -40,6 +41,12 @@ impl<'a> Expect<'a> {
             (Body::Value(_), Expect::Index(index)) => node.meta.update_index == *index,
         }
     }
+}
+
+/// Checks a value that the operation stores or expects.
+#[inline]
+pub(super) fn check_value(at: ApplyContext, op: &Op<'_>, value: &[u8]) -> Result<(), Code> {
+    check_value_with(value, op.uses_empty_value() && at.format >= FORMAT_EMPTY_VALUES)
 }
 
 fn code(result: Result<Code, Code>) -> Code {
@@ -167,7 +174,7 @@ impl Tree {
 
     #[inline]
     fn put(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<Code, Code> {
-        check_value(op.value)?;
+        check_value(at, op, op.value)?;
         match self.write_target(op.key, op.create_parents)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
             WriteTarget::Taken(slot) => {
@@ -199,11 +206,11 @@ impl Tree {
         let expect = Expect::of(op);
         match expect {
             Expect::Absent if !op.has_new_value => return Err(Code::InvalidValue),
-            Expect::Value(value) => check_value(value)?,
+            Expect::Value(value) => check_value(at, op, value)?,
             _ => {}
         }
         if op.has_new_value {
-            check_value(op.value)?;
+            check_value(at, op, op.value)?;
         }
         match (self.write_target(op.key, false)?, &expect) {
             (WriteTarget::Free(above), Expect::Absent) => {

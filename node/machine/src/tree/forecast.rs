@@ -6,7 +6,7 @@ use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_contract::operation::Growth;
 use dtkv_contract::packed::txn::Txn;
-use dtkv_contract::packed::{self, Kind, Op};
+use dtkv_contract::packed::{self, Kind, Op, single_ops};
 use dtkv_node_base::planted::{self, Mistake};
 use std::collections::HashMap;
 
@@ -91,18 +91,6 @@ impl Tree {
         let depth = self.shard()?.partition_depth;
         partition::of(op.key, depth).filter(|_| depth > 1 && op.kind.operation().growth != Growth::None)
     }
-}
-
-/// The operations, with those inside batches and transactions in their place.
-fn single_ops(ops: &[u8]) -> impl Iterator<Item = Op<'_>> {
-    packed::ops(ops).flatten().flat_map(|op| {
-        let (own, inside): (_, [&[u8]; 2]) = match op.kind {
-            Kind::Batch => (None, [op.value, b""]),
-            Kind::Txn => (None, Txn::read(op.value).map_or([b"", b""], |txn| [txn.then_ops, txn.else_ops])),
-            _ => (Some(op), [b"", b""]),
-        };
-        own.into_iter().chain(inside.into_iter().flat_map(|ops| packed::ops(ops).flatten()))
-    })
 }
 
 #[cfg(test)]

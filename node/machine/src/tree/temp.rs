@@ -1,11 +1,12 @@
 //! Temporary nodes: create, renew and expire them.
 
 use super::ahead::LOOKED_UP_AT_ONCE;
+use super::apply::check_value;
 use super::node::NewNode;
 use super::slab::Slot;
 use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
-use dtkv_contract::limits::{check_key, check_value};
+use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::expiry::{Expired, expired};
 use dtkv_contract::v1::Code;
@@ -20,7 +21,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
         let ttl = Ttl::begin(at, caller, ttl_ms)?.labelled(at, op);
-        check_value(op.value)?;
+        check_value(at, op, op.value)?;
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
             WriteTarget::Taken(slot) => {

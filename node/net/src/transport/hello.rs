@@ -2,7 +2,8 @@
 
 use super::book::{AddressBook, NodeAddress};
 use dtkv_node_base::disk_format::{
-    FORMAT_ANNOTATIONS, FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY, FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
+    FORMAT_ANNOTATIONS, FORMAT_KEYSPACES, FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY,
+    FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
 };
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
@@ -109,7 +110,8 @@ pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
         FORMAT_RULES_IN_ENTRY => "0.10.0",
         FORMAT_PINNED_SESSIONS => "0.15.0",
         FORMAT_ANNOTATIONS => "0.21.0",
-        _ => "0.22.0",
+        FORMAT_KEYSPACES => "0.22.0",
+        _ => "0.23.0",
     };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
@@ -210,13 +212,15 @@ mod tests {
     fn an_earlier_release_is_refused_once_the_log_may_be_too_new_for_it() {
         let new = hello(&identity(1), NodeId(2), pb::Lane::Append);
         let knowing = |data_format| pb::Hello { data_format, ..new.clone() };
-        for (format, release) in [(3, "0.9.0"), (4, "0.10.0"), (5, "0.15.0"), (6, "0.21.0"), (7, "0.22.0")] {
+        for (format, release) in
+            [(3, "0.9.0"), (4, "0.10.0"), (5, "0.15.0"), (6, "0.21.0"), (7, "0.22.0"), (8, "0.23.0")]
+        {
             let old = knowing(format - 1);
             assert_eq!((knows_format(format - 1, &old), knows_format(format, &new)), (Ok(()), Ok(())));
             let refusal = knows_format(format, &old).unwrap_err().message;
             assert!(refusal.contains(&format!("format {format} of this cluster; run {release} or later")));
         }
-        assert_eq!(FORMAT_VERSION, 7, "name the first release of the new format in the refusal");
+        assert_eq!(FORMAT_VERSION, 8, "name the first release of the new format in the refusal");
     }
 
     #[test]

@@ -5,9 +5,11 @@
 //! otherwise an earlier release could open its directory, or get such entries from it, and apply them by its own rules.
 
 use crate::store::{Inner, Store};
+use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::disk_format::FORMAT_VERSION;
+use dtkv_node_base::disk_format::{FORMAT_EMPTY_VALUES, FORMAT_VERSION};
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 use std::sync::Weak;
 
@@ -67,13 +69,40 @@ impl Store {
         self.reach_format(needed)
     }
 
+    /// Checks that every node can apply these well-formed writes.
+    ///
+    /// # Errors
+    /// `PRECONDITION` if a node runs a release that cannot. `GROUP_NOT_READY` while that is not known, as in the first
+    /// moments of a cluster.
+    pub fn check_format(&self, ops: &[u8]) -> Result<(), Failure> {
+        if self.0.engine.format() >= FORMAT_EMPTY_VALUES || !single_ops(ops).any(|op| op.uses_empty_value()) {
+            return Ok(());
+        }
+        let rule = format!("empty values need data format {FORMAT_EMPTY_VALUES}");
+        let is_earlier =
+            |node: &NodeId| (1..FORMAT_EMPTY_VALUES).contains(&self.0.transport.data_format(*node));
+        Err(match self.other_nodes().find(is_earlier) {
+            Some(node) => Failure::precondition(format!(
+                "{rule}, which {node} does not know; upgrade all nodes to 0.23.0 or later"
+            )),
+            None => Failure::new(
+                Reason::GroupNotReady,
+                format!("{rule}, which not every node has confirmed yet; start all nodes, and try again"),
+            ),
+        })
+    }
+
+    fn other_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let nodes = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
+        nodes.map(|entry| entry.node).filter(|node| *node != self.node_id())
+    }
+
     async fn format_known_to_all(&self) -> u32 {
         // A node that is joining has its cluster id before it knows the other nodes.
         let _changing = self.0.changing.lock().await;
-        let others = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
-        let others = others.map(|entry| entry.node).filter(|node| *node != self.node_id());
         // Asks all of them, because the first question connects to a node.
-        let known = others.map(|node| self.0.transport.data_format(node)).fold(FORMAT_VERSION, u32::min);
+        let known =
+            self.other_nodes().map(|node| self.0.transport.data_format(node)).fold(FORMAT_VERSION, u32::min);
         if self.cluster_id().is_empty() { 0 } else { known }
     }
 }

@@ -183,13 +183,15 @@ export class Store {
 
   /**
    * Stores a value if the key still has this update index; 0 means that it must not exist. Returns the new one.
+   * Callers ask the user before they store an empty value.
    * @param {Key} key
    * @param {Bytes} body
    * @param {number} index
    * @param {Query} [query]
    */
   async put(key, body, index, query = {}) {
-    const result = await write(this.#path(key, query), { method: "PUT", body, headers: expecting(index) });
+    const path = this.#path(key, { ...query, allow_empty: body.length === 0 });
+    const result = await write(path, { method: "PUT", body, headers: expecting(index) });
     return /** @type {{ index: number }} */ (result).index;
   }
 

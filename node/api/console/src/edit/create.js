@@ -14,7 +14,7 @@ import { ask, createDialog } from "../ui/dialog.js";
 import { field, form, h, patch, textArea, textInput } from "../ui/dom.js";
 import { banner, Notice } from "../ui/notice.js";
 
-const KINDS = { text: "Text value", hex: "Binary value, as hex", dir: "Directory" };
+const KINDS = { text: "Text value", hex: "Binary value, as hex", empty: "Empty value", dir: "Directory" };
 
 /** @type {Map<Space, ReturnType<typeof createFields>>} By space: the fields of a dialog that closed with its page. */
 const interrupted = new Map();
@@ -55,10 +55,9 @@ export function askToCreate(store, directory, signal) {
     if (!(await isValueMeant())) return;
     const key = parseKey(name.value.trim());
     const query = { parents: true, ttl: keyOfText(ttl.value.trim()) };
-    const encode = kind.value === "hex" ? fromHex : fromText;
     try {
       if (kind.value === "dir") await dialog.waitFor(store.makeDirectory(key, query));
-      else await dialog.waitFor(store.put(key, encode(value.value), 0, query));
+      else await dialog.waitFor(store.put(key, typedValue(kind.value, value.value), 0, query));
       if (!dialog.signal.aborted) go({ page: "keys", space: store.space, key });
       dialog.close();
     } catch (error) {
@@ -71,6 +70,14 @@ export function askToCreate(store, directory, signal) {
   check();
   dialog.open(form(create, fields, notice.element, dialog.buttons(confirm)));
   name.setSelectionRange(name.value.length, name.value.length);
+}
+
+/** @param {string} kind @param {string} text */
+function typedValue(kind, text) {
+  if (kind === "empty") return fromText("");
+  const bytes = kind === "hex" ? fromHex(text) : fromText(text);
+  if (bytes.length === 0) throw new Error(`Type a value, or choose the kind "${KINDS.empty}".`);
+  return bytes;
 }
 
 /** @param {Store} store @param {Key} key */
@@ -91,7 +98,7 @@ function createFields(directory = "") {
   const ttl = textInput({ placeholder: "None" });
   const valueField = field("Value", value);
   kind.addEventListener("change", () => {
-    value.disabled = kind.value === "dir";
+    value.disabled = kind.value === "dir" || kind.value === "empty";
     valueField.hidden = value.disabled;
   });
   const fields = [

@@ -87,7 +87,7 @@ export class Editor {
   #onInput() {
     const draft = this.#draft;
     draft.text = this.#area.input.value;
-    const fault = draft.text ? this.#jsonFault : "A value cannot be empty.";
+    const fault = draft.text ? this.#jsonFault : "The value is empty.";
     patch(this.#hint, fault ? [icon("warning"), " ", fault] : muted(draft.original.note));
     this.#format.disabled = !isJsonDocument(draft.text);
     this.#format.hidden = this.#format.disabled && !this.#wasJson;
@@ -96,7 +96,7 @@ export class Editor {
 
   #updateButtons() {
     const draft = this.#draft;
-    const hasChange = draft.text !== "" && (isChanged(draft) || this.#seen !== draft.basis);
+    const hasChange = isChanged(draft) || this.#seen !== draft.basis;
     this.#save.disabled = this.#isSaving || !hasChange || !this.#isWritable || !this.#store.canChange(draft.key);
     this.#cancel.disabled = this.#isSaving;
     this.#area.input.readOnly = this.#isSaving;
@@ -132,7 +132,7 @@ export class Editor {
       overwrites && banner("warning", "Your text replaces the other change."),
       diffCard("Your change", key, this.#seen.bytes, bytes),
     ];
-    const yes = (fault && "Save invalid JSON") || (overwrites ? "Overwrite" : "Save");
+    const yes = (bytes.length === 0 && "Save empty value") || (fault && "Save invalid JSON") || (overwrites ? "Overwrite" : "Save");
     return ask(
       { title: `Save ${showKey(key)}?`, content, yes, no: "Keep editing", isRisky: yes !== "Save" },
       this.#signal,

@@ -65,6 +65,7 @@ function preview({ key, kind, value, child_count = 0, isImplicit }, isRevealed) 
     return muted(kind === "lock" ? plural(child_count, "client") : plural(child_count, "child", "children"));
   }
   if (value === undefined) return muted("binary");
+  if (value === "") return muted("empty");
   const masked = isSecretKey(key) ? MASK : mask(value.slice(0, EXAMINED_LENGTH));
   const text = isRevealed ? value : masked;
   return h(

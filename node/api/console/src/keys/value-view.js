@@ -10,6 +10,7 @@ import { hasSecret, isSecretKey, MASK, mask } from "../lib/secrets.js";
 import { sleep } from "../lib/tasks.js";
 import { adjust } from "../route.js";
 import { button, h, patch } from "../ui/dom.js";
+import { muted } from "../ui/layout.js";
 import { onReveal, textBlocks, visibleText } from "../ui/text.js";
 import { VirtualList } from "../ui/virtual-list.js";
 
@@ -63,7 +64,7 @@ export class ValueView {
     this.element.classList.toggle("changed", Boolean(this.#entry));
     this.#entry = entry;
     this.#bytes = bytesOf(entry);
-    this.#hasSecret = hasSecret(entry.key, this.#bytes);
+    this.#hasSecret = this.#bytes.length > 0 && hasSecret(entry.key, this.#bytes);
     this.#render();
   }
 
@@ -87,7 +88,7 @@ export class ValueView {
 
   #render() {
     const text = this.#entry?.value ?? "";
-    const views = viewsOf(text);
+    const views = viewsOf(this.#entry?.value);
     const view = views.find((view) => view === this.#chosen) ?? views[0];
     for (const tab of this.#tabs) {
       tab.disabled = !views.includes(tab.value);
@@ -102,9 +103,14 @@ export class ValueView {
     this.#text.hidden = showsHex;
     this.#hex.element.hidden = !showsHex;
     if (showsHex) this.#fitHex();
-    else if (this.isMasked && (view === "hex" || isSecretKey(this.#entry?.key ?? "")))
-      patch(this.#text, visibleText(MASK));
-    else patch(this.#text, (view === "json" ? formatted : textBlocks)(this.isMasked ? mask(text) : text));
+    else patch(this.#text, this.#shownText(view, text));
+  }
+
+  /** @param {string | undefined} view @param {string} text */
+  #shownText(view, text) {
+    if (this.#bytes.length === 0) return muted("This value is empty.");
+    if (this.isMasked && (view === "hex" || isSecretKey(this.#entry?.key ?? ""))) return visibleText(MASK);
+    return (view === "json" ? formatted : textBlocks)(this.isMasked ? mask(text) : text);
   }
 
   #fitHex() {
@@ -146,9 +152,9 @@ export class ValueView {
   }
 }
 
-/** The views that fit a value, the best first. @param {string} text Empty for a binary value. */
+/** The views that fit a value, the best first. @param {string} [text] Nothing for a binary value. */
 function viewsOf(text) {
-  if (!text) return ["hex"];
+  if (text === undefined) return ["hex"];
   return isJsonDocument(text) ? ["json", "text", "hex"] : ["text", "hex"];
 }
 

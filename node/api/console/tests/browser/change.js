@@ -40,6 +40,21 @@ test("a conflict shows the lines that changed, and overwrites only what was show
   await seesValue(page, "theirs again");
 });
 
+test("an empty value is stored only on purpose", async (page) => {
+  await openKey(page, "");
+  await button(page, "New key").click();
+  await page.getByRole("dialog").getByLabel("Key").fill("blank.password");
+  await page.getByLabel("Kind").selectOption("empty");
+  await answer(page, "Create");
+  await seesValue(page, "This value is empty.");
+  await put("emptied", "text");
+  await openKey(page, "emptied");
+  await seesValue(page, "text");
+  await edit(page, "");
+  await save(page, "Save empty value");
+  assert.deepEqual([await get("blank.password"), await get("emptied")], ["", ""]);
+});
+
 test("JSON is edited formatted, reviewed, and not broken by accident", async (page) => {
   const [input, dialog] = [page.getByLabel("New value"), page.getByRole("dialog")];
   await put("settings", '{"retries":3}');

@@ -140,9 +140,6 @@ impl Model {
         ttl: Option<Ttl>,
         guess: &Option<Guess>,
     ) -> Result<Code, Code> {
-        if value == Some("") {
-            return Err(InvalidValue);
-        }
         self.check_parents(key, create_parents)?;
         self.check_there(key, &ttl)?;
         let there = self.nodes.get(key).map(|entry| entry.value.is_none());
@@ -201,6 +198,7 @@ impl Model {
         key: &str,
         guess: &Guess,
         new: Option<&str>,
+        allow_empty: bool,
     ) -> Result<Code, Code> {
         if Model::key_is_bad(key) {
             return Err(InvalidKey);
@@ -215,10 +213,10 @@ impl Model {
         };
         let bad_guess = match &guess {
             Guess::Absent => new.is_none(),
-            Guess::Value(value) => value.is_empty(),
+            Guess::Value(value) => value.is_empty() && !allow_empty,
             _ => false,
         };
-        if bad_guess || new == Some("") {
+        if bad_guess || new == Some("") && !allow_empty {
             return Err(InvalidValue);
         }
         self.check_parents(key, false)?;
@@ -456,14 +454,19 @@ impl Model {
     fn apply_code(&mut self, at: ApplyContext, action: &Action, client: Option<ClientId>) -> Code {
         let ttl = |ttl_ms: &Option<u64>| ttl_ms.map(|ttl_ms| Model::ttl(at, client, ttl_ms)).transpose();
         let result = match action {
-            Action::Put { key, value, create_parents, ttl_ms, guess } => {
+            Action::Put { value, ttl_ms, allow_empty: false, .. } if value.is_empty() => {
+                ttl(ttl_ms).and(Err(InvalidValue))
+            }
+            Action::Put { key, value, create_parents, ttl_ms, guess, .. } => {
                 ttl(ttl_ms).and_then(|ttl| self.make(at, (key, Some(value), *create_parents), ttl, guess))
             }
             Action::Mkdir { key, create_parents, ttl_ms } => {
                 ttl(ttl_ms).and_then(|ttl| self.make(at, (key, None, *create_parents), ttl, &None))
             }
             Action::Remove { key, recursive, guess } => self.remove(at, (key, *recursive), client, guess),
-            Action::CompareAndSet { key, guess, new } => self.compare_and_set(at, key, guess, new.as_deref()),
+            Action::CompareAndSet { key, guess, new, allow_empty } => {
+                self.compare_and_set(at, key, guess, new.as_deref(), *allow_empty)
+            }
             Action::UpdateTtl { key, ttl_ms } => self.update_ttl(at, key, *ttl_ms, client),
             Action::Unlock { key } => self.unlock(at, key, client),
             other => panic!("{other:?} has no code for a result"),

@@ -22,6 +22,7 @@ pub(crate) enum Action {
         create_parents: bool,
         ttl_ms: Option<u64>,
         guess: Option<Guess>,
+        allow_empty: bool,
     },
     Mkdir {
         key: String,
@@ -37,6 +38,7 @@ pub(crate) enum Action {
         key: String,
         guess: Guess,
         new: Option<String>,
+        allow_empty: bool,
     },
     Batch(Vec<Action>),
     UpdateTtl {
@@ -127,9 +129,9 @@ impl Action {
             None => None,
         };
         match self {
-            Action::Put { key, value, create_parents, ttl_ms, guess } => {
+            Action::Put { key, value, create_parents, ttl_ms, guess, allow_empty } => {
                 let expect_index = index(key, guess);
-                let op = op(Kind::Put, key, value);
+                let op = op(Kind::Put, key, value).allow_empty(*allow_empty);
                 finish(Op { create_parents: *create_parents, ttl_ms: *ttl_ms, expect_index, ..op }, packed);
             }
             Action::Mkdir { key, create_parents, ttl_ms } => {
@@ -140,8 +142,8 @@ impl Action {
                 let expect_index = index(key, guess);
                 finish(Op { recursive: *recursive, expect_index, ..op(Kind::Remove, key, "") }, packed);
             }
-            Action::CompareAndSet { key, guess, new } => {
-                finish(cas(tree, key, guess, new.as_deref()), packed);
+            Action::CompareAndSet { key, guess, new, allow_empty } => {
+                finish(cas(tree, key, guess, new.as_deref()).allow_empty(*allow_empty), packed);
             }
             Action::Batch(items) => {
                 let mut bytes = Vec::new();
@@ -246,13 +248,16 @@ fn index_guess() -> impl Strategy<Value = Option<Guess>> {
 }
 
 fn put(ttl_ms: impl Strategy<Value = Option<u64>>) -> impl Strategy<Value = Action> {
-    (key(), value(), any::<bool>(), ttl_ms).prop_map(|(key, value, create_parents, ttl_ms)| Action::Put {
-        key,
-        value,
-        create_parents,
-        ttl_ms,
-        guess: None,
-    })
+    (key(), value(), any::<bool>(), ttl_ms, any::<bool>()).prop_map(
+        |(key, value, create_parents, ttl_ms, allow_empty)| Action::Put {
+            key,
+            value,
+            create_parents,
+            ttl_ms,
+            guess: None,
+            allow_empty,
+        },
+    )
 }
 
 fn remove() -> impl Strategy<Value = Action> {
@@ -264,11 +269,8 @@ fn item() -> impl Strategy<Value = Action> {
 }
 
 fn cas_action() -> impl Strategy<Value = Action> {
-    (key(), guess(), prop::option::of(value())).prop_map(|(key, guess, new)| Action::CompareAndSet {
-        key,
-        guess,
-        new,
-    })
+    (key(), guess(), prop::option::of(value()), any::<bool>())
+        .prop_map(|(key, guess, new, allow_empty)| Action::CompareAndSet { key, guess, new, allow_empty })
 }
 
 /// Single operations on permanent nodes.
@@ -283,8 +285,8 @@ pub(crate) fn plain() -> impl Strategy<Value = Action> {
 
 fn action() -> impl Strategy<Value = Action> {
     let expecting = (item(), index_guess()).prop_map(|(item, expected)| match item {
-        Action::Put { key, value, create_parents, ttl_ms, .. } => {
-            Action::Put { key, value, create_parents, ttl_ms, guess: expected }
+        Action::Put { key, value, create_parents, ttl_ms, allow_empty, .. } => {
+            Action::Put { key, value, create_parents, ttl_ms, allow_empty, guess: expected }
         }
         Action::Remove { key, recursive, .. } => Action::Remove { key, recursive, guess: expected },
         other => other,

@@ -658,3 +658,14 @@ fn a_new_tree_is_an_empty_root_without_a_past() {
     assert_eq!(f.tree.node_count(), 1);
     assert_eq!(f.tree.list(&ListQuery::default()), Ok(ListPage::default()));
 }
+
+#[test]
+fn an_empty_value_needs_its_flag_and_its_data_format() {
+    let mut fixture = Fixture::new();
+    let empty = op(Kind::Put, "k", "").allow_empty(true);
+    fixture.format = dtkv_node_base::disk_format::FORMAT_EMPTY_VALUES - 1;
+    assert_eq!(fixture.apply(&empty), Code::InvalidValue);
+    fixture.format += 1;
+    assert_eq!((fixture.put("k", ""), fixture.apply(&empty)), (Code::InvalidValue, Code::Success));
+    assert_eq!((fixture.value("k"), fixture.put("k.below", "v")), (Some(String::new()), Code::ParentNotDir));
+}

@@ -2,6 +2,7 @@
 
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 
@@ -23,7 +24,12 @@ async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {
     cluster.revive(2).await;
     cluster.bootstrap(1, &[1, 2]).await;
     assert_eq!((cluster.leader(1).await, format(&cluster, 2)), (1, FORMAT_SEPARATE_OWNER));
+    let mut empty = Vec::new();
+    Op::new(Kind::Put, b"k", b"").allow_empty(true).pack(&mut empty);
+    let refusal = cluster.store(2).check_format(&empty).unwrap_err();
+    assert!(!refusal.outcome_unknown && refusal.message.contains("data format 8"), "{refusal}");
     cluster.put(1, 1, "k", "v").await.unwrap();
     assert_eq!(format(&cluster, 2), FORMAT_VERSION);
+    cluster.store(2).check_format(&empty).unwrap();
     cluster.stop().await;
 }
