@@ -1,0 +1,107 @@
+"""Splits batches into parts that one request can carry. A numbered part must stay within one partition."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from google.protobuf.message import Message
+
+from dtkv._errors import DidNotHappen, Error, PartialBatch, check, code_name
+from dtkv._target import Target
+from dtkv._values import Node, decode, encode, found_node
+from dtkv.v1 import kv_pb2 as pb
+from dtkv.v1.admin_pb2 import GetKeyspaceRequest, Keyspace
+
+ITEMS_MAX = 1024
+BYTES_MAX = 4 << 20
+CREATED_BYTES_MAX, CREATED_NODE_BYTES = 20 << 20, 256
+PARTS_AT_ONCE = 16
+
+Items = Sequence[tuple[bytes, bytes]]
+
+
+def without_values(keys: Iterable[str]) -> Items:
+    if isinstance(keys, str):
+        raise TypeError("a batch takes a list of keys, not one key")
+    return [(encode(key), b"") for key in keys]
+
+
+def split(items: Items, positions: Iterable[int]) -> Iterator[list[int]]:
+    part: list[int] = []
+    size = created = 0
+    for at in positions:
+        key, value = items[at]
+        # An upper bound for the node and all its parents.
+        creates = (key.count(b".") + 1) * (CREATED_NODE_BYTES + len(key))
+        size, created = size + len(key) + len(value), created + creates
+        if part and (len(part) == ITEMS_MAX or size > BYTES_MAX or created > CREATED_BYTES_MAX):
+            yield part
+            part, size, created = [], len(key) + len(value), creates
+        part.append(at)
+    if part:
+        yield part
+
+
+async def read(target: Target, items: Items) -> list[Node | None]:
+    nodes: list[Node | None] = []
+    for part in split(items, range(len(items))):
+        keys = [items[at][0] for at in part]
+        while keys:
+            page = await target.read("BatchGetPage", pb.BatchGetRequest(keys=keys), pb.BatchGetResponse)
+            for key, item in zip(keys, page.items, strict=False):
+                check(item.code, f"get {decode(key)!r}", pb.NOT_FOUND)
+                nodes.append(found_node(item))
+            del keys[: len(page.items)]
+    return nodes
+
+
+async def write(target: Target, method: str, items: Items, request: Callable[[Items], Message]) -> list[str]:
+    """Sends the parts of each partition in order, and begins no part once one has failed."""
+    partitions = await _by_partition(target, items)
+    if target.guard and len(partitions) > 1:
+        raise DidNotHappen("CROSS_PARTITION", "a guarded batch must stay within the partition of its lock")
+    results: list[str | Error] = [DidNotHappen("NOT_SENT", "another part has failed")] * len(items)
+    errors: list[Error] = []
+
+    async def work(queue: Iterator[list[int]]) -> None:
+        for part in (part for positions in queue for part in split(items, positions)):
+            if errors:
+                return
+            outcomes: Sequence[str | Error]
+            try:
+                response = await target.write(
+                    method, request([items[at] for at in part]), pb.BatchWriteResponse
+                )
+                check(response.code, "apply the batch")
+                outcomes = [code_name(code) for code in response.codes]
+            except Error as error:
+                errors.append(error)
+                outcomes = [error] * len(part)
+            for at, outcome in zip(part, outcomes, strict=True):
+                results[at] = outcome
+
+    queue = iter(partitions)
+    await asyncio.gather(*(work(queue) for _ in partitions[:PARTS_AT_ONCE]))
+    codes = [result for result in results if isinstance(result, str)]
+    if not errors:
+        return codes
+    if all(isinstance(result, DidNotHappen) for result in results):
+        raise errors[0]
+    detail = f"{errors[0].detail}; {len(codes)} of {len(items)} items have an answer"
+    partial = PartialBatch(errors[0].name, detail, errors[0].transient)
+    partial.results = results
+    raise partial
+
+
+async def _by_partition(target: Target, items: Items) -> list[list[int]]:
+    depth = 0
+    if target.keyspace and len(items) > 1:
+        # Not cached: a keyspace can be created again with another depth, and any node answers from memory.
+        request = GetKeyspaceRequest(name=target.keyspace)
+        depth = (
+            await replace(target, keyspace="").call("Admin/GetKeyspace", request, Keyspace)
+        ).partition_depth
+    partitions: dict[tuple[bytes, ...], list[int]] = {}
+    for at, (key, _) in enumerate(items):
+        partitions.setdefault(tuple(key.split(b".", depth)[:depth]), []).append(at)
+    return list(partitions.values())

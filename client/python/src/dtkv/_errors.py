@@ -1,0 +1,139 @@
+"""Errors, by what the caller knows about the outcome."""
+
+from collections.abc import Sequence
+
+import grpc
+from google.protobuf.message import DecodeError
+from google.rpc.status_pb2 import Status
+
+from dtkv.v1 import kv_pb2 as pb
+
+
+class Error(Exception):
+    """A failed call: either `DidNotHappen` or `OutcomeUnknown`."""
+
+    def __init__(self, name: str, detail: str, transient: bool = False) -> None:
+        super().__init__(name, detail, transient)
+        self.name = name
+        """The store's code or reason, like `FORBIDDEN`, or else the gRPC status, like `UNAVAILABLE`."""
+        self.detail = detail
+        self.transient = transient
+        """The cause may pass by itself. The library has already retried until the timeout."""
+
+
+class DidNotHappen(Error):
+    """The call has changed nothing, and never will."""
+
+    def __str__(self) -> str:
+        return f"{self.name}: {self.detail} (it did not happen)"
+
+
+class Refused(DidNotHappen):
+    """The store has refused the operation with the code in `name`."""
+
+
+class Conflict(Refused):
+    """The node is not as the write expected."""
+
+
+class Fenced(Refused):
+    """The grant that guards the write has ended."""
+
+
+class Taken(Refused):
+    """Another owner has the lock or the temporary node."""
+
+
+class OutcomeUnknown(Error):
+    """The write may have been applied, or may still be."""
+
+    def __str__(self) -> str:
+        return f"{self.name}: {self.detail} (the outcome is unknown; read before you write again)"
+
+
+class PartialBatch(OutcomeUnknown):
+    """Only some parts of a batch are known to have been applied."""
+
+    results: Sequence[str | Error] = ()
+    """For each item its code, or the error of its part."""
+
+
+_TYPES = {"CAS_MISMATCH": Conflict, "FENCED": Fenced, "LOCK_BY_OTHER": Taken, "NOT_OWNER": Taken}
+_ADVICE = {
+    "CAS_MISMATCH": "the node is not as expected; read it again",
+    "DIR_EXISTS": "the key is a directory",
+    "FENCED": "the lock is no longer held; acquire it again before writing",
+    "HAS_CHILDREN": "the directory is not empty; pass recursive=True",
+    "INVALID_KEY": "a key is names joined by single dots, without blanks or control characters; see escape()",
+    "INVALID_TTL": "a TTL lasts from 1 ms to 36,500 days",
+    "INVALID_VALUE": "an empty value needs allow_empty=True, and nodes of 0.23.0 or later",
+    "KEY_TOO_LONG": "a key has at most 8,192 bytes, and that of a lock 8,159",
+    "LOCK_BY_OTHER": "another owner holds the lock",
+    "NOT_OWNER": "the temporary node belongs to another owner; wait until it expires",
+    "NOT_TEMP_NODE": "the node is permanent; remove it first",
+    "PARENT_DIR_NOT_EXISTS": "the parent directory is missing; call mkdir, or pass create_parents=True",
+    "PARENT_NOT_DIR": "there is a value in place of a directory",
+    "VALUE_TOO_LONG": "a value has at most 1 MiB, and a transaction reads at most 4 MiB",
+}
+_TRANSIENT = {
+    pb.Failure.NOT_LEADER,
+    pb.Failure.GROUP_NOT_READY,
+    pb.Failure.OVERLOADED,
+    pb.Failure.STOPPING,
+    pb.Failure.TIMEOUT,
+    # The next attempt reads the credentials again, and goes to another node.
+    pb.Failure.UNAUTHENTICATED,
+    pb.Failure.CLUSTER_MISMATCH,
+}
+
+
+def code_name(code: int) -> str:
+    # Later releases add codes.
+    known = pb.Code.DESCRIPTOR.values_by_number.get(code)
+    return known.name if known else f"CODE_{code}"
+
+
+def check(code: int, what: str, *accepted: int) -> None:
+    """Raises `Refused` unless the code is `SUCCESS` or accepted."""
+    if code != pb.SUCCESS and code not in accepted:
+        name = code_name(code)
+        advice = _ADVICE.get(name, "the store has refused it")
+        raise _TYPES.get(name, Refused)(name, f"cannot {what[:200]}: {advice}")
+
+
+def closed(what: str) -> DidNotHappen:
+    return DidNotHappen("CLOSED", f"the {what} is closed")
+
+
+class FailedAttempt(Exception):
+    """What one gRPC error means for the next attempt."""
+
+    def __init__(self, error: grpc.aio.AioRpcError, address: str, was_sent: bool) -> None:
+        status = error.code()
+        self.name = status.name
+        self.detail = f"{address}: {error.details()}"
+        self.transient = status not in (grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.UNIMPLEMENTED)
+        self.unknown = was_sent and status != grpc.StatusCode.UNIMPLEMENTED
+        self.timed_out = status == grpc.StatusCode.DEADLINE_EXCEEDED
+        self.retry_after = 0.0
+        if failure := _failure(error):
+            if failure.reason in pb.Failure.Reason.values():
+                self.name = pb.Failure.Reason.Name(failure.reason)
+            self.detail = failure.message
+            self.transient = failure.reason in _TRANSIENT
+            self.unknown = was_sent and failure.outcome_unknown
+            self.retry_after = failure.retry_after_ms / 1000
+
+    def as_error(self, unknown: bool = False) -> Error:
+        return (OutcomeUnknown if unknown else DidNotHappen)(self.name, self.detail, self.transient)
+
+
+def _failure(error: grpc.aio.AioRpcError) -> pb.Failure | None:
+    """Returns None if the error comes from the gRPC library or a proxy."""
+    metadata = error.trailing_metadata()
+    details = metadata.get("grpc-status-details-bin") if metadata else None
+    failure = pb.Failure()
+    try:
+        return failure if any(d.Unpack(failure) for d in Status.FromString(details or b"").details) else None
+    except DecodeError:
+        return None

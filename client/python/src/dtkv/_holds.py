@@ -1,0 +1,227 @@
+"""What a client holds for as long as it renews it: registrations, locks and leaderships."""
+
+import asyncio
+import logging
+import math
+import time
+from abc import abstractmethod
+from contextlib import aclosing, suppress
+from dataclasses import replace
+
+from dtkv import txn
+from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, Taken, check
+from dtkv._resource import Resource, Scope
+from dtkv._session import Session
+from dtkv._target import Target
+from dtkv._values import Guard, decode, encode, to_ms
+from dtkv.v1 import kv_pb2 as pb
+
+TTL_SECONDS_MIN = 0.5
+RETRY_SECONDS = 0.5
+SPARE_SESSIONS_MAX = 1024
+# The rest of the TTL allows for clocks that run at different rates, and gives the holder time to stop.
+TRUSTED_SHARE = 0.9
+
+log = logging.getLogger("dtkv")
+
+
+class Hold(Resource):
+    """Each hold is an owner of its own, so two of one client exclude each other and expire separately."""
+
+    _node_count = 1
+
+    def __init__(self, scope: Scope, target: Target, key: str, ttl: float, wait: float | None) -> None:
+        if not TTL_SECONDS_MIN <= ttl < math.inf:
+            raise ValueError(f"a TTL that is renewed lasts at least {TTL_SECONDS_MIN} seconds, not {ttl}")
+        super().__init__(scope)
+        # A group has room for 65,536 sessions an hour, so owners that have nothing left are used again.
+        session = target.spare_sessions.pop() if target.spare_sessions else Session()
+        self._target = replace(target, session=session, guard=None)
+        self._key, self._ttl = key, ttl
+        self._wait = math.inf if wait is None else wait
+        self._renewed = -math.inf
+        self.losses = 0
+        """How often it has been lost."""
+
+    @property
+    def held(self) -> bool:
+        """Turns False before the TTL can have run out, even if the event loop is blocked."""
+        return not self._has_ended and self._time_left() > 0
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Waits until it is lost or closed. Returns False if it is still held after `timeout` seconds."""
+        losses = self.losses
+        return await self._until(lambda: self.losses > losses or not self.held, timeout)
+
+    @abstractmethod
+    async def _take(self) -> None:
+        """Asks for it once."""
+
+    async def _wait_for_turn(self, seconds: float) -> None:
+        await asyncio.sleep(min(seconds, RETRY_SECONDS))
+
+    async def _run(self) -> None:
+        await self._acquire()
+        raise await self._keep()
+
+    async def _acquire(self) -> None:
+        deadline, is_waiting = time.monotonic() + self._wait, False
+        while True:
+            sent = time.monotonic()
+            try:
+                await self._take()
+                # A late answer proves little about the present.
+                if time.monotonic() > sent + self._ttl / 3:
+                    sent = await self._renew(self._target.timeout)
+                self._renewed = sent
+                return self._publish()
+            except Fenced:
+                await self._drop()
+                if time.monotonic() >= deadline:
+                    raise
+            except Error as error:
+                if isinstance(error, Taken) and not is_waiting:
+                    log.log(logging.WARNING if error.name == "NOT_OWNER" else logging.DEBUG, error.detail)
+                    is_waiting = True
+                # Outages do not end the wait, but a store that has never answered does.
+                may_pass = isinstance(error, Taken) or (is_waiting and error.transient)
+                if not may_pass or time.monotonic() >= deadline:
+                    raise
+                await self._wait_for_turn(min(sent + self._ttl / 3, deadline) - time.monotonic())
+
+    async def _keep(self) -> Error:
+        """Renews it until it is lost, and returns the cause."""
+        try:
+            while True:
+                await asyncio.sleep(self._renewed + self._ttl / 3 - time.monotonic())
+                sent = await self._renew(self._time_left())
+                if not self.held:
+                    raise DidNotHappen("TIMEOUT", "the renewal was confirmed too late", True)
+                self._renewed = sent
+        except Error as error:
+            log.warning("lost %r: %s: %s", self._key, error.name, error.detail)
+            self._renewed = -math.inf
+            self.losses += 1
+            self._notify()
+            return error
+
+    async def _renew(self, timeout: float) -> float:
+        """Returns the time from which the TTL counts."""
+        target, sent = replace(self._target, partition=self._key, timeout=timeout), time.monotonic()
+        request = pb.KeepAliveRequest(group_id=target.group, session=pb.Session(client_id=target.session.id))
+        response = await target.call("Kv/KeepAlive", request, pb.OwnedResponse)
+        check(response.code, f"renew {self._key!r}")
+        if response.count != self._node_count:
+            raise Fenced("FENCED", f"{self._key!r} has expired or was removed")
+        return sent
+
+    async def _drop(self) -> None:
+        # Its number also makes the store refuse late copies of this owner's earlier writes.
+        target = replace(self._target, partition=self._key, timeout=min(self._ttl, self._target.timeout))
+        check((await target.write("DropOwner", pb.DropOwnerRequest(), pb.OwnedResponse)).code, "release it")
+
+    async def _release(self) -> None:
+        if not self._target.session.id:
+            return
+        try:
+            await self._drop()
+        except Error as error:
+            level = logging.WARNING if self._is_ready else logging.DEBUG
+            log.log(level, "%r may stay until its TTL expires: %s: %s", self._key, error.name, error.detail)
+        else:
+            if len(self._target.spare_sessions) < SPARE_SESSIONS_MAX:
+                self._target.spare_sessions.append(self._target.session)
+
+    def _time_left(self) -> float:
+        return self._renewed + self._ttl * TRUSTED_SHARE - time.monotonic()
+
+
+class Registration(Hold):
+    """A temporary value that renews itself. After a loss, it registers again as soon as the key is free."""
+
+    def __init__(self, scope: Scope, target: Target, put: pb.PutRequest, wait: float | None) -> None:
+        super().__init__(scope, target, decode(put.key), put.ttl_ms / 1000, wait)
+        self._request = put
+
+    async def wait_held(self, timeout: float | None = None) -> bool:
+        """Waits until it is registered again. Returns False after `timeout` seconds, or once it is closed."""
+        await self._until(lambda: self.held, timeout)
+        return self.held
+
+    async def _take(self) -> None:
+        response = await self._target.write("Put", self._request, pb.WriteResponse)
+        check(response.code, f"register {self._key!r}", pb.SUCCESS_OVERWRITE)
+
+    async def _run(self) -> None:
+        await self._acquire()
+        self._wait = math.inf
+        while True:
+            await self._keep()
+            while not self.held:
+                try:
+                    await self._acquire()
+                except Error as error:
+                    log.warning("%r is still not registered: %s: %s", self._key, error.name, error.detail)
+                    await asyncio.sleep(RETRY_SECONDS if error.transient else self._ttl / 3)
+
+
+class Lock(Hold):
+    """One grant of a lock, which renews itself. Once it is lost, it stays lost."""
+
+    token = 0
+    """The fencing token, which is higher for every grant."""
+
+    @property
+    def guard(self) -> Guard:
+        """For `Store.guarded`."""
+        return Guard(self._key, self.token)
+
+    async def _take(self) -> None:
+        hold_ms = to_ms(self._ttl)
+        request = pb.TryLockRequest(
+            key=encode(self._key), hold_ms=hold_ms, wait_ms=hold_ms if self._wait else 0
+        )
+        response = await self._target.write("TryLock", request, pb.LockResponse)
+        if response.code == pb.PARENT_DIR_NOT_EXISTS:
+            parent = self._key.rpartition(".")[0]
+            made = await self._target.write(
+                "Mkdir", txn.mkdir(parent, create_parents=True).mkdir, pb.WriteResponse
+            )
+            check(made.code, f"create {parent!r}", pb.DIR_EXISTS)
+            response = await self._target.write("TryLock", request, pb.LockResponse)
+        check(response.code, f"lock {self._key!r}", pb.LOCK_BY_SELF)
+        self.token = response.fencing_token
+
+    async def _wait_for_turn(self, seconds: float) -> None:
+        entry = pb.WatchedKey(key=encode(f"{self._key}.{self._target.session.id.hex()}"))
+        request = pb.WatchStateRequest(group_id=self._target.group, keys=[entry])
+        responses = self._target.stream("WatchState", request, pb.WatchStateResponse)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds), aclosing(responses):
+                try:
+                    async for response in responses:
+                        # An entry ends with its fencing token, which is 0 while it waits.
+                        if any(any(state.value[-8:]) for state in response.states):
+                            return
+                except FailedAttempt:
+                    await asyncio.sleep(RETRY_SECONDS)
+
+
+class Leadership(Lock):
+    """The lock `KEY.lock` of an election, together with the leader's value in `KEY.leader-TOKEN`."""
+
+    _node_count = 2
+
+    def __init__(
+        self, scope: Scope, target: Target, key: str, value: bytes, ttl: float, wait: float | None
+    ) -> None:
+        if not value:
+            raise ValueError("a candidate needs a value that is not empty, such as its address")
+        super().__init__(scope, target, f"{key}.lock", ttl, wait)
+        self._election, self._value = key, value
+
+    async def _take(self) -> None:
+        await super()._take()
+        request = txn.put(f"{self._election}.leader-{self.token}", self._value, ttl=self._ttl).put
+        response = await replace(self._target, guard=self.guard).write("Put", request, pb.WriteResponse)
+        check(response.code, f"lead {self._election!r}", pb.SUCCESS_OVERWRITE)

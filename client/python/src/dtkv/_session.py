@@ -1,0 +1,41 @@
+"""Numbers writes, so that the store applies each one once."""
+
+import asyncio
+import uuid
+from collections import OrderedDict
+
+# The store remembers 1,024 answers of a client, so later writes must not get that far ahead of a retry.
+WINDOW = 512
+
+
+class Session:
+    """One owner of temporary nodes and locks, and the numbers of its writes."""
+
+    def __init__(self) -> None:
+        self.id = b""
+        self._next = 1
+        self._is_settled: OrderedDict[int, bool] = OrderedDict()
+        self._room = asyncio.Semaphore(WINDOW)
+
+    def identify(self, owner_prefix: bytes) -> bytes:
+        """Chooses the id on first use, because only a node knows the prefix."""
+        self.id = self.id or owner_prefix + uuid.uuid4().bytes[len(owner_prefix) :]
+        return self.id
+
+    @property
+    def acknowledged_below(self) -> int:
+        return next(iter(self._is_settled), self._next)
+
+    async def take(self, at_least: int = 0) -> int:
+        await self._room.acquire()
+        sequence = max(self._next, at_least)
+        self._next = sequence + 1
+        self._is_settled[sequence] = False
+        return sequence
+
+    def settle(self, sequence: int) -> None:
+        """This number will not be sent again."""
+        self._is_settled[sequence] = True
+        while self._is_settled.get(self.acknowledged_below):
+            self._is_settled.popitem(last=False)
+            self._room.release()

@@ -1,0 +1,163 @@
+"""Calls to one keyspace or group, with retries."""
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import AsyncGenerator, Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+import grpc
+from google.protobuf.message import Message
+
+from dtkv._connection import Connection, Metadata, Response
+from dtkv._errors import DidNotHappen, FailedAttempt, OutcomeUnknown
+from dtkv._session import Session
+from dtkv._values import Guard, encode
+from dtkv.v1 import kv_pb2 as pb
+
+Answer = TypeVar(
+    "Answer",
+    bound=pb.WriteResponse | pb.BatchWriteResponse | pb.TxnResponse | pb.LockResponse | pb.OwnedResponse,
+)
+Streamed = TypeVar(
+    "Streamed", bound=pb.WatchStateResponse | pb.WatchEventsResponse | pb.WatchKeyspaceResponse
+)
+
+ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS, ATTEMPT_SECONDS_MAX = 0.5, 3.0, 12.0
+# A group forgets an idle client after an hour, and would then apply a retry again.
+TIMEOUT_SECONDS_MAX = 1800
+
+log = logging.getLogger("dtkv")
+
+
+def pauses() -> Iterator[float]:
+    """Growing, random pauses between attempts."""
+    limit = 0.02
+    while True:
+        yield random.uniform(limit / 2, limit)
+        limit = min(limit * 2, 0.5)
+
+
+def checked_timeout(seconds: float) -> float:
+    if not 0 < seconds <= TIMEOUT_SECONDS_MAX:
+        raise ValueError(f"a timeout is above 0 and at most {TIMEOUT_SECONDS_MAX} seconds, not {seconds}")
+    return seconds
+
+
+@dataclass(frozen=True)
+class Target:
+    """Where calls go, and their options. Copies with other options share the sessions."""
+
+    connection: Connection
+    keyspace: str
+    group: int
+    timeout: float
+    consistency: int = pb.LINEARIZABLE
+    guard: Guard | None = None
+    partition: str = ""
+    session: Session = field(default_factory=Session)
+    spare_sessions: list[Session] = field(default_factory=list)
+
+    async def read(self, method: str, request: Any, kind: type[Response]) -> Response:
+        request.group_id, request.consistency = self.group, self.consistency
+        return await self.call(f"Kv/{method}", request, kind)
+
+    async def write(self, method: str, request: Any, kind: type[Answer]) -> Answer:
+        """Applies the write once, however often it has to be sent."""
+        request.group_id = self.group
+        if self.guard:
+            request.guard.CopyFrom(pb.Guard(lock=encode(self.guard.lock), fencing_token=self.guard.token))
+
+        def prepare(may_have_happened: bool) -> None:
+            request.session.client_id = self.session.identify(self.connection.owner_prefix)
+            request.session.acknowledged_below = self.session.acknowledged_below
+            request.session.retry = may_have_happened
+
+        deadline, lowest = time.monotonic() + self.timeout, 0
+        while True:
+            try:
+                async with asyncio.timeout(deadline - time.monotonic()):
+                    request.session.sequence = await self.session.take(lowest)
+            except TimeoutError:
+                raise DidNotHappen("TIMEOUT", "too many earlier writes are unanswered", True) from None
+            try:
+                response = await self.call(f"Kv/{method}", request, kind, deadline, prepare)
+            finally:
+                self.session.settle(request.session.sequence)
+            if response.code != pb.SESSION_EXPIRED:
+                return response
+            if request.session.retry:
+                raise OutcomeUnknown("SESSION_EXPIRED", "the store no longer has the first answer", True)
+            # No copy was applied, so a new number is safe.
+            lowest = response.lowest_sequence
+
+    async def call(
+        self,
+        method: str,
+        request: Message,
+        kind: type[Response],
+        deadline: float | None = None,
+        prepare_write: Callable[[bool], None] | None = None,
+    ) -> Response:
+        """Retries until the deadline. Without `prepare_write`, the call must be harmless to repeat."""
+        deadline = deadline or time.monotonic() + self.timeout
+        limit = min(max(self.timeout / 3, ATTEMPT_SECONDS_MIN), ATTEMPT_SECONDS)
+        # A later definite failure says nothing about an earlier attempt, so this is never reset.
+        unknown = False
+        last: FailedAttempt | None = None
+        backoff = pauses()
+        while (left := deadline - time.monotonic()) > 0:
+            try:
+                async with self.connection.attempt(min(limit, left)) as link:
+                    if prepare_write:
+                        prepare_write(unknown)
+                    timeout = min(limit, deadline - time.monotonic())
+                    return await self.connection.call(link, method, request, kind, self._metadata(), timeout)
+            except DidNotHappen as error:
+                raise (OutcomeUnknown(error.name, error.detail) if unknown else error) from None
+            except FailedAttempt as failure:
+                unknown |= failure.unknown and prepare_write is not None
+                if not failure.transient:
+                    raise failure.as_error(unknown) from None
+                log.debug("retrying %s after %s: %s", method, failure.name, failure.detail)
+                # An attempt that the deadline has cut short would hide the cause.
+                if not (last and failure.timed_out and left < limit):
+                    last = failure
+                if failure.timed_out:
+                    limit = min(limit * 2, ATTEMPT_SECONDS_MAX)
+                await asyncio.sleep(min(next(backoff) + failure.retry_after, deadline - time.monotonic()))
+        raise last.as_error(unknown) if last else DidNotHappen("TIMEOUT", "no time was left to send it", True)
+
+    async def stream(
+        self, method: str, request: Message, kind: type[Streamed]
+    ) -> AsyncGenerator[Streamed, None]:
+        """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
+        async with self.connection.attempt(ATTEMPT_SECONDS) as link:
+            path = f"/dtkv.v1.Kv/{method}"
+            send: Any = link.channel.unary_stream(path, type(request).SerializeToString, kind.FromString)
+            call = send(request, metadata=self.connection.metadata() + self._metadata())
+            silence = 2 * ATTEMPT_SECONDS
+            try:
+                while True:
+                    async with asyncio.timeout(silence):
+                        response = await call.read()
+                    if not isinstance(response, kind):
+                        raise _broken("the watch has ended early")
+                    silence = max(2 * response.progress_interval_ms / 1000, ATTEMPT_SECONDS)
+                    yield response
+            except TimeoutError:
+                raise _broken(f"the watch was silent for {silence:g} s") from None
+            finally:
+                call.cancel()
+
+    def _metadata(self) -> Metadata:
+        if self.keyspace and self.partition:
+            return (("dtkv-keyspace", self.keyspace), ("dtkv-partition", quote(encode(self.partition))))
+        return (("dtkv-keyspace", self.keyspace),) if self.keyspace else ()
+
+
+def _broken(detail: str) -> grpc.aio.AioRpcError:
+    return grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), detail)

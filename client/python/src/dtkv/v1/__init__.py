@@ -1,0 +1,1 @@
+"""Messages that `make generate` creates from the contract."""

@@ -1,0 +1,162 @@
+"""Runs the requests of the scenario in e2e: one JSON object per line, each on its own thread."""
+
+import asyncio
+import inspect
+import json
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from typing import Any
+
+import dtkv
+from dtkv import txn
+
+Json = dict[str, Any]
+
+objects: dict[int, Any] = {}
+clients: dict[int, dtkv.Client | dtkv.aio.Client] = {}
+output = threading.Lock()
+loop = asyncio.new_event_loop()
+
+
+def send(message: Json) -> None:
+    with output:
+        print(json.dumps(message, default=bytes.decode), flush=True)
+
+
+def done(result: Any) -> Any:
+    """Awaits the calls of a client for asyncio."""
+    return asyncio.run_coroutine_threadsafe(result, loop).result() if inspect.iscoroutine(result) else result
+
+
+def fields(source: object, *names: str) -> Json:
+    return {name: getattr(source, name) for name in names}
+
+
+def node(found: dtkv.Node | None) -> Json | None:
+    return fields(found, "key", "value", "dir", "temp", "update_index") if found else None
+
+
+def failure(error: Exception) -> Json:
+    if isinstance(error, dtkv.Error):
+        return {"name": error.name, "unknown": isinstance(error, dtkv.OutcomeUnknown), "message": str(error)}
+    return {"name": "DRIVER", "unknown": False, "message": traceback.format_exc()}
+
+
+def condition(given: Json) -> txn.Condition:
+    if "value" in given:
+        return txn.value(given["key"], "==", given["value"])
+    return txn.update_index(given["key"], "==", given["update_index"])
+
+
+def operation(given: Json) -> txn.Operation:
+    if given["op"] == "put":
+        return txn.put(given["key"], given["value"])
+    return txn.get(given["key"]) if given["op"] == "get" else txn.remove(given["key"])
+
+
+def event(change: dtkv.Event | dtkv.Resync) -> Json:
+    if isinstance(change, dtkv.Resync):
+        return {"kind": "RESYNC", "nodes": [*map(node, change.nodes)]}
+    return fields(change, "kind", "key", "value", "index", "prev_index")
+
+
+def push(id: int, events: Iterator[Json]) -> None:
+    try:
+        for one in events:
+            send({"id": id, "event": one})
+    except Exception as error:
+        send({"id": id, "event": {"kind": "ERROR", **failure(error)}})
+
+
+def run(request: Json) -> Json:
+    id, on, key = request["id"], request.get("on", -1), request.get("key", "")
+    ttl = request.get("ttl_ms", 0) / 1000
+    names = ("allow_empty", "expect_index", "recursive", "page_size", "credentials", "gzip")
+    options = {name: request[name] for name in names if name in request}
+    match request["op"]:
+        case "connect":
+            kind = dtkv.aio.Client if request.get("async") else dtkv.Client
+            client = clients[id] = kind(request["addresses"], timeout=request["timeout_ms"] / 1000, **options)
+            name = request.get("keyspace")
+            objects[id] = client.keyspace(name) if name else client.group(request["group"])
+            return {}
+        case "path":
+            key = dtkv.path_to_key(request["path"])
+            return {"key": key, "path": dtkv.key_to_path(key)}
+    store: dtkv.Store = objects[on]
+    if "guard" in request:
+        store = store.guarded(objects[request["guard"]].guard)
+    match request["op"]:
+        case "close":
+            done(clients.get(on, objects[on]).close())
+        case "get":
+            return {"node": node(done(store.get(key)))}
+        case "put":
+            return fields(
+                done(store.put(key, request["value"], create_parents=True, **options)), "index", "created"
+            )
+        case "remove":
+            return {"existed": done(store.remove(key, **options))}
+        case "mkdir":
+            store.mkdir(key, create_parents=True)
+        case "cas":
+            return {"swapped": done(store.compare_and_set(key, request.get("expect"), request.get("new")))}
+        case "list":
+            return {"nodes": [*map(node, store.list(key, **options))]}
+        case "batch_put":
+            return {"codes": store.batch_put(request["items"], create_parents=True, **options)}
+        case "batch_get":
+            return {"nodes": [*map(node, store.batch_get(request["keys"]))]}
+        case "batch_remove":
+            return {"codes": store.batch_remove(request["keys"])}
+        case "txn":
+            then, otherwise = map(operation, request["then"]), map(operation, request["else"])
+            result = store.txn(when=map(condition, request["if"]), then=then, otherwise=otherwise)
+            return {"succeeded": result.succeeded, "nodes": [*map(node, result.nodes)]}
+        case "register":
+            objects[id] = store.register(key, request["value"], ttl=ttl)
+        case "lock":
+            try:
+                wait = request["wait_ms"] / 1000 if "wait_ms" in request else None
+                objects[id] = store.lock(key, ttl=ttl, wait=wait)
+            except dtkv.Taken:
+                return {"token": None}
+            return fields(objects[id], "token")
+        case "elect":
+            objects[id] = store.elect(key, request["value"], ttl=ttl)
+            return fields(objects[id], "token")
+        case "lost":
+            if not objects[on].losses:
+                objects[on].wait_lost()
+        case "leader":
+            leader = store.leader(key)
+            return {"value": leader and leader.value}
+        case "observe":
+            objects[id] = store.observe(key)
+            leaders = ({"value": leader and leader.value} for leader in objects[id])
+            threading.Thread(target=push, args=(id, leaders)).start()
+        case "watch":
+            objects[id] = store.watch(key)
+            threading.Thread(target=push, args=(id, map(event, objects[id]))).start()
+        case "cache":
+            objects[id] = store.cache(key)
+        case "cached":
+            return {"values": objects[on].snapshot()}
+        case other:
+            raise ValueError(f"no such operation: {other}")
+    return {}
+
+
+def answer(request: Json) -> None:
+    try:
+        send({"id": request["id"], "ok": run(request)})
+    except Exception as error:
+        send({"id": request["id"], "error": failure(error)})
+
+
+if __name__ == "__main__":
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    for line in sys.stdin.buffer:
+        threading.Thread(target=answer, args=(json.loads(line),)).start()

@@ -1,0 +1,125 @@
+"""Orders of answers that real nodes cannot be made to give. The scenario in e2e tests the rest."""
+
+import asyncio
+import time
+import unittest
+from collections.abc import AsyncIterator
+from typing import Any
+from unittest import mock
+
+import grpc
+from google.rpc.status_pb2 import Status
+
+import dtkv
+from dtkv.v1 import kv_pb2 as pb
+from dtkv.v1.admin_pb2 import WhoAmIResponse
+
+UNKNOWN = pb.Failure(reason=pb.Failure.TIMEOUT, outcome_unknown=True)
+FORBIDDEN = pb.Failure(reason=pb.Failure.FORBIDDEN)
+EXPIRED = pb.WriteResponse(code=pb.SESSION_EXPIRED, lowest_sequence=70)
+SILENCE = None
+
+
+class ScheduleTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        # On a slow machine, an unplanned retry would take the next answer.
+        self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", 60))
+        self.answers: list[Any] = []
+        self.requests: list[Any] = []
+        self.is_silent = asyncio.Event()
+        unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
+        names = ("Put", "BatchPut", "List", "TryLock", "DropOwner")
+        calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
+        calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
+        services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": {"WhoAmI": unary(self.who_am_i)}}
+        server = grpc.aio.server(
+            handlers=[grpc.method_handlers_generic_handler(*s) for s in services.items()]
+        )
+        port = server.add_insecure_port("127.0.0.1:0")
+        await server.start()
+        self.addAsyncCleanup(server.stop, None)
+        client = dtkv.aio.Client(f"127.0.0.1:{port}", credentials="", timeout=180)
+        self.store = (await self.enterAsyncContext(client)).group(1)
+
+    async def who_am_i(self, _: Any, context: Any) -> bytes:
+        await context.send_initial_metadata([("dtkv-cluster-id", "ours")])
+        return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
+
+    async def answer(self, request: Any, context: Any) -> Any:
+        self.requests.append(request)
+        self.metadata = dict(context.invocation_metadata())
+        answer = self.answers.pop(0) if self.answers else FORBIDDEN
+        if answer is SILENCE:
+            self.is_silent.set()
+            await asyncio.Event().wait()
+        if isinstance(answer, pb.Failure):
+            status = Status()
+            status.details.add().Pack(answer)
+            await context.abort(
+                grpc.StatusCode.UNKNOWN, "", (("grpc-status-details-bin", status.SerializeToString()),)
+            )
+        return answer.SerializeToString()
+
+    async def watch(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        yield await self.answer(request, context)
+
+    async def test_a_retry_keeps_its_number_owner_and_cluster(self) -> None:
+        self.answers = [UNKNOWN, pb.WriteResponse(index=7)]
+        self.assertEqual(await self.store.put("a", "1"), dtkv.Written(7, created=True))
+        first, second = (request.session for request in self.requests)
+        self.assertEqual((first.sequence, first.retry, second.sequence, second.retry), (1, False, 1, True))
+        self.assertEqual(second.client_id, b"prefixed" + first.client_id[8:])
+        self.assertEqual(self.metadata["dtkv-cluster-id"], "ours")
+
+    async def test_an_unknown_outcome_stays_unknown(self) -> None:
+        for last in (FORBIDDEN, EXPIRED):
+            self.answers = [UNKNOWN, pb.Failure(reason=pb.Failure.OVERLOADED), last]
+            with self.assertRaises(dtkv.OutcomeUnknown):
+                await self.store.put("a", "1")
+
+    async def test_a_number_that_is_refused_at_once_is_replaced(self) -> None:
+        self.answers = [EXPIRED, pb.WriteResponse()]
+        await self.store.put("a", "1")
+        self.assertEqual([request.session.sequence for request in self.requests], [1, 70])
+
+    async def test_a_batch_reports_each_part(self) -> None:
+        self.answers = [pb.BatchWriteResponse(codes=[pb.SUCCESS] * 1024), FORBIDDEN]
+        with self.assertRaises(dtkv.PartialBatch) as caught:
+            await self.store.batch_put([("a", "1")] * 2049)
+        names = [r if isinstance(r, str) else r.name for r in caught.exception.results[::1024]]
+        self.assertEqual(names, ["SUCCESS", "FORBIDDEN", "NOT_SENT"])
+
+    async def test_a_cancelled_waiter_leaves_and_disowns_its_request(self) -> None:
+        self.answers = [SILENCE, pb.OwnedResponse()]
+        waiter = asyncio.ensure_future(self.store.lock("a", ttl=600))
+        await self.is_silent.wait()
+        waiter.cancel()
+        with self.assertRaises(asyncio.CancelledError):
+            await waiter
+        asked, dropped = (request.session for request in self.requests)
+        self.assertEqual(dropped.client_id, asked.client_id)
+        self.assertGreater(dropped.acknowledged_below, asked.sequence)
+
+    async def test_a_blocked_loop_cannot_hide_a_loss(self) -> None:
+        self.answers = [pb.LockResponse(fencing_token=3), pb.OwnedResponse()]
+        async with self.store.lock("a", ttl=600) as lock:
+            self.assertTrue(lock.held)
+            with mock.patch("time.monotonic", return_value=time.monotonic() + 550):
+                self.assertFalse(lock.held)
+
+    async def test_a_watch_resumes_lists_again_and_reports_its_end(self) -> None:
+        event = pb.WatchedEvent(kind=pb.EVENT_PUT, key=b"a.b")
+        self.answers = [
+            pb.ListResponse(index=4),
+            pb.WatchEventsResponse(events=[event], cursor=pb.WatchCursor(index=8)),
+            pb.WatchEventsResponse(end=pb.WatchEnd(code=pb.COMPACTED)),
+            pb.ListResponse(index=20),
+        ]
+        async with self.store.watch("a") as watch:
+            self.assertEqual(
+                [type(await watch.next()) for _ in range(3)], [dtkv.Resync, dtkv.Event, dtkv.Resync]
+            )
+            with self.assertRaisesRegex(dtkv.DidNotHappen, "FORBIDDEN"):
+                await watch.next(timeout=60)
+        self.assertEqual([self.requests[at].cursor.index for at in (1, 2, 4)], [5, 8, 21])
