@@ -76,8 +76,8 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     call.cancel("the stream is closed", null);
   }
 
-  void leaveNode() {
-    connection.leave(link);
+  void leaveNode(Failure failure) {
+    connection.leave(link, failure.getMessage());
   }
 
   @Override

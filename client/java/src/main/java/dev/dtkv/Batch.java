@@ -21,7 +21,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.stream.Collectors;
@@ -37,12 +36,15 @@ final class Batch {
   private final Settings settings;
   private final Target target;
   private final List<KeyValue> items;
+  private final Code[] codes;
+  private volatile boolean mayHaveHappened;
 
   Batch(Settings settings, Stream<? extends Map.Entry<String, ByteString>> entries) {
     this.settings = settings;
     target = settings.target();
     items = entries.map(
         entry -> KeyValue.newBuilder().setKey(Keys.encode(entry.getKey())).setValue(entry.getValue()).build()).toList();
+    codes = new Code[items.size()];
   }
 
   Batch(Settings settings, List<String> keys) {
@@ -85,30 +87,37 @@ final class Batch {
 
   private <Q> CompletableFuture<List<Code>> write(
       Call call, MethodDescriptor<Q, BatchWriteResponse> method, BiFunction<List<Integer>, Session, Q> request) {
-    var codes = new Code[items.size()];
-    var mayHaveHappened = new AtomicBoolean();
     Function<List<Integer>, CompletableFuture<Void>> send = part -> call
         .write(target.sequences, method, session -> request.apply(part, session), BatchWriteResponse::getCode)
-        .whenComplete((response, error) -> {
-          if (error == null ? response.getCode() == Code.SUCCESS
-              : Tasks.unwrap(error) instanceof UnknownOutcomeException) {
-            mayHaveHappened.set(true);
-          }
-        })
-        .thenAccept(response -> {
-          RefusedException.check(response.getCode(), "the batch");
-          IntStream.range(0, part.size()).forEach(at -> codes[part.get(at)] = response.getCodes(at));
-        });
+        .handle((response, error) -> note(part, response, Tasks.unwrap(error)));
     return target.depth(call).thenCompose(depth -> sendParts(depth, send)).handle((sent, error) -> {
       if (error == null) {
         return List.of(codes);
       }
       target.forgetDepth();
-      if (mayHaveHappened.get() && Tasks.unwrap(error) instanceof DidNotHappenException cause) {
+      if (mayHaveHappened && Tasks.unwrap(error) instanceof DidNotHappenException cause) {
         throw new UnknownOutcomeException(cause.reason(), "a part of the batch failed: " + cause.problem, cause);
       }
       throw new CompletionException(Tasks.unwrap(error));
     });
+  }
+
+  /** Stores the codes of a part, or throws its failure. */
+  private Void note(List<Integer> part, BatchWriteResponse response, Throwable error) {
+    if (error == null) {
+      RefusedException.check(response.getCode(), "the batch");
+      mayHaveHappened = true;
+      IntStream.range(0, part.size()).forEach(at -> codes[part.get(at)] = response.getCodes(at));
+    } else if (!(error instanceof DidNotHappenException failure)) {
+      mayHaveHappened = true;
+      throw new CompletionException(error);
+    } else if (failure.reason() == Reason.ABOVE_PARTITION) {
+      // A key that is too short is a part by itself, and must not fail the other items.
+      part.forEach(at -> codes[at] = Code.ABOVE_PARTITION);
+    } else {
+      throw failure;
+    }
+    return null;
   }
 
   /** The parts of a partition share a lane, so that they are applied in order. */

@@ -131,7 +131,7 @@ final class Call {
         last = failure;
       }
       if (!wasCutShort && failure.getReason() != Reason.OVERLOADED) {
-        attempt.leaveNode();
+        attempt.leaveNode(failure);
       }
       if (hasTimedOut) {
         // A large request on a slow network must get through in the end.

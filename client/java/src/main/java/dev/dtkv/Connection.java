@@ -14,6 +14,7 @@ import java.util.concurrent.atomic.AtomicReference;
 /** The channel for new calls. It is replaced after a failure, and when the credentials change. */
 final class Connection {
   private static final long REREAD_MS = 1_000;
+  private static final long QUIET_MS = 10_000;
   private static final int RESPONSE_BYTES_MAX = 32 << 20;
 
   final boolean gzip;
@@ -23,6 +24,7 @@ final class Connection {
   private final List<ManagedChannel> channels = new ArrayList<>();
   private Link link;
   private long readAt;
+  private long quietUntil = Tasks.now();
   private boolean hasWarned;
   private volatile boolean isClosed;
 
@@ -58,8 +60,13 @@ final class Connection {
   }
 
   /** A Service chooses a node for each connection, so a new one helps even if there is only one address. */
-  synchronized void leave(Link failed) {
+  synchronized void leave(Link failed, String problem) {
     if (link == failed && !isClosed) {
+      // Shows a wrong address or CA long before a call times out.
+      if (Tasks.now() >= quietUntil) {
+        quietUntil = Tasks.now() + QUIET_MS;
+        Tasks.LOG.log(Level.WARNING, "reconnecting: {0}", problem);
+      }
       readAt = Tasks.now() - REREAD_MS;
       try {
         open(addresses.get((addresses.indexOf(link.address) + 1) % addresses.size()), link.credentials);

@@ -95,7 +95,7 @@ public final class Lock implements AutoCloseable {
         }
       }
     }
-    if (!owner.closing.isDone()) {
+    if (!owner.isReleased()) {
       Tasks.await(Tasks.pause(until - Tasks.now()));
     }
   }

@@ -14,9 +14,11 @@ import io.grpc.MethodDescriptor;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 
 /**
  * The client id of one registration, or of one request for a lock.
@@ -29,11 +31,10 @@ final class Owner {
   final long ttl;
   final Session session;
   final Settings settings;
-  /** Completes as soon as the release begins. */
-  final CompletableFuture<Void> closing = new CompletableFuture<>();
   private final Target target;
   private final Map<String, String> headers;
   private Call claim;
+  private Call renewing;
   private CompletableFuture<?> claimed = completedFuture(null);
   private CompletableFuture<?> released;
   private Renewal renewal;
@@ -53,7 +54,7 @@ final class Owner {
 
   /** Sends a request that may create something; one at a time. */
   synchronized <Q, R> CompletableFuture<Answer<R>> claim(MethodDescriptor<Q, R> method, Q request, long timeout) {
-    if (released != null) {
+    if (isReleased()) {
       return failedFuture(DidNotHappenException.closed());
     }
     var call = call(timeout);
@@ -75,7 +76,7 @@ final class Owner {
   }
 
   synchronized Renewal renewFrom(long sentAt) {
-    if (released != null) {
+    if (isReleased()) {
       throw DidNotHappenException.closed();
     }
     renewal = new Renewal(ttl, this::keepAlive);
@@ -83,8 +84,12 @@ final class Owner {
     return renewal;
   }
 
-  private CompletableFuture<Answer<OwnedResponse>> keepAlive(long timeout) {
+  private synchronized CompletableFuture<Answer<OwnedResponse>> keepAlive(long timeout) {
+    if (isReleased()) {
+      return failedFuture(DidNotHappenException.closed());
+    }
     var call = call(timeout);
+    renewing = call;
     var request = KeepAliveRequest.newBuilder().setGroupId(target.group).setSession(session).build();
     return call.send(KvGrpc.getKeepAliveMethod(), request).thenApply(response -> new Answer<>(response, call.sentAt()));
   }
@@ -93,8 +98,7 @@ final class Owner {
   synchronized CompletableFuture<?> release(boolean isLoss) {
     if (released == null) {
       Optional.ofNullable(renewal).ifPresent(current -> current.end(isLoss));
-      Optional.ofNullable(claim).ifPresent(Call::stop);
-      closing.completeAsync(() -> null, Tasks.POOL);
+      Stream.of(claim, renewing).filter(Objects::nonNull).forEach(Call::stop);
       var request = DropOwnerRequest.newBuilder().setGroupId(target.group).setSession(session).build();
       // Waits for the claim that is under way, which could otherwise arrive later.
       released = claimed
@@ -108,6 +112,10 @@ final class Owner {
           });
     }
     return released;
+  }
+
+  synchronized boolean isReleased() {
+    return released != null;
   }
 
   private Call call(long timeout) {

@@ -54,7 +54,7 @@ public final class Registration implements AutoCloseable {
 
   private void registerAgain(int failures, String problem) {
     Tasks.after(RETRY_MS + Tasks.backoff(failures), () -> {
-      if (!owner.closing.isDone()) {
+      if (!owner.isReleased()) {
         Tasks.LOG.log(failures < 2 ? Level.WARNING : Level.DEBUG, "registering {0} again: {1}", owner.key, problem);
         register().exceptionally(error -> {
           registerAgain(failures + 1, Tasks.unwrap(error).getMessage());

@@ -160,9 +160,10 @@ public final class Store {
 
   /** Waits until this candidate leads the election in a directory, and publishes its value. Closing resigns. */
   public Lock elect(String key, String value, Duration ttl) {
+    var bytes = ByteString.copyFromUtf8(value);
     while (true) {
       var lock = lock(key + ".lock", ttl);
-      if (lock.publish(Op.put(Leader.prefix(key) + lock.token(), value))) {
+      if (lock.publish(Op.put(Leader.prefix(key) + lock.token(), bytes))) {
         return lock;
       }
     }

@@ -12,7 +12,6 @@ import dev.dtkv.v1.WatchCursor;
 import dev.dtkv.v1.WatchEventsRequest;
 import dev.dtkv.v1.WatchKeyspaceRequest;
 import dev.dtkv.v1.WatchedEvent;
-import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -88,7 +87,6 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
       } catch (RuntimeException error) {
         if (error instanceof DtkvException failure && Attempt.isTransient(failure.reason())) {
           failures++;
-          Tasks.LOG.log(failures == 5 ? Level.WARNING : Level.DEBUG, "cannot watch {0}: {1}", key, failure.problem);
         } else if (!isClosed) {
           close();
           throw error;
@@ -129,7 +127,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
         Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("the stream is silent").build());
     closeFeed();
     if (!isClosed && Attempt.isTransient(failure.getReason())) {
-      stream.attempt.leaveNode();
+      stream.attempt.leaveNode(failure);
     }
     return new DidNotHappenException(failure.getReason(), failure.getReason() + ": " + failure.getMessage(), null);
   }

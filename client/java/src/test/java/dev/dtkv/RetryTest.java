@@ -97,6 +97,12 @@ class RetryTest {
   }
 
   @Test
+  void keyAboveThePartitionsFailsOnlyItsItem() {
+    var codes = put(1_025, Code.SUCCESS, Reason.ABOVE_PARTITION);
+    assertEquals(List.of(Code.SUCCESS, Code.ABOVE_PARTITION), codes.subList(1_023, 1_025));
+  }
+
+  @Test
   void cancelledWaiterLeavesTheQueue() {
     var lock = client.group(1).async().lock("lock", Duration.ofHours(1));
     Tasks.await(queued);
