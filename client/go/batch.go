@@ -61,7 +61,7 @@ func (s *Store) BatchPut(ctx context.Context, items []Item, options ...BatchPutO
 	for i, item := range items {
 		entries[i] = entry{item, i}
 	}
-	return s.batch(ctx, o, entries, func(part []entry, response answer) error {
+	return s.batch(ctx, o, entries, func(part []entry, response writeAnswer) error {
 		request := &pb.BatchPutRequest{GroupId: s.group, Guard: s.guard, AllowEmpty: s.allowEmpty}
 		with(request, options, BatchPutOption.batchPut)
 		for _, e := range part {
@@ -74,7 +74,7 @@ func (s *Store) BatchPut(ctx context.Context, items []Item, options ...BatchPutO
 // BatchRemove removes values and empty directories in the way of [Store.BatchPut]. A missing key is no failure.
 func (s *Store) BatchRemove(ctx context.Context, keys []string) ([]ItemResult, error) {
 	o := op{name: "batch remove"}
-	return s.batch(ctx, o, entriesOf(keys), func(part []entry, response answer) error {
+	return s.batch(ctx, o, entriesOf(keys), func(part []entry, response writeAnswer) error {
 		request := &pb.BatchRemoveRequest{GroupId: s.group, Guard: s.guard, Keys: keysOf(part)}
 		return s.write(ctx, o, pb.Kv_BatchRemove_FullMethodName, request, &request.Session, response)
 	})
@@ -87,7 +87,7 @@ type entry struct {
 }
 
 // batch writes partitions concurrently, and the parts of each in order. It starts no part after one has failed.
-func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]entry, answer) error) ([]ItemResult, error) {
+func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]entry, writeAnswer) error) ([]ItemResult, error) {
 	results := make([]ItemResult, len(entries))
 	fail := func(part []entry, err error) {
 		for _, e := range part {

@@ -3,6 +3,7 @@ package dtkv
 import (
 	"context"
 	"crypto/rand"
+	mathrand "math/rand/v2"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -16,15 +17,16 @@ const window = 1024
 // session is a client id with the numbers of its writes.
 type session struct {
 	id    [16]byte
-	slots chan struct{} // Holds one element for each sequence from oldest up to next.
+	slots chan struct{} // Holds one element for each unacknowledged write.
 
-	mu           sync.Mutex
-	oldest, next uint64
-	finished     map[uint64]bool // Only sequences above oldest.
+	mu             sync.Mutex
+	next           uint64
+	unacknowledged []uint64 // In order, from the oldest write that is under way.
+	finished       map[uint64]bool
 }
 
 func newSession(ownerPrefix []byte) *session {
-	s := &session{slots: make(chan struct{}, window), oldest: 1, next: 1, finished: map[uint64]bool{}}
+	s := &session{slots: make(chan struct{}, window), next: 1, finished: map[uint64]bool{}}
 	rand.Read(s.id[:])
 	s.id[6], s.id[8] = s.id[6]&0x0f|0x40, s.id[8]&0x3f|0x80 // A UUID of version 4.
 	copy(s.id[:], ownerPrefix)
@@ -40,18 +42,29 @@ func (s *session) begin(ctx context.Context) *pb.Session {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.unacknowledged = append(s.unacknowledged, s.next)
 	s.next++
-	return &pb.Session{ClientId: s.id[:], Sequence: s.next - 1, AcknowledgedBelow: s.oldest}
+	return &pb.Session{ClientId: s.id[:], Sequence: s.next - 1, AcknowledgedBelow: s.unacknowledged[0]}
 }
 
 // finish notes that a write will not be sent again.
 func (s *session) finish(sequence uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.finished[sequence] = true; s.finished[s.oldest]; s.oldest++ {
-		delete(s.finished, s.oldest)
+	s.finished[sequence] = true
+	for len(s.unacknowledged) > 0 && s.finished[s.unacknowledged[0]] {
+		delete(s.finished, s.unacknowledged[0])
+		s.unacknowledged = s.unacknowledged[1:]
 		<-s.slots
 	}
+}
+
+// skip continues well above the lowest sequence that the store accepts. Another user of the id, such as
+// `dtkv drop-owner`, has raised that, and may have taken the next few.
+func (s *session) skip(lowest uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.next = max(s.next, lowest+1<<16+mathrand.Uint64N(1<<20))
 }
 
 type answer interface {
@@ -59,8 +72,13 @@ type answer interface {
 	GetCode() pb.Code
 }
 
+type writeAnswer interface {
+	answer
+	GetLowestSequence() uint64
+}
+
 // write sends a request exactly once, and turns a refusal into an error. field points to the request's session.
-func (s *Store) write(ctx context.Context, o op, method string, request proto.Message, field **pb.Session, response answer) error {
+func (s *Store) write(ctx context.Context, o op, method string, request proto.Message, field **pb.Session, response writeAnswer) error {
 	ctx, cancel := context.WithTimeout(ctx, s.client.config.Timeout)
 	defer cancel()
 	for failures := 0; ; failures++ {
@@ -78,6 +96,7 @@ func (s *Store) write(ctx context.Context, o op, method string, request proto.Me
 		if code != pb.Code_SESSION_EXPIRED {
 			return o.check(code)
 		}
+		s.session.skip(response.GetLowestSequence())
 		// Unless an attempt is in doubt, nothing has happened, and the write can take a new number.
 		if numbered.Retry || !sleep(ctx, backoff(failures)) {
 			e := o.error(Code(code.String()), advice[code])

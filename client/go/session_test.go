@@ -44,11 +44,12 @@ func TestUnknownOutcomeSurvivesDefiniteFailure(t *testing.T) {
 }
 
 func TestExpiredSessionRenumbersOnlyWriteThatDidNotHappen(t *testing.T) {
-	s, request, expired := newScript(t), &pb.PutRequest{}, &pb.WriteResponse{Code: pb.Code_SESSION_EXPIRED}
+	s, request, expired := newScript(t), &pb.PutRequest{}, &pb.WriteResponse{Code: pb.Code_SESSION_EXPIRED, LowestSequence: new(uint64(1 << 40))}
 	put := s.startPut(t.Context())
 	s.expect("Put", request).answer(expired)
 	s.expect("Put", request).fail(pb.Failure_TIMEOUT, true)
-	equal(t, request.Session.Sequence, 2)
+	equal(t, request.Session.Sequence > *expired.LowestSequence+window, true)
+	equal(t, request.Session.AcknowledgedBelow, request.Session.Sequence)
 	s.expect("Put", request).answer(expired)
 	_, err := put()
 	is(t, err, ErrOutcomeUnknown, Code("SESSION_EXPIRED"))
