@@ -35,6 +35,8 @@ pub struct ReadOptions {
     pub keep_leased: bool,
     /// Import a folder entry like `app/` as the empty value `app.%`, so that an export returns it.
     pub keep_folders: bool,
+    /// Which document of a YAML file to read, counted from 1 without empty ones. `None` allows only one.
+    pub document: Option<u32>,
     /// Limits the file, and also the sum of its full keys and values.
     pub bytes_max: usize,
     /// Limits the number of keys.
@@ -51,6 +53,7 @@ impl Default for ReadOptions {
             strip_prefix: String::new(),
             keep_leased: false,
             keep_folders: false,
+            document: None,
             bytes_max: 4 << 30,
             keys_max: 10_000_000,
         }
@@ -86,6 +89,9 @@ pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
     let text = &mut Text::new(&mut from, options)?;
     let named = detect::by_name(&options.file_name);
     let format = options.format.map_or_else(|| detect::format(named, text.rest()), Ok)?;
+    if options.document.is_some() && format != Format::Yaml {
+        return Err(Error::new(format!("--document is for yaml, but the format is {format}")));
+    }
     let is_guess = options.format.or(named).is_none();
     let mut sink = Sink::new(format, options);
     match format {
@@ -100,6 +106,9 @@ pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
         Format::Env => env::read(text, &mut sink, is_guess)?,
         Format::Properties => properties::read(text, &mut sink, is_guess)?,
         Format::Csv => csv::read(text, &mut sink)?,
+    }
+    if sink.document.entries.is_empty() {
+        sink.document.notes.add("the file has no keys", format!("read as {format}"));
     }
     sink.document.arrange()?;
     Ok(sink.document)

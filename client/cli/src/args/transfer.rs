@@ -52,6 +52,9 @@ pub struct ImportArgs {
     /// Remove this from the beginning of every key in the file
     #[arg(long, value_name = "TEXT")]
     pub strip_prefix: Option<String>,
+    /// Which of several YAML documents to import, counted from 1
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub document: Option<u32>,
     /// Import keys with a lease of etcd or a session of Consul too, as permanent ones
     #[arg(long)]
     pub keep_leased: bool,

@@ -56,6 +56,7 @@ fn read(args: &ImportArgs) -> Result<Document, CommandError> {
         strip_prefix: args.strip_prefix.clone().unwrap_or_default(),
         keep_leased: args.keep_leased,
         keep_folders: args.keep_folders,
+        document: args.document,
         ..ReadOptions::default()
     };
     let from = source::open(&args.file)?;

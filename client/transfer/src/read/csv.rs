@@ -59,7 +59,8 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
         let is_stray = |(at, cell): (usize, &String)| {
             at > value && !cell.is_empty() && header.get(at).is_none_or(String::is_empty)
         };
-        if cells.len() <= key.max(value) || cells.iter().enumerate().any(is_stray) {
+        let is_shifted = cells.len() > header.len() && value + 1 < header.len();
+        if cells.len() <= key.max(value) || is_shifted || cells.iter().enumerate().any(is_stray) {
             let delimiter = char::from(delimiter);
             let cause = format!(
                 "the cells do not match the header; separate them by {delimiter:?}, and quote those that contain it"

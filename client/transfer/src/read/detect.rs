@@ -22,7 +22,7 @@ pub fn by_name(path: &str) -> Option<Format> {
 
 pub fn format(named: Option<Format>, head: &str) -> Result<Format> {
     match named {
-        Some(Format::Json) => kind_of_json(head),
+        Some(Format::Json) => kind_of_json(head, Format::Json),
         Some(format) => Ok(format),
         None => by_content(head),
     }
@@ -50,7 +50,7 @@ fn by_content(head: &str) -> Result<Format> {
     });
     Ok(match first {
         _ if is_table(first) => Format::Toml,
-        _ if first.starts_with(['{', '[']) => return kind_of_json(head),
+        _ if first.starts_with(['{', '[']) => return kind_of_json(head, Format::Jsonl),
         _ if has_header == Some(line) || (has_header.is_some() && first.starts_with("sep=")) => Format::Csv,
         _ if is_yaml => Format::Yaml,
         _ if first.contains(" = ") && toml::de::DeTable::parse(head).is_ok() => Format::Toml,
@@ -92,7 +92,8 @@ pub fn has_records(head: &str) -> bool {
     matches!(&events(head)[..], [JsonEvent::StartArray, first @ ..] if has_field(first, "key") && has_field(first, "value"))
 }
 
-fn kind_of_json(head: &str) -> Result<Format> {
+/// `of_one_record` is the format of a single line with the fields `key` and `value`, which is valid in two.
+fn kind_of_json(head: &str, of_one_record: Format) -> Result<Format> {
     let events = events(head);
     // Our JSON has only strings, so it is never taken for another kind, whatever its names are.
     let has_number = |names| {
@@ -118,7 +119,7 @@ fn kind_of_json(head: &str) -> Result<Format> {
         }
         _ if has_number(&["dtkv_export", "dtkv_end"]) => Format::Jsonl,
         _ if is_one_line && rest.trim_start().starts_with('{') => Format::Jsonl,
-        first if is_one_line && has_field(first, "key") && has_field(first, "value") => Format::Jsonl,
+        first if is_one_line && has_field(first, "key") && has_field(first, "value") => of_one_record,
         _ => Format::Json,
     })
 }

@@ -20,8 +20,11 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
             return Err(Error::at(line, cause));
         }
         let value = assigned.unwrap_or(rest).trim_start_matches(BLANKS);
-        if is_guess && (value.starts_with(['"', '\'']) || value.contains(" #")) {
-            return Err(super::detect::ambiguous(line));
+        if value.starts_with(['"', '\'']) || value.contains(" #") || value.ends_with(';') {
+            if is_guess {
+                return Err(super::detect::ambiguous(line));
+            }
+            sink.note("quotes, # and semicolons are part of the value, as in Java", line);
         }
         if value.ends_with(BLANKS) {
             sink.note("blanks at the end of a line are part of the value, as in Java", line);

@@ -54,6 +54,9 @@ impl<'a> Sink<'a> {
         let is_folder = self.separator.as_ref().is_some_and(|end| name.as_ref().ends_with(end.as_bytes()));
         let name = if is_top { self.top_name(name.as_ref(), line)? } else { name.as_ref() };
         check_length(name, line)?;
+        if str::from_utf8(name).is_ok_and(|name| name.trim() != name) {
+            self.note("blanks and no-break spaces around a name are part of it", line);
+        }
         let rest = match &self.separator {
             Some(separator) if is_top || !name.is_empty() => path_to_key(name, separator).into_bytes(),
             None if is_top => key::segments(name).map(key::to_segment).collect::<Vec<_>>().join(&b'.'),

@@ -27,6 +27,17 @@ enum Token {
     },
 }
 
+impl Token {
+    /// How it changes the number of open maps and lists.
+    fn opens(&self) -> i32 {
+        match self {
+            Token::Map | Token::List => 1,
+            Token::End => -1,
+            Token::Scalar { .. } => 0,
+        }
+    }
+}
+
 struct Reader<'a> {
     events: &'a mut dyn Iterator<Item = ParseResult<'static>>,
     line: u32,
@@ -78,17 +89,25 @@ fn is_null(text: &[u8]) -> bool {
 
 impl Reader<'_> {
     fn documents(mut self, sink: &mut Sink) -> Result<()> {
+        let mut count = 0;
         while let Some(first) = self.item()? {
             if matches!(&first, Token::Scalar { text, is_plain: true } if is_null(text)) {
                 continue;
             }
-            if !sink.document.entries.is_empty() {
-                return Err(Error::at(
-                    self.line,
-                    "a second YAML document begins; import each from a file of its own",
-                ));
+            count += 1;
+            match sink.options.document {
+                None if count > 1 => {
+                    return Err(Error::at(
+                        self.line,
+                        "a second YAML document begins; choose one, as with --document 1",
+                    ));
+                }
+                Some(wanted) if wanted != count => self.skip(&first)?,
+                _ => self.node(first, &sink.root(self.line), sink)?,
             }
-            self.node(first, &sink.root(self.line), sink)?;
+        }
+        if sink.options.document > Some(count) {
+            return Err(Error::new(format!("--document can be at most {count} for this file")));
         }
         if let Some(line) = self.tagged {
             sink.note("tags like !name are dropped from here on, and their values imported", line);
@@ -129,7 +148,7 @@ impl Reader<'_> {
             } else if seen.insert(seen.hasher().hash_one(&name)) || merges == 0 {
                 self.node(first, &sink.child(path, name, line)?, sink)?;
             } else {
-                self.collect(first)?;
+                self.skip(&first)?;
             }
         }
         self.pending.push(Token::End);
@@ -201,16 +220,20 @@ impl Reader<'_> {
         Ok(())
     }
 
+    fn skip(&mut self, first: &Token) -> Result<()> {
+        let mut open = first.opens();
+        while open > 0 {
+            open += self.next()?.opens();
+        }
+        Ok(())
+    }
+
     /// All tokens of the node that begins with this one.
     fn collect(&mut self, mut token: Token) -> Result<Vec<Token>> {
         let (mut tokens, mut open) = (Vec::new(), 0);
         loop {
             self.charge(&token)?;
-            match token {
-                Token::Map | Token::List => open += 1,
-                Token::End => open -= 1,
-                Token::Scalar { .. } => {}
-            }
+            open += token.opens();
             tokens.push(token);
             if open <= 0 {
                 return Ok(tokens);

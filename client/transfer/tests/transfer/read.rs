@@ -68,6 +68,40 @@ fn every_format_is_recognized_however_it_was_saved() {
     }
 }
 
+#[test]
+fn options_and_the_name_settle_what_is_ambiguous() {
+    let document =
+        |number| import("a: [1]\n---\nb: 2\n---\nc: 3", &ReadOptions { document: Some(number), ..named("") });
+    assert_eq!(document(2), Ok(Tree::of("b=2")));
+    assert!(document(4).unwrap_err().cause.contains("at most 3"));
+
+    let record = r#"{"key": "a", "value": "1"}"#;
+    assert_eq!(import(record, &named("a.json")), Ok(Tree::of("key=a value=1")));
+    assert_eq!(import(record, &named("-")), Ok(Tree::of("a=1")));
+    assert_eq!(
+        import(format!("[{record}]"), &ReadOptions { format: Some(Format::Json), ..named("a.csv") }),
+        Ok(Tree::of("a=1"))
+    );
+
+    let paths = ReadOptions { separator: Some("/".into()), strip_prefix: "/".into(), ..named("") };
+    assert_eq!(import("/a/b.c=1", &paths), Ok(Tree::of("a.b%2Ec=1")));
+    assert_eq!(import("/a=1\nb=2", &paths).unwrap_err().line, Some(2));
+}
+
+#[test]
+fn notes_point_at_what_may_be_unintended() {
+    for (name, file, note) in [
+        ("a.properties", "a=\"1\"", "quotes"),
+        ("a.properties", "a=C:\\data", "backslash"),
+        ("a.env", "A=1\nA=2", "A on line 2"),
+        ("a.yaml", "a:\n\u{a0}\u{a0}b: 1", "no-break spaces"),
+        ("a.json", "", "no keys"),
+    ] {
+        let notes = Tree::default().plan(file, &named(name), DiffOptions::default()).unwrap().notes();
+        assert!(notes.concat().contains(note), "{file}: {notes:?}");
+    }
+}
+
 #[track_caller]
 fn refused(name: &str, file: impl AsRef<[u8]>, cause: &str) {
     let error = import(file, &named(name)).unwrap_err().to_string();
@@ -84,6 +118,7 @@ fn doubtful_files_are_refused_with_line_and_cause() {
     refused("a.properties", "a=1\nb=C:\\users", "line 2: \\u needs");
     refused("-", "a.b=1\nc=\"x\"", "line 2: env, properties and toml");
     refused("a.csv", "a,1\nb,2", "header");
+    refused("a.csv", "key,value,note\na,1,5,", "line 2: the cells do not match");
     refused("a.csv", "key,value\na,1,5", "line 2: the cells do not match");
     refused("a.csv", "key,value\na,\"1\nb,\"2\"", "line 2: a quote is not closed");
     refused("a.json", "{\"a\": {\"b\": 1},\n\"a.b\": 2}", "line 2: a.b has another value on line 1");
