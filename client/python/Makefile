@@ -32,7 +32,8 @@ generate: .venv/installed
 
 # The examples and the driver with all that they import, for the tests against real nodes.
 bundle: wheel
-	$(PIP) install --no-compile --upgrade --target $(OUT)/app -r requirements.txt $(OUT)/dist/dtkv-*.whl
+	$(PIP) install --no-compile --no-warn-conflicts --upgrade --target $(OUT)/app \
+	  -r requirements.txt $(OUT)/dist/dtkv-*.whl
 	cp tests/driver.py ../examples/python/*.py $(OUT)/app
 
 .venv/installed: requirements.txt requirements-dev.txt

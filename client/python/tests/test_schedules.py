@@ -1,6 +1,7 @@
 """Orders of answers that real nodes cannot be made to give. The scenario in e2e tests the rest."""
 
 import asyncio
+import gc
 import time
 import unittest
 from collections.abc import AsyncIterator
@@ -81,7 +82,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
     async def test_a_number_that_is_refused_at_once_is_replaced(self) -> None:
         self.answers = [EXPIRED, pb.WriteResponse()]
         await self.store.put("a", "1")
-        self.assertEqual([request.session.sequence for request in self.requests], [1, 70])
+        self.assertGreater(self.requests[1].session.sequence, EXPIRED.lowest_sequence + 1024)
 
     async def test_a_batch_reports_each_part(self) -> None:
         self.answers = [pb.BatchWriteResponse(codes=[pb.SUCCESS] * 1024), FORBIDDEN]
@@ -107,6 +108,17 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(lock.held)
             with mock.patch("time.monotonic", return_value=time.monotonic() + 550):
                 self.assertFalse(lock.held)
+
+    async def test_kept_errors_and_closed_watches_keep_no_call_and_so_no_socket(self) -> None:
+        self.answers = [FORBIDDEN, pb.ListResponse(), SILENCE]
+        kept = await asyncio.gather(self.store.put("a", "1"), return_exceptions=True)
+        async with self.store.cache("a") as cache:
+            await self.is_silent.wait()
+        async with asyncio.timeout(60):
+            while any(grpc.aio.Call in type(it).__mro__ for it in gc.get_objects()):
+                await asyncio.sleep(0.05)
+                gc.collect()
+        self.assertEqual((type(kept[0]), cache.connected), (dtkv.DidNotHappen, False))
 
     async def test_a_watch_resumes_lists_again_and_reports_its_end(self) -> None:
         event = pb.WatchedEvent(kind=pb.EVENT_PUT, key=b"a.b")

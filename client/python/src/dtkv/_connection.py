@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import random
 import socket
+import traceback
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -73,6 +74,8 @@ class Connection:
             was_sent = True
             yield link
         except grpc.aio.AioRpcError as error:
+            # Its frames refer to the call, which keeps the socket open for as long as the error is kept.
+            traceback.clear_frames(error.__traceback__)
             failure = FailedAttempt(error, link.address, was_sent)
             if link is self._current and failure.transient and failure.name != "OVERLOADED":
                 self._current = None

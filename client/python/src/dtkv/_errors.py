@@ -67,12 +67,19 @@ _ADVICE = {
     "INVALID_KEY": "a key is names joined by single dots, without blanks or control characters; see escape()",
     "INVALID_TTL": "a TTL lasts from 1 ms to 36,500 days",
     "INVALID_VALUE": "an empty value needs allow_empty=True, and nodes of 0.23.0 or later",
+    "IS_LOCK_NODE": "the key is or contains a lock, which only its holder can release",
+    "IS_TEMP_NODE": "the node is temporary; only its owner can write it, with a TTL",
     "KEY_TOO_LONG": "a key has at most 8,192 bytes, and that of a lock 8,159",
     "LOCK_BY_OTHER": "another owner holds the lock",
+    "NOT_FOUND": "the key does not exist, or has expired",
+    "NOT_LOCK_NODE": "the key is a value or directory; give the lock its own key",
     "NOT_OWNER": "the temporary node belongs to another owner; wait until it expires",
     "NOT_TEMP_NODE": "the node is permanent; remove it first",
     "PARENT_DIR_NOT_EXISTS": "the parent directory is missing; call mkdir, or pass create_parents=True",
+    "PARENT_IS_LOCK": "the key is below a lock; put it beside the lock",
     "PARENT_NOT_DIR": "there is a value in place of a directory",
+    "UNDER_TEMP_DIR": "a temporary directory cannot contain locks or temporary nodes",
+    "VALUE_EXISTS": "the key is a value; remove it first",
     "VALUE_TOO_LONG": "a value has at most 1 MiB, and a transaction reads at most 4 MiB",
 }
 _TRANSIENT = {
@@ -132,8 +139,10 @@ def _failure(error: grpc.aio.AioRpcError) -> pb.Failure | None:
     """Returns None if the error comes from the gRPC library or a proxy."""
     metadata = error.trailing_metadata()
     details = metadata.get("grpc-status-details-bin") if metadata else None
+    if not isinstance(details, bytes):
+        return None
     failure = pb.Failure()
     try:
-        return failure if any(d.Unpack(failure) for d in Status.FromString(details or b"").details) else None
+        return failure if any(d.Unpack(failure) for d in Status.FromString(details).details) else None
     except DecodeError:
         return None

@@ -71,7 +71,9 @@ class Resource(ABC):
 
     async def _main(self) -> None:
         try:
-            await self._run()
+            # A cancelled task would keep its traceback, and through it a gRPC call and its socket.
+            with contextlib.suppress(asyncio.CancelledError):
+                await self._run()
         except Exception as error:
             self._error = error
         finally:

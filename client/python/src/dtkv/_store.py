@@ -3,7 +3,7 @@
 import builtins
 from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
-from typing import Literal
+from typing import Literal, get_args
 
 from dtkv import _batches
 from dtkv import txn as ops
@@ -30,6 +30,8 @@ class Store:
 
     def with_consistency(self, consistency: Consistency) -> "Store":
         """The same store with other reads."""
+        if consistency not in get_args(Consistency):
+            raise ValueError(f"a consistency is linearizable, lease or stale, not {consistency!r}")
         return Store(
             self._scope, replace(self._target, consistency=pb.Consistency.Value(consistency.upper()))
         )

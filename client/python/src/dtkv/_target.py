@@ -91,8 +91,9 @@ class Target:
                 return response
             if request.session.retry:
                 raise OutcomeUnknown("SESSION_EXPIRED", "the store no longer has the first answer", True)
-            # No copy was applied, so a new number is safe.
-            lowest = response.lowest_sequence
+            # No copy was applied, so a new number is safe. But `dtkv drop-owner` writes under our id, and
+            # a number that it has used would get its answer.
+            lowest = response.lowest_sequence + random.randrange(1 << 16, 1 << 20)
 
     async def call(
         self,
@@ -104,14 +105,14 @@ class Target:
     ) -> Response:
         """Retries until the deadline. Without `prepare_write`, the call must be harmless to repeat."""
         deadline = deadline or time.monotonic() + self.timeout
-        limit = min(max(self.timeout / 3, ATTEMPT_SECONDS_MIN), ATTEMPT_SECONDS)
+        limit = connect_limit = min(max(self.timeout / 3, ATTEMPT_SECONDS_MIN), ATTEMPT_SECONDS)
         # A later definite failure says nothing about an earlier attempt, so this is never reset.
         unknown = False
         last: FailedAttempt | None = None
         backoff = pauses()
         while (left := deadline - time.monotonic()) > 0:
             try:
-                async with self.connection.attempt(min(limit, left)) as link:
+                async with self.connection.attempt(min(connect_limit, left)) as link:
                     if prepare_write:
                         prepare_write(unknown)
                     timeout = min(limit, deadline - time.monotonic())
@@ -152,6 +153,8 @@ class Target:
                 raise _broken(f"the watch was silent for {silence:g} s") from None
             finally:
                 call.cancel()
+                # A traceback must not keep the socket open.
+                del call
 
     def _metadata(self) -> Metadata:
         if self.keyspace and self.partition:

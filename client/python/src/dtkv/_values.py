@@ -114,6 +114,8 @@ def decode(key: bytes) -> str:
 
 
 def to_ms(seconds: float | None) -> int | None:
+    if seconds is not None and not 0 < seconds < math.inf:
+        raise ValueError(f"a TTL is a positive number of seconds, not {seconds}")
     return None if seconds is None else math.ceil(seconds * 1000)
 
 
