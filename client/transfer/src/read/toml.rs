@@ -6,7 +6,11 @@ use crate::error::{Error, Result};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-const BYTES_MAX: usize = 4 << 20;
+const BYTES_MAX: usize = 1 << 20;
+/// Of a lower limit for all files, TOML gets one part in so many.
+const SHARE: usize = 64;
+/// Each dot or bracket can begin a table, which takes the parser a kilobyte.
+const TABLES_MAX: usize = 100_000;
 
 struct Source<'a> {
     text: &'a str,
@@ -14,15 +18,17 @@ struct Source<'a> {
 }
 
 pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
-    while text.fill()? {
-        if text.rest().len() > BYTES_MAX {
-            return Err(Error::new(format!(
-                "TOML is limited to {} MiB; split the file, or use JSON",
-                BYTES_MAX >> 20
-            )));
-        }
-    }
+    let too_large =
+        |limit: String| Error::new(format!("TOML is limited to {limit}; split the file, or use JSON"));
+    let bytes_max = BYTES_MAX.min(sink.options.bytes_max / SHARE);
+    while text.rest().len() <= bytes_max && text.fill()? {}
     let text = text.rest();
+    if text.len() > bytes_max {
+        return Err(too_large(dtkv_client::text::size(bytes_max as u64)));
+    }
+    if text.matches(['.', '[', '{']).count() > TABLES_MAX {
+        return Err(too_large(format!("{TABLES_MAX} dots and opening brackets")));
+    }
     let source = Source { text, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() };
     let table = DeTable::parse(text).map_err(|error| Error {
         line: error.span().map(|span| source.line(span.start)),

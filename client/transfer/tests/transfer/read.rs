@@ -142,6 +142,9 @@ fn limits_stop_large_deep_and_expanding_files() {
     refused("a.json", &deep, "64 levels");
     refused("a.yaml", &deep, "64 levels");
     refused("a.toml", format!("a = {deep}"), "line 1");
+    refused("a.toml", "a.".repeat(100_001), "100000 dots");
+    let small = ReadOptions { bytes_max: 256, ..named("a.toml") };
+    assert!(import("a = 1", &small).unwrap_err().cause.contains("limited to 4 B"));
     let levels: Vec<_> = (1..40).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]", n - 1)).collect();
     refused("a.yaml", format!("a0: &a0 {}\n{}", "x".repeat(1000), levels.join("\n")), "expand to more than");
     refused("a.yaml", "a: &a [*a]", "without end");
