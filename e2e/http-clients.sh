@@ -19,6 +19,6 @@ if ! cmp -s "$program/requirements.txt" "$cache/python/requirements.txt"; then
   "$cache/python/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$program/requirements.txt"
   cp "$program/requirements.txt" "$cache/python"
 fi
-rules=(--no-cache --config client/examples/python/pyproject.toml "$program")
+rules=(--no-cache --config client/python/pyproject.toml "$program")
 "$cache/python/bin/ruff" format --diff "${rules[@]}"
 "$cache/python/bin/ruff" check "${rules[@]}"

@@ -1,20 +1,22 @@
-//! Runs what `e2e/languages.sh` has installed: the examples in `client/examples`, and grpcurl.
+//! Runs what `e2e/languages.sh` has installed: the drivers and examples of the libraries, and grpcurl.
 
 mod balancer;
 pub mod counting;
+mod driver;
 mod process;
 
 pub use balancer::{Balancer, Network};
+pub use driver::{Driver, Failed, Object, Pending};
 pub use process::{PATIENCE, Process};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// Where the image of the examples has the [`bundles`].
 pub const BUNDLES_IN_IMAGE: &str = "/opt/examples";
 
-/// A language with examples.
+/// A language with a library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
     /// With grpcio.
@@ -29,11 +31,30 @@ impl Language {
     /// Every language, once.
     pub const ALL: [Language; 3] = [Language::Python, Language::Go, Language::Java];
 
+    /// The one that `DTKV_LANGUAGE` names, or else all.
+    ///
+    /// # Errors
+    /// When there is no such language.
+    pub fn selected() -> Result<Vec<Language>> {
+        let Ok(name) = std::env::var("DTKV_LANGUAGE") else { return Ok(Language::ALL.into()) };
+        let named = Language::ALL.into_iter().find(|language| language.to_string() == name);
+        Ok(vec![named.context("DTKV_LANGUAGE must be python, go or java")?])
+    }
+
+    /// Starts an example from the [`bundles`] or the [`projects`].
+    ///
+    /// # Errors
+    /// When it has not been built.
+    pub fn start(self, from: &Path, example: &str, environment: &[(&str, &str)]) -> Result<Process> {
+        Process::start(&self.command(&from.display().to_string(), example), environment)
+    }
+
     /// The command for an example with its arguments, like `watch app`. `LANGUAGE` in an argument stands for the name
     /// of the language, which keeps their keys apart.
     pub fn command(self, bundles: &str, example: &str) -> Vec<String> {
         let (name, arguments) = example.split_once(' ').unwrap_or((example, ""));
         let home = format!("{bundles}/{self}");
+        let package = if name == "driver" { name } else { "example" };
         let mut command = match self {
             Language::Python => vec![format!("{home}/bin/python3"), format!("{home}/app/{name}.py")],
             Language::Go => vec![format!("{home}/{name}")],
@@ -44,7 +65,7 @@ impl Language {
                 "-XX:+UseSerialGC".to_owned(),
                 "-cp".to_owned(),
                 format!("{home}/lib/*"),
-                format!("example.{}{}", name[..1].to_uppercase(), &name[1..]),
+                format!("{package}.{}{}", name[..1].to_uppercase(), &name[1..]),
             ],
         };
         command.extend(arguments.split_whitespace().map(|word| word.replace("LANGUAGE", &self.to_string())));
@@ -56,43 +77,6 @@ impl fmt::Display for Language {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(&format!("{self:?}").to_lowercase())
     }
-}
-
-/// Starts an example in each language, in the order of [`Language::ALL`].
-///
-/// # Errors
-/// When the examples have not been built.
-pub fn start(example: &str, address: &str, group: u32) -> Result<Vec<Process>> {
-    start_as(None, example, address, group)
-}
-
-/// Like [`start`], with a directory of credentials.
-///
-/// # Errors
-/// When the examples have not been built.
-pub fn start_as(
-    credentials: Option<&Path>,
-    example: &str,
-    address: &str,
-    group: u32,
-) -> Result<Vec<Process>> {
-    let group = group.to_string();
-    let mut environment = vec![("DTKV_ADDRESS", address), ("DTKV_GROUP", &group)];
-    environment.extend(credentials.and_then(Path::to_str).map(|directory| ("DTKV_CREDENTIALS", directory)));
-    start_with(example, &environment)
-}
-
-/// Like [`start`], in a keyspace.
-///
-/// # Errors
-/// When the examples have not been built.
-pub fn start_in(keyspace: &str, example: &str, address: &str) -> Result<Vec<Process>> {
-    start_with(example, &[("DTKV_ADDRESS", address), ("DTKV_KEYSPACE", keyspace)])
-}
-
-fn start_with(example: &str, environment: &[(&str, &str)]) -> Result<Vec<Process>> {
-    let bundles = bundles()?.display().to_string();
-    Language::ALL.iter().map(|it| Process::start(&it.command(&bundles, example), environment)).collect()
 }
 
 /// Starts `grpcurl -plaintext` with these arguments.
@@ -120,12 +104,21 @@ fn start_grpcurl(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Pro
     Process::start(&command, environment)
 }
 
-/// The directory with the examples and the runtime of each language.
+/// The directory with the driver, the examples and the runtime of each language.
 ///
 /// # Errors
 /// When the examples have not been built.
 pub fn bundles() -> Result<PathBuf> {
     installed("run")
+}
+
+/// The directory with a user's project in each language: the examples `counter` and `service`, which got the library
+/// from a wheel, by `go get`, or as a Maven dependency.
+///
+/// # Errors
+/// When they have not been built.
+pub fn projects() -> Result<PathBuf> {
+    installed("projects")
 }
 
 fn installed(name: &str) -> Result<PathBuf> {

@@ -22,8 +22,10 @@ mod cluster {
         mod console;
         mod credentials;
         mod hanging_node;
+        mod moving_in;
         mod output;
         mod tour;
+        mod transfer;
     }
     mod console;
     /// Replicas whose stored state is old, damaged or lost.
@@ -33,6 +35,7 @@ mod cluster {
         mod older_copy;
         mod snapshot;
     }
+    mod empty_values;
     /// Nodes that are killed, paused, stopped or cut off while clients write.
     mod faults {
         mod broken_link;
@@ -69,6 +72,7 @@ mod cluster {
         mod protection;
         pub mod proxy;
         mod refusals;
+        mod transfer;
         mod watches;
     }
     /// Keyspaces and their catalog.
@@ -82,14 +86,17 @@ mod cluster {
         mod plain;
         mod rights;
     }
-    /// The examples in `client/examples`, and grpcurl. `e2e/languages.sh` installs them.
+    /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/languages.sh` installs them.
     mod languages {
+        mod calls;
         mod credentials;
-        mod errors;
+        mod examples;
+        mod faults;
         mod grpcurl;
-        mod large;
-        mod once;
         mod owners;
+        mod scenario;
+        mod watches;
+        mod workload;
     }
     /// Nodes at the limits of their resources.
     mod limits {

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,13 +17,17 @@ pub enum Network {
     Healthy,
     /// Requests arrive, but connections often break instead of delivering a response.
     LosesResponses,
+    /// Requests arrive, but responses do not. When this ends, the connections that have held one back break.
+    HoldsResponses,
     /// Connections break as soon as they carry anything.
     Down,
 }
 
 #[derive(Default)]
 struct State {
+    nodes: Vec<String>,
     network: Network,
+    broken: usize,
     connections: usize,
     silent_below: usize,
     request_bytes: usize,
@@ -42,8 +47,9 @@ impl Balancer {
     /// When no port is free.
     pub async fn start(nodes: Vec<String>) -> Result<Balancer> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (address, state) = (listener.local_addr()?.to_string(), Arc::default());
-        let task = tokio::spawn(accept(listener, nodes, Arc::clone(&state)));
+        let address = listener.local_addr()?.to_string();
+        let state = Arc::new(Mutex::new(State { nodes, ..State::default() }));
+        let task = tokio::spawn(accept(listener, Arc::clone(&state)));
         Ok(Balancer { address, state, task })
     }
 
@@ -63,6 +69,16 @@ impl Balancer {
         state.silent_below = state.connections;
     }
 
+    /// Passes new connections to other nodes.
+    pub fn lead_to(&self, nodes: Vec<String>) {
+        self.state.lock().nodes = nodes;
+    }
+
+    /// Number of connections that the [`Network`] has broken.
+    pub fn broken(&self) -> usize {
+        self.state.lock().broken
+    }
+
     /// Bytes that clients have sent to nodes.
     pub fn request_bytes(&self) -> usize {
         self.state.lock().request_bytes
@@ -75,12 +91,13 @@ impl Drop for Balancer {
     }
 }
 
-async fn accept(listener: TcpListener, nodes: Vec<String>, state: Arc<Mutex<State>>) {
+async fn accept(listener: TcpListener, state: Arc<Mutex<State>>) {
     let mut tasks = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         let number = tasks.len();
         state.lock().connections = number + 1;
         let connection = Connection { number, state: Arc::clone(&state) };
+        let nodes = &state.lock().nodes;
         tasks.spawn(connection.serve(client, nodes[number % nodes.len()].clone()));
     }
 }
@@ -110,11 +127,17 @@ impl Connection {
                 return std::future::pending().await;
             }
             let length = read?;
-            let breaks = match self.state.lock().network {
+            let network = self.state.lock().network;
+            let breaks = match network {
                 Network::Healthy => false,
                 Network::LosesResponses => !is_request && rand::random_ratio(1, 8),
+                Network::HoldsResponses => !is_request,
                 Network::Down => true,
             };
+            while breaks && self.state.lock().network == Network::HoldsResponses {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            self.state.lock().broken += usize::from(breaks);
             if length == 0 || breaks {
                 return Ok(());
             }

@@ -23,7 +23,7 @@ pub fn counted(output: &str) -> Result<u64> {
 pub fn watched(output: &str) -> Result<u64> {
     let mut last = 0;
     for line in output.lines() {
-        if let [what @ ("NODE" | "EVENT_PUT"), _, value] = line.split(' ').collect::<Vec<_>>()[..] {
+        if let [what @ ("NODE" | "PUT" | "EVENT_PUT"), _, value] = line.split(' ').collect::<Vec<_>>()[..] {
             let number = value.parse()?;
             let follows = if what == "NODE" { number >= last } else { number == last + 1 };
             promise!(follows, "the watch printed {line:?} after {last}");

@@ -20,7 +20,11 @@ pub struct Process {
 }
 
 impl Process {
-    pub(super) fn start(words: &[String], environment: &[(&str, &str)]) -> Result<Process> {
+    /// Starts a program with nothing but this environment.
+    ///
+    /// # Errors
+    /// When it is missing.
+    pub fn start(words: &[String], environment: &[(&str, &str)]) -> Result<Process> {
         let (stdout, stderr) = (NamedTempFile::new()?, NamedTempFile::new()?);
         let mut command = Command::new(&words[0]);
         // Variables for proxies and for the runtimes of this machine must not affect the program.
@@ -38,14 +42,6 @@ impl Process {
         let mut text = std::fs::read_to_string(&self.stdout)?;
         text.truncate(text.rfind('\n').map_or(0, |end| end + 1));
         Ok(text)
-    }
-
-    /// Number of retries that an example has reported so far.
-    ///
-    /// # Errors
-    /// When its messages are not UTF-8.
-    pub fn retries(&self) -> Result<usize> {
-        Ok(std::fs::read_to_string(&self.stderr)?.matches("retrying after").count())
     }
 
     /// Waits for a condition of the running program.

@@ -110,8 +110,7 @@ async fn services_in_python_go_and_java_keep_working_through_a_rolling_update() 
         progress(namespace, language).await?;
         for (example, _) in EXAMPLES {
             let log = log(namespace, language, example).await?;
-            let retries: Vec<&str> = log.lines().filter(|line| line.contains("retrying after")).collect();
-            println!("{language} {example}: {} lines, retries: {retries:#?}", log.lines().count());
+            println!("{language} {example}: {} lines", log.lines().count());
         }
     }
     managed.namespace.finish().await

@@ -73,12 +73,12 @@ async fn the_page_about_http_prints_what_it_says() -> Result<()> {
     cluster.finish()
 }
 
-async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
+pub async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
     let directory = tempfile::tempdir()?;
     cluster.wait_for_labels().await?;
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
     let steps = steps(&console(page).replace("my-host", host.trim()));
-    ensure!(steps.len() > 20, "only {} commands were found", steps.len());
+    ensure!(steps.len() > 15, "only {} commands were found", steps.len());
     let programs = host::program("dtkv")?;
     let programs = programs.parent().context("programs are in a directory")?.display().to_string();
     let mut script = format!(

@@ -1,61 +1,55 @@
-//! Every language connects with TLS and a token, and is kept to its prefix.
+//! Tokens, certificates and the CA are replaced while the applications run.
 
+use super::scenario::{self, App, each, rules, wait_stored};
+use super::watches::{wait_cached, wait_seen};
 use anyhow::{Result, ensure};
+use dtkv_credentials::issue::{Authority, DAY};
+use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::token;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{self, Language, PATIENCE, grpcurl_as};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, Keys};
+use dtkv_e2e::languages::{Network, Object, PATIENCE, grpcurl_as};
+use serde_json::json;
+use std::time::SystemTime;
 
-fn rules(tokens: &[&str]) -> String {
-    let hashes: Vec<String> = tokens.iter().copied().map(token::hash).collect();
-    format!(
-        "mode = 'enforce'
-         tokens.shop = {hashes:?}
-         allow = [{{ who = ['token:shop'], prefix = 'shop', verbs = ['read', 'write'] }}]"
-    )
+fn role() -> Role {
+    Role::Client("shop".to_owned())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_opens_its_prefix_and_is_replaced_without_a_restart() -> Result<()> {
-    let options = ClusterOptions::new(3, 1).with_rules().with_long_elections();
-    let cluster = Cluster::start("languages-credentials", "the test sets rules", options).await?;
-    let (old, new) = (token::generate("shop")?, token::generate("shop")?);
-    let shop = cluster.keys().store_token("shop", &old)?;
-    cluster.set_rules(&rules(&[&old, &new])).await?;
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
-    group.mkdir("shop").await?;
-    let follower = cluster.node(cluster.follower(1).await?).client_address();
-    let start = |example| languages::start_as(Some(&shop), example, &follower, 1);
-
-    let mut watchers = start("watch shop")?;
-    for watcher in &mut watchers {
-        watcher.wait_for("LISTING").await?;
-    }
-    let mut holders = start("lock shop.LANGUAGE-lock shop.LANGUAGE-work")?;
-    for ((language, holder), watcher) in Language::ALL.iter().zip(&mut holders).zip(&mut watchers) {
-        holder.wait_for("acquired").await?;
-        watcher.wait_for(&format!("PUT shop.{language}-work")).await?;
-    }
-    drop(holders);
-
+/// The nodes accept the new token, and no earlier one. They also accept the certificate of [`role`].
+async fn replace_token(cluster: &Cluster) -> Result<String> {
+    let token = token::generate("shop")?;
     // Editors end a file with a line end.
-    cluster.keys().store_token("shop", &format!("{new}\n"))?;
-    cluster.set_rules(&rules(&[&new])).await?;
-    group.put("shop.later", "1").await?;
-    for mut watcher in watchers {
-        watcher.wait("the end of the old token's stream", |it| Ok(it.retries()? > 0)).await?;
-        watcher.wait_for("PUT shop.later").await?;
-    }
+    cluster.keys().store_token("shop", &format!("{token}\n"))?;
+    let certificate = format!("cert:{}", Name::new(role(), cluster.cluster_id()));
+    cluster.set_rules(&rules(&["token:shop", &certificate], &line(&token))).await?;
+    Ok(token)
+}
 
-    for example in start("register bank web:80")? {
-        let output = example.exit().await?;
-        let has = |text| output.stderr.contains(text);
-        ensure!(output.code == Some(1) && has("token:shop may not write bank"), "{output:?}");
-        ensure!(
-            has("FORBIDDEN (did not happen)") && (has("PERMISSION_DENIED") || has("PermissionDenied")),
-            "{output:?}"
-        );
-    }
+fn line(token: &str) -> String {
+    format!("shop = {:?}", token::hash(token))
+}
 
+/// Afterwards, no connection is open, and no earlier certificate is trusted.
+async fn replace_ca(cluster: &mut Cluster, token: &str) -> Result<()> {
+    cluster.kill_all()?;
+    let (nodes, keys) = (cluster.node_ids(), cluster.keys_mut());
+    keys.authority = Authority::create(&keys.cluster_id, SystemTime::now() - DAY, DAY * 10)?;
+    keys.trusted = keys.authority.certificate().pem();
+    keys.issue("operator", Role::Operator)?;
+    keys.issue("certified", role())?;
+    keys.store_token("shop", token)?;
+    for node in nodes {
+        keys.issue(&format!("n{node}"), Role::Node(node))?;
+    }
+    cluster.restart_all().await?;
+    cluster.wait_ready().await
+}
+
+async fn grpcurl_is_kept_to_its_prefix(cluster: &Cluster) -> Result<()> {
+    let (shop, follower) =
+        (cluster.keys().path("shop"), cluster.node(cluster.follower(1).await?).client_address());
     // The keys are shop.a and bank.
     for (key, expected) in [("c2hvcC5h", "\"index\""), ("YmFuaw==", "Code: PermissionDenied")] {
         let put = format!(r#"{{"group_id": 1, "key": "{key}", "value": "b25l"}}"#);
@@ -63,6 +57,89 @@ async fn a_token_opens_its_prefix_and_is_replaced_without_a_restart() -> Result<
             grpcurl_as(&shop, &["-max-time", "60", "-d", &put, &follower, "dtkv.v1.Kv/Put"])?.exit().await?;
         ensure!(output.stdout.contains(expected) || output.stderr.contains(expected), "{output:?}");
     }
+    let group = cluster.client().group(1).with_timeout(PATIENCE);
     ensure!(group.get("shop.a").await?.is_some() && group.get("bank").await?.is_none());
-    cluster.finish()
+    Ok(())
+}
+
+async fn nodes_of_another_ca_are_not_trusted(apps: &[App], cluster: &Cluster, token: &str) -> Result<()> {
+    let credentials = Keys::create(cluster.keys().path("foreign"))?.store_token("shop", token)?;
+    each(apps, async |app| {
+        let options = json!({ "group": 1, "credentials": credentials, "timeout_ms": 2_000 });
+        // A library may connect at once, or with its first call.
+        let Ok(store) = app.connect(options).await else { return Ok(()) };
+        let failed = store.send("get", json!({ "key": "~" })).await?.failure().await?;
+        ensure!(!failed.message.contains(token), "the error shows the token");
+        store.close().await
+    })
+    .await
+    .map(drop)
+}
+
+/// The retry of a write is refused, but its first attempt has happened.
+async fn withdraw_rights(apps: &[App], stores: &[&Object<'_>], cluster: &Cluster, token: &str) -> Result<()> {
+    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let mut puts = Vec::new();
+    for (app, store) in apps.iter().zip(stores) {
+        store.call("put", json!({ "key": "~.last", "value": "1" })).await?;
+        app.balancer.set(Network::HoldsResponses);
+        puts.push(store.send("put", json!({ "key": "~.last", "value": "2" })).await?);
+        wait_stored(&group, &app.driver.key("~.last"), Some("2")).await?;
+    }
+    cluster.set_rules(&rules(&["sa:bank/teller"], &line(token))).await?;
+    for (app, put) in apps.iter().zip(puts) {
+        app.balancer.set(Network::Healthy);
+        let failed = put.failure().await?;
+        promise!(failed.unknown, "a write that happened ended with {failed:?} {}", app.driver.describe());
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn credentials_are_replaced_without_a_restart() -> Result<()> {
+    let mut cluster = scenario::cluster("credentials", 3).await?;
+    let apps = App::start_all(&cluster).await?;
+    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let watching = each(&apps, async |app| {
+        let store = app.connect(json!({ "group": 1 })).await?;
+        store.call("mkdir", json!({ "key": "~" })).await?;
+        let watch = store.call("watch", json!({ "key": "~" })).await?;
+        wait_seen(&watch, &[]).await?;
+        Ok((store, watch))
+    })
+    .await?;
+
+    let token = replace_token(&cluster).await?;
+    for (app, (store, watch)) in apps.iter().zip(&watching) {
+        store.call("put", json!({ "key": "~.token", "value": "1" })).await?;
+        wait_seen(watch, &[app.driver.key("PUT ~.token 1")]).await?;
+    }
+    grpcurl_is_kept_to_its_prefix(&cluster).await?;
+    nodes_of_another_ca_are_not_trusted(&apps, &cluster, &token).await?;
+
+    let credentials = cluster.keys().issue("certified", role())?;
+    let certified = each(&apps, async |app| {
+        let store = app.connect(json!({ "group": 1, "credentials": credentials })).await?;
+        store.call("put", json!({ "key": "~.certificate", "value": "old" })).await?;
+        Ok((store.call("cache", json!({ "key": "~" })).await?, store))
+    })
+    .await?;
+    replace_ca(&mut cluster, &token).await?;
+    for (app, (cache, store)) in apps.iter().zip(certified) {
+        store.call("put", json!({ "key": "~.certificate", "value": "new" })).await?;
+        wait_cached(&cache, &group, &app.driver.key("~")).await?;
+        store.close().await?;
+    }
+
+    withdraw_rights(&apps, &Vec::from_iter(watching.iter().map(|(store, _)| store)), &cluster, &token)
+        .await?;
+    for (store, watch) in watching {
+        wait_until("the end of the watch", PATIENCE, async || {
+            let last = watch.events().pop().unwrap_or_default();
+            Ok(if last["kind"] == "ERROR" && last["name"] == "FORBIDDEN" { Ok(()) } else { Err(last) })
+        })
+        .await?;
+        store.close().await?;
+    }
+    scenario::finish(apps, cluster).await
 }

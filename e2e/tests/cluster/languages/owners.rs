@@ -1,15 +1,19 @@
-//! Locks and registrations in every language: renewed while nodes fail, lost while the client is paused, and given up
-//! on shutdown.
+//! Registrations, locks and leaderships are kept while nodes fail, lost while their client is paused or cut off, and
+//! given up when they are closed.
 
+use super::scenario::{self, App, PARTS, each, stored, wait_stored};
 use anyhow::{Context, Result, ensure};
-use dtkv_client::admin::NewKeyspace;
 use dtkv_client::{Group, ListOptions, Node};
-use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{self, Balancer, Language, PATIENCE, Process};
+use dtkv_e2e::checker::{locks, promise};
+use dtkv_e2e::languages::{Network, Object, PATIENCE};
 use futures::future::try_join_all;
 use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::time::Instant;
+
+/// So long that no expiry or renewal helps a test along.
+const LONG_MS: u64 = 600_000;
 
 /// The temporary nodes in a directory: the queue of a lock, or the registered services.
 async fn entries(group: &Group, directory: &str) -> Result<Vec<Node>> {
@@ -36,95 +40,193 @@ async fn wait_renewed(group: &Group, directory: String) -> Result<()> {
     .await
 }
 
-async fn wait_all_renewed(group: &Group) -> Result<()> {
-    let directories = Language::ALL.iter().flat_map(|it| [format!("{it}-lock"), format!("{it}-services")]);
-    try_join_all(directories.map(|directory| wait_renewed(group, directory))).await.map(drop)
+/// A client with a registration, a lock and a leadership below one directory.
+struct Owner<'a> {
+    app: &'a App,
+    directory: String,
+    store: Object<'a>,
+    registration: Object<'a>,
+    lock: Object<'a>,
+    leadership: Object<'a>,
 }
 
-async fn written_token(group: &Group, key: &str) -> Result<u64> {
-    let value = group.get(key).await?.and_then(|node| node.value).context("no value")?;
-    Ok(str::from_utf8(&value)?.parse()?)
+impl<'a> Owner<'a> {
+    async fn start(app: &'a App, directory: &str, ttl_ms: u64) -> Result<Owner<'a>> {
+        let store = app.connect(json!({ "keyspace": PARTS })).await?;
+        let request =
+            |name| json!({ "key": format!("{directory}.{name}"), "value": "web:80", "ttl_ms": ttl_ms });
+        let registration = store.call("register", request("services.one")).await?;
+        let lock = store.call("lock", request("lock")).await?;
+        let leadership = store.call("elect", request("election")).await?;
+        Ok(Owner { app, directory: app.driver.key(directory), store, registration, lock, leadership })
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}.{name}", self.directory)
+    }
+
+    fn owned(&self) -> [&Object<'a>; 3] {
+        [&self.registration, &self.lock, &self.leadership]
+    }
+
+    async fn wait_lost(&self) -> Result<()> {
+        try_join_all(self.owned().map(|it| it.call("lost", json!({})))).await.map(drop)
+    }
+
+    async fn writes_are_fenced(&self) -> Result<()> {
+        let (key, guard) = (self.key("work"), self.lock.id);
+        let put = json!({ "op": "put", "key": key, "value": "late" });
+        for (op, request) in [
+            ("put", json!({ "guard": self.leadership.id, "key": key, "value": "late" })),
+            ("put", json!({ "guard": guard, "key": key, "value": "late" })),
+            ("remove", json!({ "guard": guard, "key": key })),
+            ("cas", json!({ "guard": guard, "key": key, "new": "late" })),
+            ("batch_put", json!({ "guard": guard, "items": [[key, "late"]] })),
+            ("txn", json!({ "guard": guard, "if": [], "then": [put], "else": [] })),
+        ] {
+            self.store.refused(op, request, "FENCED").await?;
+        }
+        Ok(())
+    }
+
+    /// Another client takes over while this one is paused.
+    async fn pause(&self, group: &Group) -> Result<()> {
+        let (service, name) = (self.key("services.one"), self.key("lock"));
+        self.store
+            .check("leader", json!({ "key": self.key("election") }), json!({ "value": "web:80" }))
+            .await?;
+        self.app.driver.signal(Signal::STOP)?;
+        let lock = group.lock(&name)?;
+        let grant = lock.try_lock(2 * PATIENCE, PATIENCE).await?.context("the lock did not expire")?;
+        wait_entries(group, &self.key("election"), 0).await?;
+        wait_stored(group, &service, None).await?;
+        group.put_temp(&service, "another process", 2 * PATIENCE).await?;
+
+        self.app.driver.signal(Signal::CONT)?;
+        self.wait_lost().await?;
+        self.writes_are_fenced().await?;
+        for owned in self.owned() {
+            // A library may report the loss again.
+            let _ = owned.send("close", json!({})).await?.reply().await?;
+        }
+        let value = stored(group, &service).await?;
+        promise!(value.as_deref() == Some("another process"), "the key of another owner became {value:?}");
+
+        let again = self.store.send("lock", json!({ "key": name, "ttl_ms": LONG_MS })).await?;
+        wait_entries(group, &name, 2).await?;
+        lock.unlock().await?;
+        let token = again.success().await?.number("token")?;
+        locks::verify_queue(&[self.lock.number("token")?, grant.fencing_token(), token])?;
+        group.remove(&service).await?;
+        self.store.call("register", json!({ "key": service, "value": "web:81", "ttl_ms": LONG_MS })).await?;
+        self.store
+            .check("get", json!({ "key": service }), json!({ "node": { "value": "web:81", "temp": true } }))
+            .await?;
+
+        self.store.close().await?;
+        ensure!(group.get(&name).await?.is_none(), "a closed client holds its lock");
+        ensure!(group.get(&service).await?.is_none(), "a closed client is registered");
+        Ok(())
+    }
 }
 
-async fn shut_down(mut process: Process) -> Result<()> {
-    process.signal(Signal::TERM)?;
-    let output = process.exit().await?;
-    // The JVM exits with 128 plus the signal, even after a clean shutdown.
-    ensure!(matches!(output.code, Some(0 | 143)), "{output:?}");
-    Ok(())
+/// No node can report this loss, so the library has to go by its own clock.
+async fn cut_off(app: &App) -> Result<()> {
+    const TTL_MS: u64 = 5_000;
+    let owner = Owner::start(app, "~.cut", TTL_MS).await?;
+    app.balancer.set(Network::HoldsResponses);
+    let began = Instant::now();
+    owner.wait_lost().await?;
+    // The margin is for a busy machine.
+    ensure!(
+        began.elapsed().as_millis() < u128::from(TTL_MS + 1_500),
+        "the loss was reported after {:?}",
+        began.elapsed()
+    );
+    app.balancer.set(Network::Healthy);
+    owner.store.close().await
 }
 
-async fn pause_holder(group: &Group, language: Language, mut holder: Process) -> Result<()> {
-    let (name, key) = (format!("{language}-lock"), format!("{language}-work"));
-    holder.signal(Signal::STOP)?;
-    let lock = group.lock(&name)?;
-    let grant = lock.try_lock(2 * PATIENCE, PATIENCE).await?.context("the lock did not expire")?;
-    let (theirs, ours) = (written_token(group, &key).await?, grant.fencing_token());
-    group.guarded(&grant).put(&key, ours.to_string()).await?;
-
-    holder.signal(Signal::CONT)?;
-    holder.wait_for(&format!("lost {theirs}\n")).await?;
-    wait_entries(group, &name, 2).await?;
-    promise!(written_token(group, &key).await? == ours, "{language} wrote without the lock");
-
-    lock.unlock().await?;
-    let ask = async || written_token(group, &key).await.map(|it| if it > ours { Ok(()) } else { Err(it) });
-    wait_until(&format!("a higher token in {key}"), PATIENCE, ask).await?;
-    shut_down(holder).await?;
-    ensure!(group.get(&name).await?.is_none(), "{language} did not release the lock");
-    Ok(())
+async fn wait_and_give_up(app: &App, group: &Group) -> Result<()> {
+    let owner = Owner::start(app, "~.queue", LONG_MS).await?;
+    let (key, other) = (owner.key("lock"), app.connect(json!({ "keyspace": PARTS })).await?);
+    owner.registration.close().await?;
+    ensure!(group.get(owner.key("services.one")).await?.is_none(), "a closed registration exists");
+    // A lock also excludes the other threads of its own client.
+    for (store, wait_ms) in [(&other, 0), (&other, 500), (&owner.store, 0), (&owner.store, 200)] {
+        let request = json!({ "key": key, "ttl_ms": LONG_MS, "wait_ms": wait_ms });
+        store.check("lock", request, json!({ "token": null })).await?;
+        wait_entries(group, &key, 1).await?;
+    }
+    let next = owner.store.send("lock", json!({ "key": key, "ttl_ms": LONG_MS })).await?;
+    owner
+        .store
+        .call("put", json!({ "key": owner.key("work"), "value": "1", "guard": owner.lock.id }))
+        .await?;
+    owner.lock.close().await?;
+    locks::verify_queue(&[owner.lock.number("token")?, next.success().await?.number("token")?])?;
+    other.close().await?;
+    owner.store.close().await
 }
 
-async fn pause_service(group: &Group, language: Language, mut service: Process) -> Result<()> {
-    let (directory, key) = (format!("{language}-services"), format!("{language}-services.one"));
-    service.signal(Signal::STOP)?;
-    wait_entries(group, &directory, 0).await?;
-    group.put_temp(&key, "another process", 2 * PATIENCE).await?;
-
-    service.signal(Signal::CONT)?;
-    service.wait_for("taken").await?;
-    group.remove(&key).await?;
-    wait_entries(group, &directory, 1).await?;
-    let address = group.get(&key).await?.and_then(|node| node.value);
-    ensure!(address.as_deref() == Some(b"web:80"), "{language} registered {address:?}");
-    shut_down(service).await?;
-    ensure!(group.get(&key).await?.is_none(), "{language} is still registered");
-    Ok(())
+/// Two candidates of each language lead in turn, and all languages see who leads.
+async fn elect_in_turn(apps: &[App], group: &Group) -> Result<()> {
+    const KEY: &str = "shop.all.election";
+    let connect = async |app| App::connect(app, json!({ "keyspace": PARTS })).await;
+    let stores = try_join_all(apps.iter().chain(apps).map(connect)).await?;
+    let observers = try_join_all(stores.iter().map(|it| it.call("observe", json!({ "key": KEY })))).await?;
+    let all_see = async |value: Value| {
+        for (store, observer) in stores.iter().zip(&observers) {
+            store.check("leader", json!({ "key": KEY }), json!({ "value": value })).await?;
+            let is_seen = async || Ok(observer.events().pop().is_some_and(|event| event["value"] == value));
+            wait_until(&format!("an observer that reports {value}"), PATIENCE, is_seen).await?;
+        }
+        anyhow::Ok(())
+    };
+    all_see(Value::Null).await?;
+    let mut candidates = Vec::new();
+    for (number, store) in stores.iter().enumerate() {
+        let request = json!({ "key": KEY, "value": number.to_string(), "ttl_ms": LONG_MS });
+        candidates.push(store.send("elect", request).await?);
+        wait_entries(group, &format!("{KEY}.lock"), number + 1).await?;
+    }
+    let mut tokens = Vec::new();
+    for (number, candidate) in candidates.into_iter().enumerate() {
+        let leadership = candidate.success().await?;
+        all_see(number.to_string().into()).await?;
+        tokens.push(leadership.number("token")?);
+        leadership.close().await?;
+    }
+    all_see(Value::Null).await?;
+    try_join_all(stores.iter().map(Object::close)).await?;
+    locks::verify_queue(&tokens)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_and_registrations_survive_nodes_but_not_a_pause_of_their_owner() -> Result<()> {
-    let mut cluster =
-        Cluster::start("languages-owners", "the test kills nodes", ClusterOptions::new(3, 1)).await?;
-    cluster.client().admin().keyspace_create(&NewKeyspace::new("app")).await?;
-    let group = cluster.client().keyspace("app").with_timeout(PATIENCE);
-    let balancer = Balancer::start(cluster.endpoints()).await?;
-    let mut holders = languages::start_in("app", "lock LANGUAGE-lock LANGUAGE-work", balancer.address())?;
-    let mut services =
-        languages::start_in("app", "register LANGUAGE-services.one web:80", balancer.address())?;
-    for (holder, service) in holders.iter_mut().zip(&mut services) {
-        holder.wait_for("acquired").await?;
-        service.wait_for("registered").await?;
-    }
-    group.mkdir("watched").await?;
-    for (language, mut watch) in
-        Language::ALL.iter().zip(languages::start_in("app", "watch watched", balancer.address())?)
-    {
-        watch.wait_for("LISTING").await?;
-        group.put("watched.key", language.to_string()).await?;
-        watch.wait_for(&format!("watched.key {language}")).await?;
-    }
+async fn locks_registrations_and_leaders_survive_nodes_but_not_a_pause_of_their_owner() -> Result<()> {
+    let mut cluster = scenario::cluster("owners", 3).await?;
+    let apps = App::start_all(&cluster).await?;
+    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    each(&apps, async |app| wait_and_give_up(app, &group).await).await?;
+    elect_in_turn(&apps, &group).await?;
+    each(&apps, cut_off).await?;
 
+    let owners = each(&apps, async |app| Owner::start(app, "~.kept", 12_000).await).await?;
+    let losses =
+        try_join_all(owners.iter().flat_map(Owner::owned).map(|it| it.send("lost", json!({})))).await?;
     for node in cluster.node_ids() {
         cluster.node_mut(node).kill()?;
-        wait_all_renewed(&group).await.with_context(|| format!("without n{node}"))?;
+        let directories =
+            owners.iter().flat_map(|it| ["services", "lock", "election.lock"].map(|name| it.key(name)));
+        let renewals = try_join_all(directories.map(|directory| wait_renewed(&group, directory)));
+        renewals.await.with_context(|| format!("without n{node}"))?;
         cluster.restart(node).await?;
     }
+    ensure!(losses.into_iter().all(|loss| loss.is_running()), "a loss was reported despite the renewals");
 
-    let holders =
-        Language::ALL.into_iter().zip(holders).map(|(language, it)| pause_holder(&group, language, it));
-    let services =
-        Language::ALL.into_iter().zip(services).map(|(language, it)| pause_service(&group, language, it));
-    tokio::try_join!(try_join_all(holders), try_join_all(services))?;
-    cluster.finish()
+    try_join_all(
+        owners.iter().map(async |it| it.pause(&group).await.with_context(|| it.app.driver.describe())),
+    )
+    .await?;
+    scenario::finish(apps, cluster).await
 }

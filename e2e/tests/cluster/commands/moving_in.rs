@@ -1,0 +1,67 @@
+//! Runs the page for users of etcd, Consul and ZooKeeper, with a real etcd.
+
+use super::tour::prints_what_it_says;
+use anyhow::{Result, ensure};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
+use dtkv_e2e::languages::Process;
+use std::path::Path;
+
+const PAGE: &str = include_str!("../../../../client/docs/from-etcd-and-consul.md");
+
+/// An empty value, a name with dots, and a key with both a value and a child.
+const KEYS: [(&str, &str); 5] = [
+    ("/app/db/password", ""),
+    ("/app/db/url", "postgres://db/shop"),
+    ("/app/hosts/web.example.org", "up"),
+    ("/app/log", "info"),
+    ("/app/log/sql", "debug"),
+];
+
+/// Returns an etcd that has the [`KEYS`], and the command that reaches it.
+async fn start_etcd(directory: &Path) -> Result<(Process, String)> {
+    let programs = host::installed("etcd/bin", "e2e/etcd.sh")?;
+    let ports = host::free_ports(2)?;
+    let [clients, peers] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
+    let command = [
+        programs.join("etcd").display().to_string(),
+        format!("--data-dir={}/etcd", directory.display()),
+        format!("--listen-client-urls={clients}"),
+        format!("--advertise-client-urls={clients}"),
+        format!("--listen-peer-urls={peers}"),
+    ];
+    // etcd 3.4 starts on Arm only with this variable, and ignores it elsewhere.
+    let etcd = Process::start(&command, &[("ETCD_UNSUPPORTED_ARCH", "arm64")])?;
+    let (etcdctl, endpoints) = (programs.join("etcdctl"), format!("--endpoints={clients}"));
+    for (key, value) in KEYS {
+        let put =
+            async || run_program(&etcdctl, &[&endpoints, "put", key, value], "").await?.success().map(drop);
+        wait_until("a put into etcd", PATIENCE, put).await?;
+    }
+    Ok((etcd, format!("'{}' {endpoints} --dial-timeout=60s --command-timeout=60s", etcdctl.display())))
+}
+
+/// Our column in the table of commands, from top to bottom.
+async fn run_table(cluster: &Cluster) -> Result<()> {
+    let commands = Vec::from_iter(PAGE.split("| `dtkv ").skip(1).filter_map(|rest| rest.split('`').next()));
+    ensure!(commands.len() > 15, "only {} commands were found", commands.len());
+    cluster.dtkv(&["keyspace", "create", "table"]).await?.success()?;
+    for command in commands {
+        let limit = if command.starts_with("watch") { " -n 1" } else { "" };
+        let line = format!("-K table {command}{limit}");
+        let output = cluster.dtkv(&Vec::from_iter(line.split(' '))).await?;
+        ensure!(output.code == Some(0), "{command}: {output:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_page_for_users_of_etcd_prints_what_it_says() -> Result<()> {
+    let options = ClusterOptions::new(1, 1).in_plaintext();
+    let cluster = Cluster::start("moving-in", "the page starts with a new cluster", options).await?;
+    let directory = tempfile::tempdir()?;
+    let (_etcd, etcdctl) = start_etcd(directory.path()).await?;
+    prints_what_it_says(&PAGE.replace("$ etcdctl", &format!("$ {etcdctl}")), &cluster).await?;
+    run_table(&cluster).await?;
+    cluster.finish()
+}

@@ -1,0 +1,110 @@
+//! Shared by all parts of the scenario: a cluster with TLS and rules, and an application in each language.
+
+use anyhow::{Context, Result};
+use dtkv_client::Group;
+use dtkv_client::admin::NewKeyspace;
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::languages::{Balancer, Driver, Language, Object, PATIENCE};
+use futures::future::try_join_all;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+/// A keyspace that is one tree.
+pub const TREE: &str = "tree";
+/// A keyspace in which `~` is above the partitions, and `~.a` is one.
+pub const PARTS: &str = "parts";
+
+/// Opens the prefix `shop` to these identities, and all of [`TREE`]. `token` is a line for `[tokens]`.
+pub fn rules(who: &[&str], token: &str) -> String {
+    format!(
+        "mode = 'enforce'
+         tokens.{token}
+         allow = [
+           {{ who = {who:?}, prefix = 'shop', verbs = ['read', 'write'] }},
+           {{ who = {who:?}, keyspaces = ['*'], prefix = 'shop', verbs = ['read', 'write'] }},
+           {{ who = {who:?}, keyspaces = ['{TREE}'], prefix = '', verbs = ['read', 'write'] }},
+         ]"
+    )
+}
+
+/// Starts nodes with group 1 and both keyspaces. The credentials `shop` have a token for them.
+pub async fn cluster(part: &str, nodes: u64) -> Result<Cluster> {
+    let options = ClusterOptions::new(nodes, 1).with_rules();
+    let replicas = options.replicas;
+    let cluster = Cluster::start(&format!("languages-{part}"), "the test sets rules", options).await?;
+    for keyspace in [NewKeyspace::new(TREE), NewKeyspace::new(PARTS).partition_depth(3).shards(2)] {
+        cluster.client().admin().keyspace_create(&keyspace.replicas(replicas)).await?;
+    }
+    cluster.set_rules(&rules(&["token:shop"], &cluster.keys().token("shop")?)).await?;
+    Ok(cluster)
+}
+
+/// A process with one of the libraries, and its own way to the nodes.
+pub struct App {
+    pub driver: Driver,
+    pub balancer: Balancer,
+    credentials: Option<PathBuf>,
+}
+
+impl App {
+    pub async fn start_all(cluster: &Cluster) -> Result<Vec<App>> {
+        let mut apps = Vec::new();
+        for language in Language::selected()? {
+            let (driver, balancer) = (Driver::start(language)?, Balancer::start(cluster.endpoints()).await?);
+            let credentials = cluster.credentials().map(|_| cluster.keys().path("shop"));
+            apps.push(App { driver, balancer, credentials });
+        }
+        Ok(apps)
+    }
+
+    /// The request `connect`. The options name a keyspace or group, and override the defaults.
+    pub fn options(&self, options: Value) -> Value {
+        // Calls last longer than the test waits, so it notices if a library retries a permanent failure.
+        let mut all =
+            json!({ "addresses": [self.balancer.address()], "timeout_ms": 2_000 * PATIENCE.as_secs() });
+        if let Some(credentials) = &self.credentials {
+            all["credentials"] = json!(credentials);
+        }
+        for (name, value) in options.as_object().into_iter().flatten() {
+            all[name] = value.clone();
+        }
+        all
+    }
+
+    /// A store with a new client.
+    pub async fn connect(&self, options: Value) -> Result<Object<'_>> {
+        self.driver.library().call("connect", self.options(options)).await
+    }
+
+    /// A store of group 1 whose calls give up soon. It has written, so it has a connection and a session.
+    pub async fn impatient(&self) -> Result<Object<'_>> {
+        let connect = async || self.connect(json!({ "group": 1, "timeout_ms": 4_000 })).await.map(Some);
+        let store = wait_until("a connection", PATIENCE, connect).await?;
+        let write = async || store.call("mkdir", json!({ "key": "~" })).await.map(drop);
+        wait_until("a first write", PATIENCE, write).await?;
+        Ok(store)
+    }
+}
+
+/// Runs a step in all languages at the same time.
+pub async fn each<'a, T>(apps: &'a [App], step: impl AsyncFn(&'a App) -> Result<T>) -> Result<Vec<T>> {
+    try_join_all(apps.iter().map(|app| async { step(app).await.with_context(|| app.driver.describe()) }))
+        .await
+}
+
+pub async fn finish(apps: Vec<App>, cluster: Cluster) -> Result<()> {
+    try_join_all(apps.into_iter().map(|app| app.driver.finish())).await?;
+    cluster.finish()
+}
+
+/// A value as the Rust client reads it.
+pub async fn stored(group: &Group, key: &str) -> Result<Option<String>> {
+    let value = group.get(key).await?.and_then(|node| node.value);
+    Ok(value.map(|value| String::from_utf8_lossy(&value).into_owned()))
+}
+
+pub async fn wait_stored(group: &Group, key: &str, value: Option<&str>) -> Result<()> {
+    let is_stored = async || Ok(stored(group, key).await?.as_deref() == value);
+    wait_until(&format!("{value:?} in {key}"), PATIENCE, is_stored).await
+}
