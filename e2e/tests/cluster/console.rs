@@ -34,6 +34,11 @@ async fn it_changes_only_what_the_user_has_seen() -> Result<()> {
 }
 
 #[tokio::test]
+async fn it_imports_and_exports_a_directory() -> Result<()> {
+    run_on_shared_cluster("transfer").await
+}
+
+#[tokio::test]
 async fn html_stays_text_and_foreign_pages_cannot_write() -> Result<()> {
     run_on_shared_cluster("foreign").await
 }

@@ -25,6 +25,7 @@ mod query;
 mod read;
 mod reply;
 mod routes;
+mod transfer;
 mod tree_node;
 mod txn;
 mod write_key;

@@ -76,6 +76,8 @@ pub(crate) struct Inner {
     pub arrivals: Arc<Arrivals>,
     pub unsent: Arc<Unsent>,
     pub backups: Semaphore,
+    /// Imports and exports over HTTP take turns.
+    pub transfers: Arc<Semaphore>,
     pub metrics: ServiceMetrics,
     pub memory: MemoryShare,
     /// Cancelled when the node begins to stop. It still answers requests.
@@ -119,6 +121,7 @@ impl Service {
             history: load::LoadHistory::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),
+            transfers: Arc::new(Semaphore::new(1)),
             options,
             budget,
             arrivals,

@@ -78,7 +78,9 @@ fn operation(route: &Route, path: &str, schemas: &mut SchemaGenerator) -> Value 
     });
     operation["requestBody"] = match route.takes {
         Takes::Nothing => return operation,
-        Takes::Value => json!({"content": {BYTES: {"schema": {"type": "string", "format": "binary"}}}}),
+        Takes::Value | Takes::File => {
+            json!({"content": {BYTES: {"schema": {"type": "string", "format": "binary"}}}})
+        }
         Takes::Json(describe) => json!({"required": true, "content": {JSON: {"schema": describe(schemas)}}}),
     };
     operation

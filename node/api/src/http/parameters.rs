@@ -90,6 +90,26 @@ parameters! {
     WAIT = "wait", Kind::Time;
     /// Only the node with this id.
     NODE = "node", Kind::Number(1, u64::MAX);
+    /// `json` (the default of an export), `jsonl`, `yaml`, `env`, `properties` or `consul`; to import also `toml`, `csv` or `etcd`.
+    FILE_FORMAT = "file_format", Kind::Text;
+    /// Helps to recognize the format.
+    FILE_NAME = "file_name", Kind::Text;
+    /// What separates levels in the keys of the file, like `/`.
+    SEPARATOR = "separator", Kind::Text;
+    /// Every key in the file begins with this.
+    PREFIX = "prefix", Kind::Text;
+    /// Every key in the file begins with this, and loses it.
+    STRIP_PREFIX = "strip_prefix", Kind::Text;
+    /// Which document to read, if a YAML file has several.
+    DOCUMENT = "document", Kind::Number(1, u32::MAX as u64);
+    /// Only reports what would change.
+    DRY_RUN = "dry_run", Kind::Flag;
+    /// Overwrites no key.
+    IF_ABSENT = "if_absent", Kind::Flag;
+    /// After all writes, removes the permanent keys that the file lacks. It needs `plan` or `dry_run`.
+    PRUNE = "prune", Kind::Flag;
+    /// Only if the changes are still those of the dry run that has returned this.
+    PLAN = "plan", Kind::Text;
     /// Only if the node has this ETag or, with `*`, exists.
     IF_MATCH = "If-Match", Kind::Header;
     /// Only if the node does not have this ETag or, with `*`, does not exist.

@@ -29,7 +29,7 @@ pub struct ProblemDetails {
     header: Option<(&'static str, Box<str>)>,
 }
 
-/// Whether the request has changed anything. `partial`: some items of a batch, or some nodes of an owner, have.
+/// Whether the request has changed anything. `partial`: some items of a batch or import, or some nodes of an owner, have.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Outcome")]
@@ -156,7 +156,7 @@ impl From<Failure> for ProblemDetails {
             Reason::ClusterMismatch | Reason::WrongShard => StatusCode::MISDIRECTED_REQUEST,
             Reason::Overloaded => StatusCode::TOO_MANY_REQUESTS,
             Reason::Internal | Reason::Unspecified => StatusCode::INTERNAL_SERVER_ERROR,
-            // For calls on keys, the only precondition is that the leader's release knows them.
+            // For calls on keys, the only precondition is that the releases of the nodes know them.
             Reason::NotLeader | Reason::GroupNotReady | Reason::Stopping | Reason::Precondition => {
                 StatusCode::SERVICE_UNAVAILABLE
             }

@@ -5,6 +5,7 @@ use super::exchange::Exchange;
 use super::parameters::*;
 use super::problem::ProblemDetails;
 use super::reply::HttpResult;
+use super::transfer::{export, import};
 use super::{batch, cluster, keyspaces, locks, owners, read, txn, write_key};
 use crate::monitoring::load;
 use crate::monitoring::overview;
@@ -29,6 +30,7 @@ pub struct Route {
 pub enum Takes {
     Nothing,
     Value,
+    File,
     Json(Describe),
 }
 
@@ -90,6 +92,14 @@ routes! {
     /// Applies a transaction: all or nothing. Without `else`, conditions that do not hold return 412.
     Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY, ALLOW_EMPTY]
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
+
+    /// Returns the permanent keys of a directory as a file.
+    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX]
+        export::run, Takes::Nothing => export::ExportResult;
+    /// Writes the keys of a file into a directory. It is not atomic, and can be repeated.
+    Import: POST "/v1/groups/{group}/import/{key}"
+        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, DRY_RUN, IF_ABSENT, PRUNE, PLAN]
+        import::run, Takes::File => import::ImportResult;
 
     /// Shows who holds a lock and who waits for it.
     GetLock: GET "/v1/groups/{group}/locks/{key}" [CONSISTENCY]

@@ -6,7 +6,7 @@ import { storedToken } from "./token.js";
 
 /**
  * @typedef {{ method?: string, headers?: Record<string, string>, body?: BodyInit, signal?: AbortSignal }} Options
- * @typedef {{ status: number, code: string, detail: string, outcome: "did_not_happen" | "unknown" }} Failure
+ * @typedef {{ status: number, code: string, detail: string, outcome: "did_not_happen" | "unknown" | "partial" }} Failure
  */
 
 /** A node that works answers within its own timeout of 5 s. The rest is for slow networks. */
@@ -26,7 +26,7 @@ export class ApiError extends Error {
     this.isUnreachable = status === 0;
     this.isTransient = status === 0 || status === 429 || (status >= 500 && code !== "QUOTA_EXCEEDED");
     this.lacksQuorum = ["GROUP_NOT_READY", "NOT_LEADER", "TIMEOUT"].includes(code);
-    this.mayHaveHappened = outcome === "unknown";
+    this.mayHaveHappened = outcome !== "did_not_happen";
   }
 }
 
@@ -54,8 +54,8 @@ export function send(path, options) {
  * @param {Options} options
  * @returns {Promise<unknown>}
  */
-export async function request(path, options) {
-  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+export async function request(path, options, timeoutMs = TIMEOUT_MS) {
+  const timeout = AbortSignal.timeout(timeoutMs);
   const signal = options.signal ? AbortSignal.any([options.signal, timeout]) : timeout;
   try {
     const response = await send(path, { ...options, signal });

@@ -2,7 +2,7 @@
 
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Key } from "../lib/key.js" */
-/** @import { Caller, KeyNode, KeyPage, Keyspace } from "./types.js" */
+/** @import { Caller, ExportResult, ImportResult, KeyNode, KeyPage, Keyspace, KeyValue } from "./types.js" */
 /** @import { Space } from "../lib/space.js" */
 import { fromBinary, fromText } from "../lib/bytes.js";
 import { checkKey, encodeKey, keyOfText, parentOf } from "../lib/key.js";
@@ -25,6 +25,8 @@ import { watch } from "./watch.js";
 
 /** After this time, old data is more useful than none. */
 const FRESH_TIMEOUT = "2s";
+/** For an import or export, the node makes many calls. */
+const TRANSFER_TIMEOUT_MS = 120_000;
 
 /** @type {Set<Space>} The spaces that cannot confirm every read, according to the last status or a failure since. */
 let unavailable = new Set();
@@ -216,6 +218,18 @@ export class Store {
     return write(this.#path(parentOf(key), query, "locks"), { method: "DELETE" });
   }
 
+  /** @param {Key} key @param {Query} query @param {AbortSignal} signal */
+  async exportFile(key, query, signal) {
+    const path = this.#path(key, query, "export");
+    return /** @type {ExportResult} */ (await request(path, { signal }, TRANSFER_TIMEOUT_MS));
+  }
+
+  /** @param {Key} key @param {ArrayBuffer} body @param {Query} query @param {AbortSignal} [signal] */
+  async importFile(key, body, query, signal) {
+    const path = this.#path(key, query, "import");
+    return /** @type {ImportResult} */ (await request(path, { method: "POST", body, signal }, TRANSFER_TIMEOUT_MS));
+  }
+
   /** @param {Key} key @param {Query} query */
   #path(key, { next, ...query }, collection = "keys") {
     // The browser would resolve a key like ".." to another path.
@@ -228,6 +242,9 @@ export class Store {
     return `${kindOf(this.space)}s/${this.space}/${collection}/${encodeKey(key)}${parameters && `?${parameters}`}`;
   }
 }
+
+/** @param {KeyValue} node @returns {Key} */
+export const keyOf = ({ key, key_base64 }) => (key_base64 ? atob(key_base64) : keyOfText(key));
 
 /** @param {Entry} entry */
 export const bytesOf = ({ value = "", value_base64 }) =>
@@ -243,7 +260,7 @@ function toListing({ nodes = [], ...node }, isStale) {
 
 /** @param {KeyNode} node @param {boolean} isStale @returns {Entry} */
 function toEntry(node, isStale) {
-  const key = node.key_base64 ? atob(node.key_base64) : keyOfText(node.key);
+  const key = keyOf(node);
   // Time without a quorum does not count against a TTL, so a countdown would be wrong.
   const left = isStale ? undefined : node.ttl_remaining_ms;
   const isImplicit = node.kind === "dir" && node.child_count === undefined;

@@ -23,6 +23,14 @@
  */
 
 /**
+ * @typedef {Pick<KeyNode, "key" | "key_base64" | "value" | "value_base64">} KeyValue
+ * @typedef {{ content: string, keys: number, omitted: number, notes: string[] }} ExportResult
+ * @typedef {KeyValue & { action: string, old?: KeyValue }} ImportChange
+ * @typedef {Record<"created" | "changed" | "same" | "kept" | "moved" | "removed", number>} ImportCounts
+ * @typedef {ImportCounts & { file_format: string, changes: ImportChange[], notes: string[], plan: string }} ImportResult
+ */
+
+/**
  * @typedef {{ prefix: string, groups?: number[], keyspaces?: string[], read: boolean, write: boolean }} Right
  *
  * @typedef {object} Caller

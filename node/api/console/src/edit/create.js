@@ -11,7 +11,7 @@ import { keyFault, keyOfText, parseKey, showKey } from "../lib/key.js";
 import { partitionRule } from "../lib/space.js";
 import { go } from "../route.js";
 import { ask, createDialog } from "../ui/dialog.js";
-import { field, form, h, patch, textArea, textInput } from "../ui/dom.js";
+import { choice, field, form, h, patch, textArea, textInput } from "../ui/dom.js";
 import { banner, Notice } from "../ui/notice.js";
 
 const KINDS = { text: "Text value", hex: "Binary value, as hex", empty: "Empty value", dir: "Directory" };
@@ -89,11 +89,7 @@ function faultOf(store, key) {
 function createFields(directory = "") {
   const name = textInput({ required: true, value: directory && `${showKey(directory)}.` });
   const advice = h("div", { role: "status" });
-  const kind = h(
-    "select",
-    {},
-    Object.entries(KINDS).map(([value, label]) => h("option", { value }, label)),
-  );
+  const kind = choice(KINDS);
   const value = textArea({ required: true, rows: 5 });
   const ttl = textInput({ placeholder: "None" });
   const valueField = field("Value", value);

@@ -7,6 +7,8 @@ import { Editor } from "../edit/editor.js";
 import { askToRelease } from "../edit/release.js";
 import { askToRemove } from "../edit/remove.js";
 import { askToUndo, findSave } from "../edit/undo.js";
+import { askToExport } from "../transfer/export.js";
+import { askToImport } from "../transfer/import.js";
 /** @import { Entry, Listing, Store } from "../api/store.js" */
 /** @import { Draft } from "../edit/drafts.js" */
 /** @import { Key } from "../lib/key.js" */
@@ -24,6 +26,8 @@ export class Detail {
   #remove = button("Remove", () => askToRemove(this.#store, this.key, this.#signal), { hidden: true });
   #undo = button("Undo save", () => this.#act(askToUndo, this.#entry, "Undone"), { hidden: true });
   #release = button("Release", () => this.#act(askToRelease, this.#holder, "Released"), { hidden: true });
+  #export = button("Export", () => askToExport(this.#store, this.key, this.#signal), { hidden: true });
+  #import = button("Import", () => askToImport(this.#store, this.key, this.#signal), { hidden: true });
   #failure = new Notice();
   /** @type {Set<Key>} The children whose secrets are shown. */
   #revealed = new Set();
@@ -52,7 +56,8 @@ export class Detail {
     this.#store = store;
     this.#signal = signal;
     const notice = new Notice();
-    const actions = h("div", { class: "bar" }, this.#saved, this.#undo, this.#edit, this.#release, this.#remove);
+    const buttons = [this.#undo, this.#edit, this.#export, this.#import, this.#release, this.#remove];
+    const actions = h("div", { class: "bar" }, this.#saved, buttons);
     const header = h("header", { class: "bar" }, breadcrumbs(store, key), actions);
     this.element = h(
       "div",
@@ -107,6 +112,15 @@ export class Detail {
     const body = this.#updateBody(entry);
     if (body.parentNode !== this.#body) fill(this.#body, body);
     this.#offerActions(draft ? null : entry);
+    this.#offerTransfers(entry);
+  }
+
+  /** An import can also create the directory. @param {Listing | null} entry */
+  #offerTransfers(entry) {
+    const isDirectory = entry?.kind === "dir" && !entry.owner && !entry.isStale;
+    const isMissing = !entry && !this.#editor && !this.#store.staleness;
+    this.#export.hidden = !isDirectory;
+    this.#import.hidden = !((isDirectory || isMissing) && this.#store.may("write", this.key));
   }
 
   /** Hides every action that would fail. @param {Entry | null} entry */

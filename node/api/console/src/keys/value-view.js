@@ -10,6 +10,7 @@ import { hasSecret, isSecretKey, MASK, mask } from "../lib/secrets.js";
 import { sleep } from "../lib/tasks.js";
 import { adjust } from "../route.js";
 import { button, h, patch } from "../ui/dom.js";
+import { download } from "../ui/download.js";
 import { muted } from "../ui/layout.js";
 import { onReveal, textBlocks, visibleText } from "../ui/text.js";
 import { VirtualList } from "../ui/virtual-list.js";
@@ -51,7 +52,7 @@ export class ValueView {
       this.#size,
       this.#reveal,
       this.#copy,
-      button("Download", () => this.#download()),
+      button("Download", () => download(showKey(this.#entry?.key ?? ""), this.#bytes)),
     );
     this.element = h("div", { class: "card column value" }, header, this.#text, this.#hex.element);
     this.element.addEventListener("animationend", () => this.element.classList.remove("changed"));
@@ -142,13 +143,6 @@ export class ValueView {
     );
     await sleep(1500);
     patch(this.#copy, "Copy");
-  }
-
-  async #download() {
-    const href = URL.createObjectURL(new Blob([this.#bytes], { type: "application/octet-stream" }));
-    h("a", { href, download: showKey(this.#entry?.key ?? "") }).click();
-    await sleep(10_000);
-    URL.revokeObjectURL(href);
   }
 }
 

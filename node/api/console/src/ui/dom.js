@@ -104,6 +104,14 @@ export const textInput = (attributes) => h("input", { ...VERBATIM, ...attributes
 /** @param {Attributes} attributes */
 export const textArea = (attributes) => h("textarea", { ...VERBATIM, ...attributes });
 
+/** @param {Record<string, string>} labels By value. */
+export const choice = (labels) =>
+  h(
+    "select",
+    {},
+    Object.entries(labels).map(([value, label]) => h("option", { value }, label)),
+  );
+
 /** @param {string} label @param {HTMLElement} control @param {string} [hint] */
 export const field = (label, control, hint) =>
   h("div", { class: "field" }, h("label", {}, label, control), hint && h("small", {}, hint));

@@ -51,7 +51,7 @@ export const banner = (severity, ...content) =>
   h("div", { class: `notice ${severity}` }, icon(severity), h("p", {}, ...content));
 
 /** Messages of the node begin in lower case and have no period. @param {unknown} error */
-function sentence(error) {
+export function sentence(error) {
   const text = error instanceof Error ? error.message : String(error);
   return text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/\.?$/, ".");
 }

@@ -40,6 +40,9 @@ test("a token shows and offers only what its rules allow", async (page) => {
   await page.getByRole("link", { name: /shop.\s*name/ }).click();
   await seesValue(page, "original");
   assert.equal(await button(page, "Edit").or(button(page, "Remove")).count(), 0);
+  await openKey(page, "shop");
+  await button(page, "Export").waitFor();
+  assert.equal(await button(page, "Import").count(), 0);
   await openKey(page, "bank.name");
   await sees(region(page, "Chosen key"), "You may not read this key");
   await openKey(page, "shop.cart");

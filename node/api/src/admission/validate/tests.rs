@@ -198,7 +198,9 @@ fn no_flag_is_passed_over_in_silence() {
             };
             let has_key = !matches!(kind, Kind::Batch | Kind::KeepAlive | Kind::DropOwner);
             let key: &[u8] = if has_key { b"k" } else { b"" };
-            let mut bytes = pack(&[Op::new(kind, key, b"")]);
+            // With an empty value, the bit of `recursive` allows that value.
+            let value: &[u8] = if kind == Kind::Put { b"v" } else { b"" };
+            let mut bytes = pack(&[Op::new(kind, key, value)]);
             bytes[1] = 1 << bit;
             // What the flag announces, all of it zero: client and sequence, ttl, index, an empty
             // expectation, a token and an empty lock.

@@ -321,8 +321,22 @@ fn passed_ms() -> impl Strategy<Value = (u64, u64)> {
     (prop_oneof![4 => 0u64..4, 2 => 0u64..30, 1 => 50u64..300], prop_oneof![9 => Just(0), 1 => 0u64..50])
 }
 
+/// Queues at several locks, so that one entry often makes more than one grant.
+fn contention() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        4 => prop::sample::select(vec!["lock", "b"])
+            .prop_map(|key| Action::TryLock { key: key.to_owned(), hold_ms: 1_000, wait_ms: 1_000 }),
+        1 => Just(Action::DropOwner),
+        1 => action(),
+    ]
+}
+
 pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let step = (action(), client(), guard(), passed_ms());
+    prop_oneof![19 => steps_of(action()).boxed(), 1 => steps_of(contention()).boxed()]
+}
+
+fn steps_of(action: impl Strategy<Value = Action>) -> impl Strategy<Value = Vec<Step>> {
+    let step = (action, client(), guard(), passed_ms());
     prop::collection::vec(step, 1..80).prop_map(|steps| {
         let mut now_ms = 1_000;
         let at = |(action, client, guard, (passed_ms, behind_ms))| {

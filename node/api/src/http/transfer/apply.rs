@@ -1,0 +1,138 @@
+//! Applies the plan of an import. A write names the version that was compared, so it cannot replace a later one.
+
+use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::problem::ProblemDetails;
+use crate::http::tree_node::hex;
+use bytes::Bytes;
+use dtkv_client::Node;
+use dtkv_contract::v1::txn_op::Op;
+use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+use dtkv_transfer::{Action, Change, Move, Plan, own_value};
+use futures::future::join_all;
+use prost::Message;
+use ring::digest::{Context, SHA256};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+
+/// Leaders put concurrent writes into few log entries.
+const STEPS_AT_ONCE: usize = 256;
+
+/// The steps of one stage are independent. A stage begins when all earlier ones have succeeded.
+pub struct Steps(BTreeMap<Stage, Vec<Step>>);
+
+/// The numbers are depths of keys.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Move(usize),
+    Write,
+    Remove(Reverse<usize>),
+    Collapse(Reverse<usize>),
+}
+
+/// A transaction that changes one key.
+struct Step {
+    key: Bytes,
+    ops: Vec<v1::TxnOp>,
+}
+
+impl Steps {
+    /// `nodes` are those that the file was compared with.
+    pub fn of(plan: &Plan, nodes: &[Node]) -> io::Result<Steps> {
+        // The index of a directory changes with the steps below it.
+        let values = nodes.iter().filter(|node| !node.dir);
+        let indexes: HashMap<&[u8], u64> = values.map(|node| (&node.key[..], node.update_index)).collect();
+        let mut steps = Steps(BTreeMap::new());
+        for step in plan.moves() {
+            let Move { key, value, index } = step?;
+            let ops = [remove(&key, Some(index)), put(&own_value(&key), Some(value), None)];
+            steps.add(Stage::Move(depth(&key)), &key, ops);
+        }
+        for change in plan.writes().chain(plan.removals()).chain(plan.collapses()) {
+            let Change { action, ref key, value, .. } = change?;
+            let (index, upwards) = (indexes.get(&key[..]).copied(), Reverse(depth(key)));
+            match action {
+                Action::Created => steps.add(Stage::Write, key, [put(key, value, Some(0))]),
+                Action::Removed => steps.add(Stage::Remove(upwards), key, [remove(key, index)]),
+                Action::Collapsed => {
+                    // An earlier step may have written this child, so its index is not known.
+                    let (child, expect) = (own_value(key).into(), value.clone().map(Bytes::from));
+                    let take = v1::CompareAndSetRequest {
+                        key: child,
+                        expect,
+                        allow_empty: true,
+                        ..Default::default()
+                    };
+                    let ops = [Op::CompareAndSet(take), remove(key, None), put(key, value, None)];
+                    steps.add(Stage::Collapse(upwards), key, ops);
+                }
+                _ => steps.add(Stage::Write, key, [put(key, value, index)]),
+            }
+        }
+        Ok(steps)
+    }
+
+    fn add(&mut self, stage: Stage, key: &[u8], ops: impl IntoIterator<Item = Op>) {
+        let ops = ops.into_iter().map(|op| v1::TxnOp { op: Some(op) }).collect();
+        self.0.entry(stage).or_default().push(Step { key: Bytes::copy_from_slice(key), ops });
+    }
+
+    pub fn digest(&self) -> String {
+        let mut digest = Context::new(&SHA256);
+        for op in self.0.values().flatten().flat_map(|step| &step.ops) {
+            digest.update(&op.encode_length_delimited_to_vec());
+        }
+        hex(&digest.finish().as_ref()[..16])
+    }
+
+    /// Stops at the first failure.
+    pub async fn apply(&self, exchange: &Exchange) -> Result<(), ProblemDetails> {
+        let mut is_partial = false;
+        for stage in self.0.values() {
+            for steps in stage.chunks(STEPS_AT_ONCE) {
+                let results = join_all(steps.iter().map(|step| step.apply(exchange))).await;
+                is_partial |= results.iter().any(|result| matches!(result, Ok(Code::Success)));
+                check(steps, results).map_err(|problem| problem.partial_if(is_partial))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Step {
+    async fn apply(&self, exchange: &Exchange) -> Result<Code, Failure> {
+        let request =
+            v1::TxnRequest { group_id: exchange.group_id, then_ops: self.ops.clone(), ..Default::default() };
+        Ok(exchange.call::<calls::Txn>(&request).await?.code())
+    }
+}
+
+/// An unknown outcome goes before a definite failure.
+fn check(steps: &[Step], results: Vec<Result<Code, Failure>>) -> Result<(), ProblemDetails> {
+    let failed = steps.iter().zip(results).filter(|(_, result)| !matches!(result, Ok(Code::Success)));
+    match failed.min_by_key(|(_, result)| !result.as_ref().is_err_and(|failure| failure.outcome_unknown)) {
+        Some((step, result)) => {
+            Err(result.map_or_else(ProblemDetails::from, ProblemDetails::from).at(&step.key))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Without a value, it creates a directory.
+fn put(key: &[u8], value: Option<Vec<u8>>, expect_index: Option<u64>) -> Op {
+    let (key, create_parents, allow_empty) = (Bytes::copy_from_slice(key), true, true);
+    let Some(value) = value.map(Bytes::from) else {
+        return Op::Mkdir(v1::MkdirRequest { key, create_parents, ..Default::default() });
+    };
+    Op::Put(v1::PutRequest { key, value, create_parents, allow_empty, expect_index, ..Default::default() })
+}
+
+fn remove(key: &[u8], expect_index: Option<u64>) -> Op {
+    Op::Remove(v1::RemoveRequest { key: Bytes::copy_from_slice(key), expect_index, ..Default::default() })
+}
+
+fn depth(key: &[u8]) -> usize {
+    key.split(|byte| *byte == b'.').count()
+}

@@ -1,0 +1,63 @@
+//! A directory as a file.
+
+use super::{BYTES_MAX, Transfer, file_format, text, too_large};
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{PREFIX, SEPARATOR};
+use crate::http::problem::ProblemDetails;
+use crate::http::reply::{self, HttpResult};
+use bytes::BufMut;
+use dtkv_client::Node;
+use dtkv_client::text::size;
+use dtkv_contract::v1::Code;
+use dtkv_transfer::{ExportOptions, Exported, Exporter};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::io;
+
+/// Leaves room for quoting and base64.
+const FILE_BYTES_MAX: usize = 2 * BYTES_MAX;
+
+#[derive(Serialize, JsonSchema)]
+pub struct ExportResult {
+    /// The file.
+    content: String,
+    /// Number of values and empty directories in it.
+    keys: u64,
+    /// Number of permanent keys that its format cannot hold.
+    omitted: u64,
+    /// For people: what was left out, and why.
+    notes: Vec<String>,
+}
+
+pub async fn run(exchange: Exchange) -> HttpResult {
+    let options = ExportOptions {
+        format: file_format(&exchange)?.unwrap_or_default(),
+        under: exchange.key.to_vec(),
+        separator: text(&exchange, SEPARATOR)?,
+        prefix: text(&exchange, PREFIX)?.unwrap_or_default(),
+    };
+    let mut transfer = Transfer::begin(&exchange, false).await?;
+    transfer.read_tree(exchange.key.clone()).await?;
+    let nodes = std::mem::take(&mut transfer.nodes);
+    if nodes.is_empty() {
+        return Err(ProblemDetails::from(Code::NotFound).at(&exchange.key));
+    }
+    transfer.compute(move || Ok(reply::json(&write(&nodes, options).map_err(refusal)?))).await
+}
+
+fn write(nodes: &[Node], options: ExportOptions) -> io::Result<ExportResult> {
+    let mut file = Vec::new();
+    let mut exporter = Exporter::new((&mut file).limit(FILE_BYTES_MAX).writer(), options)?;
+    nodes.iter().try_for_each(|node| exporter.add(node))?;
+    let Exported { keys, omitted, notes } = exporter.finish()?;
+    Ok(ExportResult { content: String::from_utf8(file).map_err(io::Error::other)?, keys, omitted, notes })
+}
+
+fn refusal(error: io::Error) -> ProblemDetails {
+    match error.kind() {
+        io::ErrorKind::WriteZero => {
+            too_large(&format!("the file has more than {}", size(FILE_BYTES_MAX as u64)))
+        }
+        _ => ProblemDetails::invalid(error.to_string()),
+    }
+}
