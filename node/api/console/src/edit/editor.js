@@ -132,7 +132,10 @@ export class Editor {
       overwrites && banner("warning", "Your text replaces the other change."),
       diffCard("Your change", key, this.#seen.bytes, bytes),
     ];
-    const yes = (bytes.length === 0 && "Save empty value") || (fault && "Save invalid JSON") || (overwrites ? "Overwrite" : "Save");
+    const yes =
+      (bytes.length === 0 && "Save empty value") ||
+      (fault && "Save invalid JSON") ||
+      (overwrites ? "Overwrite" : "Save");
     return ask(
       { title: `Save ${showKey(key)}?`, content, yes, no: "Keep editing", isRisky: yes !== "Save" },
       this.#signal,
