@@ -6,7 +6,7 @@ use std::path::Path;
 /// Lowest layer first.
 const LAYERS: Layers<'static> = Layers(&[
     &["cluster_id", "keyspace", "limits", "metadata", "packed", "v1"],
-    &["answer", "error", "input", "placement", "text", "token", "url_token"],
+    &["answer", "error", "input", "placement", "names", "text", "token", "url_token"],
     &["check", "credentials", "retry"],
     &["connection"],
     &["channel"],
