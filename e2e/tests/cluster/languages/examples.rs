@@ -25,22 +25,19 @@ async fn drop_owner(cluster: &Cluster, node: Option<Node>) -> Result<()> {
     cluster.dtkv(&["-g", &cluster.group().to_string(), "drop-owner", &owner]).await?.success().map(drop)
 }
 
-/// With the arguments of the test on Kubernetes.
-async fn run_examples(language: Language, cluster: &Cluster) -> Result<()> {
-    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
-    let (address, id) = (cluster.node(1).client_address(), group.id().to_string());
-    let environment = [("DTKV_ADDRESS", address.as_str()), ("DTKV_GROUP", &id)];
-    let start = |example| language.start(&bundles()?, example, &environment);
-
-    let mut watch = start("watch LANGUAGE")?;
-    let mut counter = language.start(&projects()?, "counter LANGUAGE.count 50", &environment)?;
+async fn count_and_watch(language: Language, environment: &[(&str, &str)]) -> Result<()> {
+    let mut watch = language.start(&bundles()?, "watch LANGUAGE", environment)?;
+    let mut counter = language.start(&projects()?, "counter LANGUAGE.count 50", environment)?;
     watch.wait_for("LISTING").await?;
     let goal = counted(&counter.output()?)? + 5;
     counter.wait("more writes", |it| Ok(counted(&it.output()?)? >= goal)).await?;
     watch.wait("their events", |it| Ok(watched(&it.output()?)? >= goal)).await?;
-    drop((counter, watch));
+    Ok(())
+}
 
-    let mut holder = start("lock LANGUAGE-lock LANGUAGE-work")?;
+async fn lock(language: Language, cluster: &Cluster, environment: &[(&str, &str)]) -> Result<()> {
+    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let mut holder = language.start(&bundles()?, "lock LANGUAGE-lock LANGUAGE-work", environment)?;
     let read = async || scenario::stored(&group, &format!("{language}-work")).await;
     holder.wait_for("acquired").await?;
     let token = wait_until("a guarded write", PATIENCE, read).await?;
@@ -49,15 +46,23 @@ async fn run_examples(language: Language, cluster: &Cluster) -> Result<()> {
     holder.wait_for(&format!("acquired {token}\nlost {token}\nacquired")).await?;
     shut_down(holder).await?;
     ensure!(group.get(format!("{language}-lock")).await?.is_none(), "{language} did not release the lock");
+    Ok(())
+}
 
-    let (mut service, key) = (start("register services.LANGUAGE web:80")?, format!("services.{language}"));
+async fn register(language: Language, cluster: &Cluster, environment: &[(&str, &str)]) -> Result<()> {
+    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let key = format!("services.{language}");
+    let mut service = language.start(&bundles()?, "register services.LANGUAGE web:80", environment)?;
     service.wait_for("registered").await?;
     drop_owner(cluster, group.get(&key).await?).await?;
     wait_stored(&group, &key, Some("web:80")).await.context("after a loss")?;
     shut_down(service).await?;
     ensure!(group.get(&key).await?.is_none(), "{language} is still registered");
+    Ok(())
+}
 
-    let missing = [environment[0], ("DTKV_GROUP", "999")];
+async fn fail(language: Language, address: &str) -> Result<()> {
+    let missing = [("DTKV_ADDRESS", address), ("DTKV_GROUP", "999")];
     let output = language.start(&bundles()?, "register key web:80", &missing)?.exit().await?;
     let is_reported = ["GROUP_NOT_FOUND", "did not happen"].iter().all(|it| output.stderr.contains(it));
     ensure!(output.code == Some(1) && is_reported, "{language}: {output:?}");
@@ -67,7 +72,17 @@ async fn run_examples(language: Language, cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_count_watch_lock_and_register() -> Result<()> {
     let cluster = Cluster::share("languages-examples", 1).await?;
-    try_join_all(Language::selected()?.into_iter().map(|language| run_examples(language, &cluster))).await?;
+    let (address, group) = (cluster.node(1).client_address(), cluster.group().to_string());
+    let environment = [("DTKV_ADDRESS", address.as_str()), ("DTKV_GROUP", &group)];
+    try_join_all(Language::selected()?.into_iter().map(async |language| {
+        tokio::try_join!(
+            count_and_watch(language, &environment),
+            lock(language, &cluster, &environment),
+            register(language, &cluster, &environment),
+            fail(language, &address)
+        )
+    }))
+    .await?;
     cluster.finish()
 }
 

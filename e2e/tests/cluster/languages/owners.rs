@@ -132,7 +132,7 @@ impl<'a> Owner<'a> {
 
 /// No node can report this loss, so the library has to go by its own clock.
 async fn cut_off(app: &App) -> Result<()> {
-    const TTL_MS: u64 = 5_000;
+    const TTL_MS: u64 = 4_000;
     let owner = Owner::start(app, "~.cut", TTL_MS).await?;
     app.balancer.set(Network::HoldsResponses);
     let began = Instant::now();
@@ -211,7 +211,7 @@ async fn locks_registrations_and_leaders_survive_nodes_but_not_a_pause_of_their_
     elect_in_turn(&apps, &group).await?;
     each(&apps, cut_off).await?;
 
-    let owners = each(&apps, async |app| Owner::start(app, "~.kept", 12_000).await).await?;
+    let owners = each(&apps, async |app| Owner::start(app, "~.kept", 10_000).await).await?;
     let losses =
         try_join_all(owners.iter().flat_map(Owner::owned).map(|it| it.send("lost", json!({})))).await?;
     for node in cluster.node_ids() {

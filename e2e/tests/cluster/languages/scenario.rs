@@ -30,7 +30,8 @@ pub fn rules(who: &[&str], token: &str) -> String {
 
 /// Starts nodes with group 1 and both keyspaces. The credentials `shop` have a token for them.
 pub async fn cluster(part: &str, nodes: u64) -> Result<Cluster> {
-    let options = ClusterOptions::new(nodes, 1).with_rules();
+    // Libraries notice a dead stream after two of these intervals.
+    let options = ClusterOptions::new(nodes, 1).with_rules().with("watch.progress_interval_ms", 2_000);
     let replicas = options.replicas;
     let cluster = Cluster::start(&format!("languages-{part}"), "the test sets rules", options).await?;
     for keyspace in [NewKeyspace::new(TREE), NewKeyspace::new(PARTS).partition_depth(3).shards(2)] {
@@ -79,7 +80,7 @@ impl App {
 
     /// A store of group 1 whose calls give up soon. It has written, so it has a connection and a session.
     pub async fn impatient(&self) -> Result<Object<'_>> {
-        let connect = async || self.connect(json!({ "group": 1, "timeout_ms": 4_000 })).await.map(Some);
+        let connect = async || self.connect(json!({ "group": 1, "timeout_ms": 2_000 })).await.map(Some);
         let store = wait_until("a connection", PATIENCE, connect).await?;
         let write = async || store.call("mkdir", json!({ "key": "~" })).await.map(drop);
         wait_until("a first write", PATIENCE, write).await?;
