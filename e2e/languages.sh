@@ -75,7 +75,7 @@ project_go() {
   git -C "$1" add LICENSE client/go
   git -C "$1" -c user.name=test -c user.email=test@example.com commit --quiet --message="Add the library"
   mkdir cmd
-  cp -r "$1"/client/examples/go/{counter,service} cmd
+  cp -R "$1"/client/examples/go/{counter,service} cmd
   go mod init example.com/shop
   # The build of the library has downloaded and verified its dependencies.
   GOPROXY=file://$GOMODCACHE/cache/download GOSUMDB=off go get "$module@main"
