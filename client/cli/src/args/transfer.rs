@@ -10,6 +10,12 @@ fn one_of(formats: &[Format]) -> impl TypedValueParser<Value = Format> + use<> {
         .try_map(|name| name.parse::<Format>())
 }
 
+/// An unset variable in a script must not make `--prune` clear the root.
+fn directory(text: &str) -> Result<Rooted, String> {
+    let key = text.parse::<Rooted>().ok().filter(|_| !text.is_empty());
+    key.ok_or_else(|| "the key is empty; write . for the root".to_owned())
+}
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Checks the whole file, compares it with the store, and writes only what differs. An import is not
@@ -29,7 +35,7 @@ pub struct ImportArgs {
     /// File to read; - = standard input
     pub file: String,
     /// Directory that gets the keys; . is the root
-    #[arg(long, default_value = ".", value_name = "KEY")]
+    #[arg(long, default_value = ".", value_parser = directory, value_name = "KEY")]
     pub under: Rooted,
     /// Format of the file; recognized by its name and content unless given
     #[arg(long, value_parser = one_of(&Format::ALL))]

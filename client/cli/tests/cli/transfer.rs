@@ -47,6 +47,7 @@ yaml: 1 created, 1 changed, 1 same, 2 removed (dry run: nothing was changed)
     assert_eq!(user.done("import a.yaml --under app --prune --dry-run"), preview);
     user.fails("import a.yaml --under app --prune", 2, "will remove 2 keys below app");
     user.fails("import - --under app --prune --yes", 2, "standard input: the file is empty");
+    user.fails("import a.yaml --under= --prune --yes", 2, "write . for the root");
     let broken = user.run_with_input(&["import", "-"], b"A=1\nB='");
     assert!(broken.code == 2 && broken.err.contains("line 2"), "{broken:?}");
     assert_eq!(user.done("export"), before);

@@ -78,6 +78,12 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
             sink.note("a repeated header is skipped", line);
             continue;
         }
+        if columns(&cells).is_some_and(|other| other == (value, key)) {
+            return Err(Error::at(line, "a second header swaps the columns; import each table separately"));
+        }
+        if name.starts_with('#') {
+            sink.note("CSV has no comments, so # is part of the key", line);
+        }
         if content.trim_matches([' ', '\u{a0}']) != content {
             sink.note("blanks around a value are part of it", line);
         }

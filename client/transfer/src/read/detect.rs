@@ -22,6 +22,8 @@ pub fn by_name(path: &str) -> Option<Format> {
 
 pub fn format(named: Option<Format>, head: &str) -> Result<Format> {
     match named {
+        // Read as another format, an export that was cut would pass for a whole file.
+        _ if head.starts_with(r#"{"dtkv_export":1"#) => Ok(Format::Jsonl),
         Some(Format::Json) => kind_of_json(head, Format::Json),
         Some(format) => Ok(format),
         None => by_content(head),

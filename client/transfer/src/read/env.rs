@@ -26,7 +26,11 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
             if rest.contains(';') {
                 sink.note("a semicolon is part of the value", line);
             }
-            rest[..comment.map_or(rest.len(), |(at, _)| at)].trim_ascii().to_owned()
+            let value = rest[..comment.map_or(rest.len(), |(at, _)| at)].trim_ascii();
+            if value.ends_with('\\') || value.split_whitespace().skip(1).any(|word| word.contains('=')) {
+                sink.note("unlike in a shell, a value without quotes is exactly the rest of its line", line);
+            }
+            value.to_owned()
         };
         if !start.starts_with('\'') && value.contains(['$', '`']) {
             sink.note("variables and commands are not expanded", line);

@@ -8,14 +8,16 @@ use crate::format::PROPERTIES_MARK;
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
-    let is_guess = is_guess && !text.rest().starts_with(PROPERTIES_MARK);
+    let is_export = text.rest().starts_with(PROPERTIES_MARK);
+    let is_guess = is_guess && !is_export;
     while let Some((line, content)) = logical_line(text)? {
         let mut ends = content.match_indices([' ', '\t', '\x0c', '=', ':']).map(|(at, _)| at);
         let end = ends.find(|at| !ends_with_escape(&content[..*at])).unwrap_or(content.len());
         let (name, rest) = (&content[..end], content[end..].trim_start_matches(BLANKS));
         let assigned = rest.strip_prefix(['=', ':']);
         // Java takes any line for a key, even a title, or a section or comment of an INI file.
-        if (assigned.is_none() || name.starts_with(';')) && sink.options.format.is_none() {
+        let is_title = assigned.is_none() || (name.is_empty() && !is_export);
+        if (is_title || name.starts_with(';')) && sink.options.format.is_none() {
             let cause = "expected key=value; begin a comment with #, or read the line as Java does with --format properties";
             return Err(Error::at(line, cause));
         }
@@ -25,6 +27,14 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
                 return Err(super::detect::ambiguous(line));
             }
             sink.note("quotes, # and semicolons are part of the value, as in Java", line);
+        }
+        if value.match_indices(['n', 'r', 't', 'f']).any(|(at, _)| ends_with_escape(&value[..at])) {
+            if is_guess {
+                return Err(super::detect::ambiguous(line));
+            }
+            if !is_export {
+                sink.note(r"\n, \r, \t and \f are control characters, as in Java", line);
+            }
         }
         if value.ends_with(BLANKS) {
             sink.note("blanks at the end of a line are part of the value, as in Java", line);

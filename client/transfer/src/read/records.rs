@@ -66,9 +66,13 @@ impl Record {
     }
 
     fn add_plain(mut self, sink: &mut Sink) -> Result<()> {
-        if self.take("flags").is_some() && sink.options.format.is_none() {
+        let has_flags = self.take("flags").is_some();
+        if has_flags && sink.options.format.is_none() {
             let cause = "the entry seems to be Consul's, with a value in Base64; import the whole list, or name --format";
             return Err(Error::at(self.line, cause));
+        }
+        if has_flags {
+            sink.note("Consul's values stay in Base64; only --format consul decodes them", self.line);
         }
         let path = sink.child(&sink.root(self.line), self.bytes("key")?, self.line)?;
         if self.is_set("dir") {

@@ -96,10 +96,22 @@ fn notes_point_at_what_may_be_unintended() {
         ("a.env", "A=1\nA=2", "A on line 2"),
         ("a.yaml", "a:\n\u{a0}\u{a0}b: 1", "no-break spaces"),
         ("a.json", "", "no keys"),
+        ("a.properties", "a=C:\\temp", "control characters"),
+        ("a.env", "export A=1 B=2", "rest of its line"),
+        ("a.env", "A=1\\\nB=2", "rest of its line"),
+        ("a.csv", "key,value\n#a,1", "no comments"),
     ] {
         let notes = Tree::default().plan(file, &named(name), DiffOptions::default()).unwrap().notes();
         assert!(notes.concat().contains(note), "{file}: {notes:?}");
     }
+}
+
+#[test]
+fn consul_read_as_json_gets_a_note() {
+    let file = r#"[{"key": "a", "flags": 0, "value": "MQ=="}]"#;
+    let options = ReadOptions { format: Some(Format::Json), ..named("") };
+    let notes = Tree::default().plan(file, &options, DiffOptions::default()).unwrap().notes();
+    assert!(notes.concat().contains("--format consul"), "{notes:?}");
 }
 
 #[track_caller]
@@ -117,6 +129,10 @@ fn doubtful_files_are_refused_with_line_and_cause() {
     refused("a.properties", "My settings\na=1", "line 1: expected key=value");
     refused("a.properties", "a=1\nb=C:\\users", "line 2: \\u needs");
     refused("-", "a.b=1\nc=\"x\"", "line 2: env, properties and toml");
+    refused("-", "dir=C:\\temp", "line 1: env, properties and toml");
+    refused("a.properties", "=== Settings ===\na=1", "line 1: expected key=value");
+    refused("a.properties.bak", "{\"dtkv_export\":1}\n", "was cut");
+    refused("a.csv", "key,value\na,1\nvalue,key\n2,b", "line 3: a second header");
     refused("a.csv", "a,1\nb,2", "header");
     refused("a.csv", "key,value,note\na,1,5,", "line 2: the cells do not match");
     refused("a.csv", "key,value\na,1,5", "line 2: the cells do not match");
