@@ -111,6 +111,10 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	}
 	e := o.failure(err, l.name, reached.Addr != nil)
 	switch {
+	case e.Code == errInternal:
+		ls.failed(l, 0)
+	case e.Code == "GROUP_NOT_FOUND":
+		ls.failed(l, attemptMax) // Another node may know the group, but more often the id is wrong.
 	case !e.transient:
 	case e.Code == "OVERLOADED" || errors.Is(ctx.Err(), context.Canceled) || hurried && time.Until(deadline) <= 0:
 		// Neither load nor impatient callers may cause a storm of new connections.
@@ -163,7 +167,7 @@ func stream[R any, P interface {
 	}
 	// Whatever ends a stream that has worked may concern only its node. If not, the next one fails at once.
 	e.Unknown, e.transient = false, e.Code != "" && opened || e.transient
-	if e.transient {
+	if e.transient || e.Code == errInternal {
 		ls.failed(l, 0)
 	}
 	return e
@@ -195,7 +199,8 @@ func until(ctx, other context.Context) (context.Context, context.CancelFunc) {
 func whyDone(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	// The cause may be the error of another call, whose code and outcome must not pass for those of this one.
-	if _, ok := errors.AsType[*Error](cause); ok || errors.Is(cause, ctx.Err()) {
+	_, hasCode := errors.AsType[Code](cause)
+	if hasCode || errors.Is(cause, ErrDidNotHappen) || errors.Is(cause, ErrOutcomeUnknown) || errors.Is(cause, ctx.Err()) {
 		return ctx.Err()
 	}
 	return fmt.Errorf("%w: %w", ctx.Err(), cause)

@@ -45,6 +45,9 @@ const (
 	ErrInvalidArgument  Code = "INVALID_ARGUMENT"
 )
 
+// errInternal ends a call, but may concern only one node, for example its disk.
+const errInternal Code = "INTERNAL"
+
 func (c Code) Error() string { return string(c) }
 
 // Error is the error of a call, after all its retries.

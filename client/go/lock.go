@@ -66,6 +66,7 @@ func (l *Lock) acquire(ctx context.Context, queue bool, announce announcer) erro
 	for ctx.Err() == nil {
 		sent, response := time.Now(), &pb.LockResponse{}
 		err := o.store.write(ctx, o.op, pb.Kv_TryLock_FullMethodName, request, &request.Session, response)
+		o.mayOwn = o.mayOwn || !errors.Is(err, ErrDidNotHappen) || queue && errors.Is(err, ErrLocked)
 		if l.token = response.FencingToken; err == nil && announce != nil {
 			err = announce(ctx, l)
 		}

@@ -30,3 +30,29 @@ func TestClockReportsLossBeforeTheTTL(t *testing.T) {
 	is(t, held.err(), ErrLost)
 	is(t, held.ctx.Err(), context.Canceled)
 }
+
+func TestCanceledLockIsUnknownIfItsReleaseFails(t *testing.T) {
+	s := newScript(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	lock := background(func() (*Lock, error) { return s.Lock(ctx, "a", time.Hour) })
+	s.expect("TryLock", &pb.TryLockRequest{})
+	cancel()
+	s.expect("DropOwner", &pb.DropOwnerRequest{}).fail(pb.Failure_INTERNAL, false)
+	_, err := lock()
+	is(t, err, ErrOutcomeUnknown, context.Canceled)
+}
+
+func TestLeaderRemovesItsValueOfAnEarlierGrant(t *testing.T) {
+	s, try, put, remove := newScript(t), &pb.TryLockRequest{}, &pb.PutRequest{}, &pb.RemoveRequest{}
+	elect := background(func() (*Lock, error) { return s.Elect(t.Context(), "a", []byte("1"), time.Hour) })
+	s.expect("TryLock", try).answer(&pb.LockResponse{FencingToken: 1})
+	s.expect("Put", put).fail(pb.Failure_TIMEOUT, true)
+	s.expect("Put", put).answer(&pb.WriteResponse{Code: pb.Code_SESSION_EXPIRED})
+	s.expect("TryLock", try).answer(&pb.LockResponse{FencingToken: 2})
+	s.expect("Remove", remove).answer(&pb.WriteResponse{})
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	equal(t, string(remove.Key), "a.leader-1")
+	equal(t, string(put.Key), "a.leader-2")
+	_, err := elect()
+	is(t, err, nil)
+}

@@ -28,6 +28,7 @@ type owner struct {
 	end     context.CancelCauseFunc
 	dropped chan struct{}
 	dropErr error
+	mayOwn  bool // A write of the acquisition may have created a node.
 }
 
 // start runs acquire and returns its error. In the background, it then runs keep, and finally drops the owner.
@@ -68,10 +69,24 @@ func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Contex
 		return err
 	}
 	if err = <-acquired; err != nil {
-		select {
-		case <-o.dropped:
-		case <-time.After(cleanupWait):
+		return o.awaitCleanup(err)
+	}
+	return nil
+}
+
+// awaitCleanup returns the error of a failed acquisition. Its outcome is unknown while a node of it may be left.
+func (o *owner) awaitCleanup(err error) error {
+	select {
+	case <-o.dropped:
+		if o.dropErr == nil {
+			return err
 		}
+	case <-time.After(cleanupWait):
+	}
+	if e, ok := errors.AsType[*Error](err); ok && o.mayOwn {
+		unknown := *e
+		unknown.Unknown, unknown.Message = true, e.Message+"; the key may stay taken until it expires"
+		return &unknown
 	}
 	return err
 }

@@ -7,12 +7,15 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
 // Registration is a temporary value that the client renews. After a loss, it writes the value again as soon as it can.
 type Registration struct {
 	owner owner
 	value []byte
+	guard *pb.Guard
 
 	mu       sync.Mutex
 	term     *term
@@ -25,7 +28,9 @@ type Registration struct {
 // After a crash, the key still belongs to the previous process. So Register waits for up to the TTL plus the client's
 // timeout before it fails with [ErrNotOwner].
 func (s *Store) Register(ctx context.Context, key string, value []byte, ttl time.Duration) (*Registration, error) {
-	r := &Registration{owner: owner{op: op{"register", key}, ttl: ttl}, value: bytes.Clone(value), replaced: make(chan struct{})}
+	r := &Registration{
+		owner: owner{op: op{"register", key}, ttl: ttl}, value: bytes.Clone(value), guard: s.guard, replaced: make(chan struct{}),
+	}
 	if err := r.owner.start(ctx, s, r.acquire, r.keep); err != nil {
 		return nil, err
 	}
@@ -54,7 +59,11 @@ func (r *Registration) acquire(ctx context.Context) error {
 
 func (r *Registration) put(ctx context.Context) error {
 	o, sent := &r.owner, time.Now()
-	if _, err := o.store.Put(ctx, o.key, r.value, CreateParents, TTL(o.ttl)); err != nil {
+	guarded := *o.store
+	guarded.guard = r.guard
+	_, err := guarded.Put(ctx, o.key, r.value, CreateParents, TTL(o.ttl))
+	o.mayOwn = o.mayOwn || !errors.Is(err, ErrDidNotHappen)
+	if err != nil {
 		return err
 	}
 	t := o.begin(sent)

@@ -77,3 +77,16 @@ func TestWriteWithoutConnectionDidNotHappen(t *testing.T) {
 	_, err := s.startPut(ctx)()
 	is(t, err, ErrDidNotHappen, context.DeadlineExceeded)
 }
+
+func TestCauseOfCancellationIsNotTakenForTheAnswer(t *testing.T) {
+	s := newScript(t)
+	for _, cause := range []error{ErrMismatch, ErrDidNotHappen} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		swap := background(func() (bool, error) { return s.CompareAndSet(ctx, "a", nil, []byte("1")) })
+		s.expect("CompareAndSet", &pb.CompareAndSetRequest{})
+		cancel(fmt.Errorf("another goroutine: %w", cause))
+		_, err := swap()
+		is(t, err, ErrOutcomeUnknown, context.Canceled)
+		equal(t, errors.Is(err, cause), false)
+	}
+}

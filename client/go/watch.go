@@ -94,7 +94,7 @@ func (w *watcher) run(ctx context.Context, deliver func([]Event) bool) error {
 				return wanted
 			})
 		}
-		if !wanted || err != nil && !isTransient(err) {
+		if !wanted || err != nil && !isTransient(err) && !errors.Is(err, errInternal) {
 			return err
 		}
 		pause := backoff(failures)
