@@ -28,9 +28,10 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", 60))
         self.answers: list[Any] = []
         self.requests: list[Any] = []
+        self.connections = 0
         self.is_silent = asyncio.Event()
         unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
-        names = ("Put", "BatchPut", "List", "TryLock", "DropOwner")
+        names = ("Put", "BatchPut", "List", "TryLock", "KeepAlive", "DropOwner")
         calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
         calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
         services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": {"WhoAmI": unary(self.who_am_i)}}
@@ -40,10 +41,12 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         self.addAsyncCleanup(server.stop, None)
-        client = dtkv.aio.Client(f"127.0.0.1:{port}", credentials="", timeout=180)
+        self.address = f"127.0.0.1:{port}"
+        client = dtkv.aio.Client(self.address, credentials="", timeout=180)
         self.store = (await self.enterAsyncContext(client)).group(1)
 
     async def who_am_i(self, _: Any, context: Any) -> bytes:
+        self.connections += 1
         await context.send_initial_metadata([("dtkv-cluster-id", "ours")])
         return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
 
@@ -108,6 +111,63 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(lock.held)
             with mock.patch("time.monotonic", return_value=time.monotonic() + 550):
                 self.assertFalse(lock.held)
+
+    async def test_a_grant_admits_one_task(self) -> None:
+        self.answers = [pb.LockResponse(fencing_token=3), pb.OwnedResponse()]
+        async with await self.store.lock("a", ttl=600) as lock:
+            with self.assertRaisesRegex(RuntimeError, "one `with` block"):
+                await self.enterAsyncContext(lock)
+            self.assertTrue(lock.held)
+
+    async def test_a_released_grant_admits_no_thread(self) -> None:
+        def enter_twice() -> None:
+            with dtkv.Client(self.address, credentials="", timeout=180) as client:
+                with client.group(1).lock("a", ttl=600) as lock:
+                    self.assertTrue(lock.held)
+                self.assertRaisesRegex(RuntimeError, "one `with` block", lock.__enter__)
+
+        self.answers = [pb.LockResponse(fencing_token=3), pb.OwnedResponse()]
+        await asyncio.to_thread(enter_twice)
+
+    async def test_a_grant_that_expires_while_it_is_confirmed_is_not_returned(self) -> None:
+        self.answers = [pb.LockResponse(fencing_token=3), pb.OwnedResponse(count=1)]
+        self.answers += [pb.OwnedResponse()] * 3
+        with mock.patch("dtkv._holds.time") as clock, self.assertRaises(dtkv.Fenced):
+            # Each answer takes a whole TTL.
+            clock.monotonic = lambda: 60 * len(self.requests)
+            await self.store.lock("a", ttl=60, wait=0)
+
+    async def test_a_cache_refuses_reads_after_a_fork(self) -> None:
+        def read() -> None:
+            with dtkv.Client(self.address, credentials="", timeout=180) as client:
+                cache = client.group(1).cache("a")
+                self.assertIsNone(cache.get("a.b"))
+                with mock.patch("os.getpid", return_value=-1):
+                    self.assertRaisesRegex(RuntimeError, "forked", cache.get, "a.b")
+
+        self.answers = [pb.ListResponse(), SILENCE]
+        await asyncio.to_thread(read)
+
+    async def test_impatient_callers_leave_a_silent_connection(self) -> None:
+        self.answers = [SILENCE, SILENCE, pb.WriteResponse()]
+        with mock.patch("dtkv._connection.time") as clock:
+            clock.monotonic = lambda: 1 + 2 * len(self.requests)
+            for _ in range(2):
+                self.is_silent.clear()
+                put = asyncio.create_task(self.store.put("a", "1"))
+                await self.is_silent.wait()
+                put.cancel()
+                await asyncio.wait([put])
+        self.assertEqual(self.connections, 1)
+        await self.store.put("a", "1")
+        self.assertEqual(self.connections, 2)
+
+    async def test_the_next_call_leaves_a_broken_node(self) -> None:
+        self.answers = [FORBIDDEN, pb.Failure(reason="INTERNAL"), pb.Failure(reason="GROUP_NOT_FOUND")]
+        for connections in (1, 1, 2, 3):
+            with self.assertRaises(dtkv.DidNotHappen):
+                await self.store.put("a", "1")
+            self.assertEqual(self.connections, connections)
 
     async def test_kept_errors_and_closed_watches_keep_no_call_and_so_no_socket(self) -> None:
         self.answers = [FORBIDDEN, pb.ListResponse(), SILENCE]

@@ -26,12 +26,15 @@ class _Runner:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._pid = 0
 
-    def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
+    def check_process(self) -> None:
         if self._pid not in (0, os.getpid()):
             raise RuntimeError(
                 "dtkv was used before this process was forked; "
                 "make the first call after the fork, or use the start method 'spawn'"
             )
+
+    def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
+        self.check_process()
         with self._mutex:
             if not self._loop:
                 self._loop, self._pid = asyncio.new_event_loop(), os.getpid()
@@ -137,6 +140,10 @@ class Lock(_Hold[aio.Lock]):
         self.guard = inner.guard
         """For `Store.guarded`."""
 
+    def __enter__(self) -> Self:
+        _run(self._inner.__aenter__)
+        return self
+
 
 class Leadership(Lock):
     """The lock of an election, together with the leader's value."""
@@ -167,16 +174,22 @@ class Cache(_Closing[aio.Cache], _watches.LiveMapping):
     @property
     def connected(self) -> bool:
         """False while it reconnects, and so may be behind."""
-        return self._inner.connected
+        return self._live.connected
 
     def snapshot(self) -> dict[str, bytes]:
-        return self._inner.snapshot()
+        return self._live.snapshot()
 
     def __getitem__(self, key: str) -> bytes:
-        return self._inner[key]
+        return self._live[key]
 
     def __len__(self) -> int:
-        return len(self._inner)
+        return len(self._live)
+
+    @property
+    def _live(self) -> aio.Cache:
+        # After a fork, no thread keeps the copy current.
+        _run.check_process()
+        return self._inner
 
 
 class Store:

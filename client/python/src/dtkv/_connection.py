@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import random
 import socket
+import time
 import traceback
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -21,6 +22,7 @@ from dtkv.v1.admin_pb2 import WhoAmIRequest, WhoAmIResponse
 Response = TypeVar("Response", bound=Message)
 Metadata = tuple[tuple[str, str], ...]
 
+SILENCE_SECONDS = 3.0
 OPTIONS = (
     # Otherwise a new channel would reuse the connection of the old one, and a Service the same node.
     ("grpc.use_local_subchannel_pool", 1),
@@ -40,6 +42,7 @@ class Link:
     channel: grpc.aio.Channel
     users: int = 0
     has_answered: bool = False
+    unanswered_since: float | None = None
 
 
 class Connection:
@@ -77,7 +80,7 @@ class Connection:
             # Its frames refer to the call, which keeps the socket open for as long as the error is kept.
             traceback.clear_frames(error.__traceback__)
             failure = FailedAttempt(error, link.address, was_sent)
-            if link is self._current and failure.transient and failure.name != "OVERLOADED":
+            if link is self._current and failure.blames_node:
                 self._current = None
             raise failure from None
         finally:
@@ -91,7 +94,16 @@ class Connection:
             f"/dtkv.v1.{method}", type(request).SerializeToString, kind.FromString
         )
         call = send(request, timeout=timeout, metadata=self.metadata() + more)
-        response: Response = await call
+        link.unanswered_since = link.unanswered_since or time.monotonic()
+        try:
+            response: Response = await call
+        except asyncio.CancelledError:
+            # Callers that always give up before an attempt fails must not stay on a dead connection.
+            since = link.unanswered_since
+            if link is self._current and since and time.monotonic() - since >= SILENCE_SECONDS:
+                self._current = None
+            raise
+        link.unanswered_since = None
         name = "dtkv-cluster-id"
         if name not in self._metadata and (cluster := (await call.initial_metadata()).get(name)):
             self._metadata.setdefault(name, str(cluster))

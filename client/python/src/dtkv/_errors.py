@@ -131,6 +131,11 @@ class FailedAttempt(Exception):
             self.unknown = was_sent and failure.outcome_unknown
             self.retry_after = failure.retry_after_ms / 1000
 
+    @property
+    def blames_node(self) -> bool:
+        """Another node may do better, if only for later calls."""
+        return self.name in ("INTERNAL", "GROUP_NOT_FOUND") or (self.transient and self.name != "OVERLOADED")
+
     def as_error(self, unknown: bool = False) -> Error:
         return (OutcomeUnknown if unknown else DidNotHappen)(self.name, self.detail, self.transient)
 

@@ -7,6 +7,7 @@ import time
 from abc import abstractmethod
 from contextlib import aclosing, suppress
 from dataclasses import replace
+from typing import Self
 
 from dtkv import txn
 from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, Taken, check
@@ -70,9 +71,10 @@ class Hold(Resource):
             sent = time.monotonic()
             try:
                 await self._take()
-                # A late answer proves little about the present.
-                if time.monotonic() > sent + self._ttl / 3:
-                    sent = await self._renew(self._target.timeout)
+                # A late answer proves little about the present, and neither does a late renewal.
+                confirm_by = time.monotonic() + self._target.timeout
+                while time.monotonic() > sent + self._ttl / 3:
+                    sent = await self._renew(confirm_by - time.monotonic())
                 self._renewed = sent
                 return self._publish()
             except Fenced:
@@ -170,6 +172,14 @@ class Lock(Hold):
 
     token = 0
     """The fencing token, which is higher for every grant."""
+    _was_entered = False
+
+    async def __aenter__(self) -> Self:
+        # Shared like an `asyncio.Lock`, one grant would let all its users in at once.
+        if self._was_entered:
+            raise RuntimeError("a grant is for one `with` block; call lock() or elect() for each block")
+        self._was_entered = True
+        return await super().__aenter__()
 
     @property
     def guard(self) -> Guard:

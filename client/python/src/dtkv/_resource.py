@@ -32,9 +32,12 @@ class Resource(ABC):
         self._error: Exception | None = None
 
     def __await__(self) -> Generator[Any, None, Self]:
-        return self.__aenter__().__await__()
+        return self._start().__await__()
 
     async def __aenter__(self) -> Self:
+        return await self._start()
+
+    async def _start(self) -> Self:
         if self._scope.is_closed:
             raise closed("client")
         if not self._task and not self._has_ended:
