@@ -21,13 +21,16 @@ import java.util.function.Function;
 /**
  * The calls of {@link Store}, as futures that fail with a {@link DtkvException}. Concurrent calls have no order.
  * Cancelling a future stops its retries, and leaves the outcome of a write unknown.
+ * Stages share 64 threads: combine these futures with {@code thenCompose}, and do not wait for one within a stage.
  */
 public final class AsyncStore {
   private final Settings settings;
   private final Target target;
+  private final boolean isForUser;
 
-  AsyncStore(Settings settings) {
+  AsyncStore(Settings settings, boolean isForUser) {
     this.settings = settings;
+    this.isForUser = isForUser;
     target = settings.target();
   }
 
@@ -39,7 +42,7 @@ public final class AsyncStore {
   <T> CompletableFuture<T> get(String key, Function<GetResponse, T> result) {
     var request = GetRequest.newBuilder()
         .setGroupId(target.group).setKey(Keys.encode(key)).setConsistency(settings.consistency()).build();
-    return settings.run(call -> call.send(KvGrpc.getGetMethod(), request).thenApply(result));
+    return run(call -> call.send(KvGrpc.getGetMethod(), request).thenApply(result));
   }
 
   /** See {@link Store#page}. */
@@ -53,7 +56,7 @@ public final class AsyncStore {
 
   <T> CompletableFuture<T> page(Listing listing, Function<ListResponse, T> result) {
     var request = listing.request.toBuilder().setGroupId(target.group).setConsistency(settings.consistency()).build();
-    return settings.run(call -> call.send(KvGrpc.getListMethod(), request).thenApply(result));
+    return run(call -> call.send(KvGrpc.getListMethod(), request).thenApply(result));
   }
 
   /** See {@link Store#put(String, String)}. */
@@ -106,23 +109,24 @@ public final class AsyncStore {
   public CompletableFuture<Txn.Result> txn(Txn txn) {
     var request = txn.toRequest(settings).setGroupId(target.group);
     settings.guard().ifPresent(request::setGuard);
-    return settings.run(call -> call.write(target.sequences, KvGrpc.getTxnMethod(),
-        session -> request.setSession(session).build(), TxnResponse::getCode).thenApply(Txn.Result::of));
+    return run(call -> call.write(target.sequences, KvGrpc.getTxnMethod(),
+        session -> request.setSession(session).build(), TxnResponse::getCode, TxnResponse::getLowestSequence)
+        .thenApply(Txn.Result::of));
   }
 
   /** See {@link Store#batchGet}. */
   public CompletableFuture<List<Optional<Node>>> batchGet(List<String> keys) {
-    return settings.run(new Batch(settings, keys)::get);
+    return run(new Batch(settings, keys)::get);
   }
 
   /** See {@link Store#batchPut}. */
   public CompletableFuture<List<Code>> batchPut(List<? extends Map.Entry<String, ByteString>> items) {
-    return settings.run(new Batch(settings, items.stream())::put);
+    return run(new Batch(settings, items.stream())::put);
   }
 
   /** See {@link Store#batchRemove}. */
   public CompletableFuture<List<Code>> batchRemove(List<String> keys) {
-    return settings.run(new Batch(settings, keys)::remove);
+    return run(new Batch(settings, keys)::remove);
   }
 
   /** See {@link Store#register}. */
@@ -147,7 +151,14 @@ public final class AsyncStore {
 
   private <Q, T> CompletableFuture<T> write(
       MethodDescriptor<Q, WriteResponse> method, Function<Session, Q> request, Function<WriteResponse, T> result) {
-    return settings.run(
-        call -> call.write(target.sequences, method, request, WriteResponse::getCode).thenApply(result));
+    return run(call -> call
+        .write(target.sequences, method, request, WriteResponse::getCode, WriteResponse::getLowestSequence)
+        .thenApply(result));
+  }
+
+  /** Blocking calls bypass the threads for stages, so that a stage can make them even if all of those are busy. */
+  private <T> CompletableFuture<T> run(Function<Call, CompletableFuture<T>> body) {
+    var result = settings.run(body);
+    return isForUser ? Tasks.forUser(result) : result;
   }
 }

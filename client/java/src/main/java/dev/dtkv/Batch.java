@@ -88,7 +88,8 @@ final class Batch {
   private <Q> CompletableFuture<List<Code>> write(
       Call call, MethodDescriptor<Q, BatchWriteResponse> method, BiFunction<List<Integer>, Session, Q> request) {
     Function<List<Integer>, CompletableFuture<Void>> send = part -> call
-        .write(target.sequences, method, session -> request.apply(part, session), BatchWriteResponse::getCode)
+        .write(target.sequences, method, session -> request.apply(part, session), BatchWriteResponse::getCode,
+            BatchWriteResponse::getLowestSequence)
         .handle((response, error) -> note(part, response, Tasks.unwrap(error)));
     return target.depth(call).thenCompose(depth -> sendParts(depth, send)).handle((sent, error) -> {
       if (error == null) {

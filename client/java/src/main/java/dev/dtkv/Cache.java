@@ -25,7 +25,11 @@ public final class Cache implements Subscription {
   Cache(Watch watch) {
     this.watch = watch;
     apply(watch.nextEvents());
-    ended = CompletableFuture.runAsync(this::run, Tasks.POOL);
+    ended = Tasks.spawn(this::run);
+    if (ended.isCompletedExceptionally()) {
+      watch.close();
+      Tasks.await(ended);
+    }
   }
 
   /** The value of a full key. */

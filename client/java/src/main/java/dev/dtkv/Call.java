@@ -54,19 +54,20 @@ final class Call {
   }
 
   /** Sends a write with a number, so that the store applies it once. */
-  <Q, R> CompletableFuture<R> write(
-      Sequences sequences, MethodDescriptor<Q, R> method, Function<Session, Q> request, Function<R, Code> code) {
+  <Q, R> CompletableFuture<R> write(Sequences sequences, MethodDescriptor<Q, R> method, Function<Session, Q> request,
+      Function<R, Code> code, Function<R, Long> lowest) {
     return sequences.take(deadline - Tasks.now()).thenCompose(number -> {
       var retries = new Retries<>(method, true, isRetry -> request.apply(sequences.session(number, isRetry)));
       return retries.start().whenComplete((response, error) -> sequences.release(number)).thenCompose(response -> {
         if (code.apply(response) != Code.SESSION_EXPIRED) {
           return completedFuture(response);
         }
+        sequences.skipPast(lowest.apply(response));
         if (retries.isUnknown) {
           throw retries.error(Reason.UNSPECIFIED, "SESSION_EXPIRED: the store has forgotten the first attempt");
         }
-        // No copy of it was applied. The id is ours alone, so the next number is unused.
-        return Tasks.pause(Tasks.backoff(0)).thenCompose(over -> write(sequences, method, request, code));
+        // No copy of it was applied, so it can take a new number.
+        return Tasks.pause(Tasks.backoff(0)).thenCompose(over -> write(sequences, method, request, code, lowest));
       });
     });
   }

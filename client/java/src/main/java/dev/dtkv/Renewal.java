@@ -50,7 +50,7 @@ final class Renewal {
 
   /** A future with a thread of its own, so that a stage that blocks delays no other. */
   CompletableFuture<Void> report() {
-    return lost.isDone() ? lost.copy() : lost.whenCompleteAsync((over, error) -> {}, Tasks.POOL);
+    return lost.isDone() ? lost.copy() : lost.whenCompleteAsync((over, error) -> {}, Tasks.URGENT);
   }
 
   private void schedule(long delay) {

@@ -17,6 +17,7 @@ final class Sequences {
   // A group remembers 1,024 answers of a client. Later writes must not displace one that a retry still needs.
   static final int WINDOW = 512;
   private static final int WAITING_MAX = 65_536;
+  private static final int GAP = 1 << 20;
 
   private final ByteString clientId;
   private final SortedSet<Long> open = new TreeSet<>();
@@ -54,6 +55,13 @@ final class Sequences {
     for (var queue = waiting.iterator(); queue.hasNext() && hasRoom(); queue.remove()) {
       long opened = openNext();
       queue.next().completeAsync(() -> opened, Tasks.POOL);
+    }
+  }
+
+  /** {@code dtkv drop-owner} writes under this id with far higher numbers, and may have taken the next few too. */
+  synchronized void skipPast(long lowest) {
+    if (lowest > next) {
+      next = lowest + GAP;
     }
   }
 

@@ -29,12 +29,12 @@ public final class Store {
 
   Store(Settings settings) {
     this.settings = settings;
-    async = new AsyncStore(settings);
+    async = new AsyncStore(settings, false);
   }
 
   /** The same store, with calls that return futures. */
   public AsyncStore async() {
-    return async;
+    return new AsyncStore(settings, true);
   }
 
   /** A view with another limit for each call, at most 30 minutes. */

@@ -8,11 +8,14 @@ import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
+import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -20,8 +23,18 @@ import java.util.function.Supplier;
 /** The threads that all clients share. They are daemons, and end when they are idle. */
 final class Tasks {
   static final Logger LOG = System.getLogger("dev.dtkv");
-  // Grows on demand, so that a callback that blocks never delays a renewal.
-  static final ExecutorService POOL = Executors.newCachedThreadPool(Tasks::daemon);
+  static final int STAGES_MAX = 64;
+  /** For answers, retries and renewals. Nothing here may wait for a future, or run the user's code. */
+  static final Executor POOL = queued(Math.max(4, Runtime.getRuntime().availableProcessors()));
+  private static final int THREADS_MAX = 4_096;
+  private static final Executor STAGES = queued(STAGES_MAX);
+  /** For losses and grants, which must not wait behind stages that block. */
+  static final Executor URGENT = growing(STAGES);
+  /** For tasks that keep their thread. They might wait in a queue for ever, so it refuses them instead. */
+  private static final Executor LASTING = growing(task -> {
+    throw new DidNotHappenException(Reason.OVERLOADED,
+        THREADS_MAX + " caches, listeners and waiting futures have a thread already; close some", null);
+  });
   private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Tasks::daemon);
 
   static {
@@ -31,6 +44,17 @@ final class Tasks {
   }
 
   private Tasks() {}
+
+  private static Executor queued(int size) {
+    var pool = new ThreadPoolExecutor(size, size, 1, TimeUnit.MINUTES, new LinkedBlockingQueue<>(), Tasks::daemon);
+    pool.allowCoreThreadTimeOut(true);
+    return pool;
+  }
+
+  private static Executor growing(Executor overflow) {
+    return new ThreadPoolExecutor(0, THREADS_MAX, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), Tasks::daemon,
+        (task, pool) -> overflow.execute(task));
+  }
 
   private static Thread daemon(Runnable task) {
     var thread = new Thread(task, "dtkv");
@@ -67,21 +91,41 @@ final class Tasks {
     return over;
   }
 
+  /** A copy whose stages can block without delaying the library. Completing it early cancels the original. */
+  static <T> CompletableFuture<T> forUser(CompletableFuture<T> future) {
+    var copy = future.whenCompleteAsync((value, error) -> {}, STAGES);
+    copy.whenComplete((value, error) -> future.cancel(false));
+    return copy;
+  }
+
+  /** Runs a task on a thread of its own. The future fails at once if there is none left. */
+  static CompletableFuture<Void> spawn(Runnable task) {
+    try {
+      return CompletableFuture.runAsync(task, LASTING);
+    } catch (DidNotHappenException overloaded) {
+      return CompletableFuture.failedFuture(overloaded);
+    }
+  }
+
   /** Opens a resource on another thread. Completing the future early interrupts that, or closes the resource. */
   static <T> CompletableFuture<T> open(Supplier<T> open, Consumer<T> close) {
     var result = new CompletableFuture<T>();
-    var task = POOL.submit(() -> {
+    var task = new FutureTask<Void>(() -> {
       // Another thread completes the result, so that the interrupt never hits the caller's stages.
       try {
         T resource = open.get();
-        POOL.execute(() -> {
+        URGENT.execute(() -> {
           if (!result.complete(resource)) {
             close.accept(resource);
           }
         });
       } catch (RuntimeException | Error error) {
-        POOL.execute(() -> result.completeExceptionally(error));
+        URGENT.execute(() -> result.completeExceptionally(error));
       }
+    }, null);
+    spawn(task).exceptionally(error -> {
+      result.completeExceptionally(error);
+      return null;
     });
     result.whenComplete((resource, error) -> task.cancel(true));
     return result;

@@ -50,7 +50,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
 
   Watch(Settings settings, String key, boolean withState) {
     this.key = key;
-    store = new AsyncStore(settings);
+    store = new AsyncStore(settings, false);
     target = settings.target();
     if (withState) {
       resync();
@@ -68,7 +68,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
 
   /** Iterates on a thread of the library. Cancelling the future, or an exception of the listener, closes the watch. */
   public CompletableFuture<Void> listen(Consumer<Event> listener) {
-    var ended = CompletableFuture.runAsync(() -> forEach(listener), Tasks.POOL);
+    var ended = Tasks.spawn(() -> forEach(listener));
     ended.whenComplete((over, error) -> close());
     return ended;
   }

@@ -14,6 +14,8 @@ import dev.dtkv.v1.Code;
 import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.Failure;
 import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.GetRequest;
+import dev.dtkv.v1.GetResponse;
 import dev.dtkv.v1.KvGrpc;
 import dev.dtkv.v1.LockResponse;
 import dev.dtkv.v1.OwnedResponse;
@@ -37,7 +39,9 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Semaphore;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -50,6 +54,7 @@ class RetryTest {
   private final Set<Session> sessions = ConcurrentHashMap.newKeySet();
   private final CompletableFuture<Void> queued = new CompletableFuture<>();
   private final CompletableFuture<Void> dropped = new CompletableFuture<>();
+  private final CompletableFuture<Void> readable = new CompletableFuture<>();
   private Server server;
   private Client client;
 
@@ -111,6 +116,46 @@ class RetryTest {
     Tasks.await(dropped);
   }
 
+  @Test
+  void writesContinueAboveNumbersThatAnotherHasUsed() {
+    long lowest = 1L << 50;
+    var expired = BatchWriteResponse.newBuilder().setCode(Code.SESSION_EXPIRED).setLowestSequence(lowest).build();
+    put(1, expired, Code.SUCCESS);
+    assertTrue(Collections.max(numbers()) > lowest + 1_024);
+  }
+
+  @Test
+  void stagesThatBlockTakeFewThreadsAndDelayNeitherCallsNorLosses() throws InterruptedException {
+    var store = client.group(1);
+    var entered = new Semaphore(0);
+    var gate = new CompletableFuture<Void>();
+    var stages = Stream.generate(() -> store.async().get("key").thenApply(node -> {
+      entered.release();
+      gate.join();
+      store.get("key");
+      return Thread.currentThread();
+    })).limit(2 * Tasks.STAGES_MAX).toList();
+    try {
+      readable.complete(null);
+      entered.acquire(Tasks.STAGES_MAX);
+      store.get("key");
+      var renewal = new Renewal(1_000, timeout -> new CompletableFuture<>());
+      var lost = renewal.report();
+      renewal.start(Tasks.now());
+      Tasks.await(lost);
+    } finally {
+      gate.complete(null);
+    }
+    assertEquals(Tasks.STAGES_MAX, stages.stream().map(Tasks::await).distinct().count());
+  }
+
+  @Test
+  void cancellingTheUsersFutureReachesTheCall() {
+    var call = new CompletableFuture<Void>();
+    Tasks.forUser(call).cancel(false);
+    assertTrue(call.isCancelled());
+  }
+
   private List<Code> put(int items, Object... answers) {
     script.addAll(List.of(answers));
     return client.group(1).batchPut(Collections.nCopies(items, Map.entry("key", ByteString.copyFromUtf8("value"))));
@@ -142,7 +187,9 @@ class RetryTest {
     public void batchPut(BatchPutRequest request, StreamObserver<BatchWriteResponse> caller) {
       sessions.add(request.getSession());
       Object answer = script.remove();
-      if (answer instanceof Code code) {
+      if (answer instanceof BatchWriteResponse response) {
+        reply(caller, response);
+      } else if (answer instanceof Code code) {
         var codes = Collections.nCopies(request.getItemsCount(), code);
         reply(caller, BatchWriteResponse.newBuilder().setCode(code).addAllCodes(codes).build());
       } else {
@@ -150,6 +197,11 @@ class RetryTest {
         caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
             .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
       }
+    }
+
+    @Override
+    public void get(GetRequest request, StreamObserver<GetResponse> caller) {
+      readable.thenRun(() -> reply(caller, GetResponse.getDefaultInstance()));
     }
 
     @Override
