@@ -471,6 +471,29 @@ fn a_sync_holds_up_only_the_writes_that_wait_for_it() {
 }
 
 #[test]
+fn small_writes_wait_for_the_end_of_a_sync() {
+    let (dir, metrics) = (tempfile::tempdir().unwrap(), metrics());
+    let engine = Engine::open(options(dir.path()), metrics.clone()).unwrap();
+    let submit = |index| engine.submit(super::Write { ops: vec![put(index, b"small")], done: None });
+    engine.hold_syncs(true);
+    submit(0);
+    let mut batches = None;
+    for index in 1..=10 {
+        let held = Duration::from_millis(20 * index);
+        eventually_blocking("the sync goes on", || {
+            get(&engine, 0).is_some() && engine.disk_busy_for() > held
+        });
+        submit(index);
+        batches = batches.or(Some(metrics.write_seconds.get_sample_count()));
+    }
+    let later = metrics.write_seconds.get_sample_count();
+    engine.hold_syncs(false);
+    // A slow machine may have begun the sync only after some of them.
+    assert!(later < batches.unwrap() + 5, "{batches:?} batches, then {later}");
+    eventually_blocking("they are written after the sync", || get(&engine, 10).is_some());
+}
+
+#[test]
 fn a_failed_sync_completes_every_write() {
     let dir = tempfile::tempdir().unwrap();
     let fail_stop: FailStop = Arc::new(|_| {});

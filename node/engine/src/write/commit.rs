@@ -1,6 +1,6 @@
 //! The path of every write: queue, batch, sync, completion. Two threads share two roles. The thread with the
 //! *write* role puts everything that waits into one batch, and the thread with the *sync* role makes durable
-//! what has been written so far. So the next batch is built while the disk syncs. With a single write in
+//! what has been written so far. So a large batch is built while the disk syncs. With a single write in
 //! flight, the same thread writes it, syncs it and notifies the caller.
 
 use crate::databases::Databases;
@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 const THREADS: usize = 2;
 /// Number of full batches that may be written while a sync runs.
 const BATCHES_AHEAD: usize = 4;
+/// Fewer bytes wait for the end of a running sync. Waking a thread for each small write costs more than writing them all then.
+const AHEAD_BYTES_MIN: usize = 64 << 10;
 
 pub(crate) struct Commit {
     databases: Arc<dyn Databases>,
@@ -45,6 +47,8 @@ pub(crate) struct Commit {
 #[derive(Default)]
 struct State {
     queue: VecDeque<Queued>,
+    /// Bytes in `queue`.
+    unwritten_bytes: usize,
     /// Written, but not synced.
     written: Written,
     /// Since when a thread has had each role.
@@ -119,6 +123,7 @@ impl Commit {
             return;
         }
         self.queue_bytes.fetch_add(bytes, Ordering::Relaxed);
+        state.unwritten_bytes += bytes;
         state.queue.push_back(Queued { write, bytes });
         self.wake_one(&mut state);
     }
@@ -169,7 +174,10 @@ impl Commit {
     }
 
     fn can_write(&self, state: &State) -> bool {
-        state.writing.is_none() && !state.queue.is_empty() && self.may_run_ahead(state)
+        let gathers = self.durability == Durability::Fsync
+            && state.syncing.is_some()
+            && state.unwritten_bytes < AHEAD_BYTES_MIN;
+        state.writing.is_none() && !state.queue.is_empty() && !gathers && self.may_run_ahead(state)
     }
 
     fn may_run_ahead(&self, state: &State) -> bool {
@@ -211,6 +219,7 @@ impl Commit {
         if self.can_write(state) {
             state.writing = Some(clock::now());
             let (batch, bytes) = self.take_batch(&mut state.queue);
+            state.unwritten_bytes -= bytes;
             return Some(Role::Write(batch, bytes));
         }
         None

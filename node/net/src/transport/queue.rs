@@ -13,6 +13,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use tonic::Status;
 
+/// A batch of this size gains little from more messages.
+const GATHERED_BYTES: usize = 64 << 10;
+
 /// Limits of a queue, and of the batches taken from it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueueLimits {
@@ -45,6 +48,8 @@ struct State {
     messages: Vec<pb::Message>,
     bytes: usize,
     reader: Option<Waker>,
+    /// Whether the reader has let other tasks run since the queue was last empty.
+    has_yielded: bool,
 }
 
 impl Outbound {
@@ -116,7 +121,14 @@ impl Outbound {
             keep_waker(&mut state.reader, cx);
             return Poll::Pending;
         }
+        // tokio runs a woken task next, so the reader would take the first message before other groups can add theirs.
+        if state.bytes < GATHERED_BYTES && !std::mem::replace(&mut state.has_yielded, true) {
+            drop(state);
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let (messages, bytes) = state.cut(&self.limits);
+        state.has_yielded = !state.messages.is_empty();
         drop(state);
         self.metrics.queue_bytes.sub(bytes as i64);
         self.metrics.sent.batch(messages.len(), bytes);
@@ -257,6 +269,11 @@ mod tests {
         pb::Message { group_id: 1, call, body: Some(body), ..pb::Message::default() }
     }
 
+    /// The stream may yield once.
+    fn next_batch(stream: &mut BatchStream) -> Option<pb::Batch> {
+        (0..2).find_map(|_| stream.next().now_or_never())?
+    }
+
     #[test]
     fn the_hello_goes_first_and_messages_wait_until_the_queue_opens() {
         let outbound = outbound(10_000);
@@ -264,9 +281,23 @@ mod tests {
         outbound.push(message(1, 1)).unwrap();
         let mut stream = BatchStream(outbound.clone(), Arc::default());
         assert!(stream.next().now_or_never().flatten().unwrap().hello.is_some());
-        assert!(stream.next().now_or_never().is_none());
+        assert!(next_batch(&mut stream).is_none());
         outbound.open();
-        assert_eq!(stream.next().now_or_never().flatten().unwrap().messages.len(), 1);
+        assert_eq!(next_batch(&mut stream).unwrap().messages.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_small_batch_takes_the_messages_of_tasks_that_are_ready_and_a_large_one_leaves_at_once() {
+        let outbound = outbound(2 * GATHERED_BYTES);
+        outbound.open();
+        outbound.push(message(1, 1)).unwrap();
+        let reader = tokio::spawn(BatchStream(outbound.clone(), Arc::default()).into_future());
+        let other = outbound.clone();
+        tokio::spawn(async move { other.push(message(2, 1)) });
+        let (batch, mut stream) = reader.await.unwrap();
+        assert_eq!(batch.unwrap().messages.len(), 2);
+        outbound.push(message(3, GATHERED_BYTES)).unwrap();
+        assert!(stream.next().now_or_never().is_some());
     }
 
     #[test]
@@ -279,7 +310,7 @@ mod tests {
         let mut stream = BatchStream(outbound, Arc::default());
         let mut sizes = Vec::new();
         let mut calls = Vec::new();
-        while let Some(Some(batch)) = stream.next().now_or_never() {
+        while let Some(batch) = next_batch(&mut stream) {
             sizes.push(batch.messages.len());
             calls.extend(batch.messages.iter().map(|m| m.call));
         }
