@@ -161,7 +161,8 @@ impl Group {
     /// Returns the same group, in which puts, batches, transactions and compare-and-set accept empty values. Otherwise
     /// they refuse them with `InvalidValue`. In a batch or transaction that you pack yourself, use [`Op::allow_empty`].
     ///
-    /// Until all store nodes run 0.23.0, a call with an empty value fails with the reason `Precondition`.
+    /// Until all store nodes run 0.23.0, a call with an empty value fails with the reason `Precondition`. An earlier
+    /// leader may instead refuse only the empty items of a batch, with `InvalidValue`.
     #[must_use]
     pub fn with_empty_values(mut self) -> Group {
         self.allow_empty = true;

@@ -72,8 +72,8 @@ impl Store {
     /// Checks that every node can apply these well-formed writes.
     ///
     /// # Errors
-    /// `PRECONDITION` if a node runs a release that cannot. `GROUP_NOT_READY` while that is not known, as in the first
-    /// moments of a cluster.
+    /// `PRECONDITION` if a node runs a release that cannot, or was lost before it named its release.
+    /// `GROUP_NOT_READY` in the first moments of a cluster.
     pub fn check_format(&self, ops: &[u8]) -> Result<(), Failure> {
         if self.0.engine.format() >= FORMAT_EMPTY_VALUES || !single_ops(ops).any(|op| op.uses_empty_value()) {
             return Ok(());
@@ -86,10 +86,16 @@ impl Store {
                 "{rule}, which {node} does not know; upgrade all nodes to 0.23.0 or later"
             )),
             None => Failure::new(
-                Reason::GroupNotReady,
+                if self.misses_format() { Reason::Precondition } else { Reason::GroupNotReady },
                 format!("{rule}, which not every node has confirmed yet; start all nodes, and try again"),
             ),
         })
+    }
+
+    /// Whether a node has not reported its format, and is not just starting. A client that kept retrying would delay its
+    /// other writes to the group, renewals among them.
+    fn misses_format(&self) -> bool {
+        self.other_nodes().any(|node| self.0.transport.data_format(node) == 0 && self.0.peers.is_lost(node))
     }
 
     fn other_nodes(&self) -> impl Iterator<Item = NodeId> {

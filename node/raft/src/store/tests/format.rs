@@ -33,3 +33,19 @@ async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {
     cluster.store(2).check_format(&empty).unwrap();
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_value_is_refused_for_good_while_a_node_of_unknown_release_is_lost() {
+    let mut cluster = Cluster::start(2, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    cluster.leader(1).await;
+    cluster.kill(1).await;
+    cluster.kill(2).await;
+    cluster.set_format(2, FORMAT_SEPARATE_OWNER);
+    cluster.revive(2).await;
+    let mut empty = Vec::new();
+    Op::new(Kind::Put, b"k", b"").allow_empty(true).pack(&mut empty);
+    let reason = || cluster.store(2).check_format(&empty).unwrap_err().reason;
+    eventually("clients stop retrying", || async { reason() == v1::failure::Reason::Precondition }).await;
+    cluster.stop().await;
+}
