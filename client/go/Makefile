@@ -21,6 +21,7 @@ check:
 	$(TOOL) staticcheck -checks all . ./internal/...
 	staticcheck="$$($(TOOL) -n staticcheck)" && cd $(EXAMPLES) && "$$staticcheck" -checks all ./...
 	go test -vet=off .
+	go run -C $(EXAMPLES) ./service 2>&1 | grep -q 'usage: service'
 
 generate:
 	$(PROTOC) --go_out=. --go-grpc_out=.

@@ -113,7 +113,7 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	switch {
 	case e.Code == errInternal:
 		ls.failed(l, 0)
-	case e.Code == "GROUP_NOT_FOUND":
+	case e.Code == errGroupNotFound:
 		ls.failed(l, attemptMax) // Another node may know the group, but more often the id is wrong.
 	case !e.transient:
 	case e.Code == "OVERLOADED" || errors.Is(ctx.Err(), context.Canceled) || hurried && time.Until(deadline) <= 0:
@@ -167,7 +167,7 @@ func stream[R any, P interface {
 	}
 	// Whatever ends a stream that has worked may concern only its node. If not, the next one fails at once.
 	e.Unknown, e.transient = false, e.Code != "" && opened || e.transient
-	if e.transient || e.Code == errInternal {
+	if e.transient || e.Code == errInternal || e.Code == errGroupNotFound {
 		ls.failed(l, 0)
 	}
 	return e

@@ -45,8 +45,11 @@ const (
 	ErrInvalidArgument  Code = "INVALID_ARGUMENT"
 )
 
-// errInternal ends a call, but may concern only one node, for example its disk.
-const errInternal Code = "INTERNAL"
+// These end a call, but may concern only one node, for example its disk.
+const (
+	errInternal      Code = "INTERNAL"
+	errGroupNotFound Code = "GROUP_NOT_FOUND"
+)
 
 func (c Code) Error() string { return string(c) }
 

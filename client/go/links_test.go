@@ -43,3 +43,19 @@ func TestCacheOutlivesBrokenNode(t *testing.T) {
 		t.Fatal(cache.Err())
 	}
 }
+
+func TestCacheAsksOtherNodesBeforeItGivesUpItsGroup(t *testing.T) {
+	s, connections := newScript(t), map[string]bool{}
+	load := background(func() (*Cache, error) { return s.Cache(t.Context(), "a") })
+	s.expect("List", &pb.ListRequest{}).answer(&pb.ListResponse{})
+	cache, err := load()
+	is(t, err, nil)
+	for range missesMax + 1 {
+		call := s.expect("WatchEvents", &pb.WatchEventsRequest{})
+		connections[call.connection()] = true
+		call.fail(pb.Failure_GROUP_NOT_FOUND, false)
+	}
+	<-cache.ctx.Done()
+	is(t, cache.Err(), errGroupNotFound)
+	equal(t, len(connections) > 1, true)
+}

@@ -10,6 +10,9 @@ import (
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
+// A watch whose group is not found tries this many other connections before it takes the group for deleted.
+const missesMax = 5
+
 // EventKind says what an [Event] reports.
 type EventKind string
 
@@ -74,7 +77,7 @@ func (w *watcher) run(ctx context.Context, deliver func([]Event) bool) error {
 	o, client := op{"watch", w.key}, w.store.client
 	ctx, cancel := until(ctx, client.life)
 	defer cancel()
-	wanted, failures := true, 0
+	wanted, failures, misses := true, 0, 0
 	for {
 		var err error
 		if w.cursor == nil && len(w.keyspaceCursor) == 0 {
@@ -90,11 +93,13 @@ func (w *watcher) run(ctx context.Context, deliver func([]Event) bool) error {
 					w.cursor, w.keyspaceCursor = nil, nil
 					return false
 				}
-				failures = 0
+				failures, misses = 0, 0
 				return wanted
 			})
 		}
-		if !wanted || err != nil && !isTransient(err) && !errors.Is(err, errInternal) {
+		if hasListed := w.ahead != nil; hasListed && errors.Is(err, errGroupNotFound) && misses < missesMax {
+			misses++
+		} else if !wanted || err != nil && !isTransient(err) && !errors.Is(err, errInternal) {
 			return err
 		}
 		pause := backoff(failures)

@@ -31,7 +31,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.connections = 0
         self.is_silent = asyncio.Event()
         unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
-        names = ("Put", "BatchPut", "List", "TryLock", "KeepAlive", "DropOwner")
+        names = ("Put", "Remove", "BatchPut", "List", "TryLock", "KeepAlive", "DropOwner")
         calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
         calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
         services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": {"WhoAmI": unary(self.who_am_i)}}
@@ -44,6 +44,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.address = f"127.0.0.1:{port}"
         client = dtkv.aio.Client(self.address, credentials="", timeout=180)
         self.store = (await self.enterAsyncContext(client)).group(1)
+        self.client = client
 
     async def who_am_i(self, _: Any, context: Any) -> bytes:
         self.connections += 1
@@ -168,6 +169,36 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(dtkv.DidNotHappen):
                 await self.store.put("a", "1")
             self.assertEqual(self.connections, connections)
+
+    async def test_a_watch_outlives_broken_nodes_but_not_its_group(self) -> None:
+        self.answers = [pb.ListResponse(), pb.Failure(reason="INTERNAL")]
+        self.answers += [pb.Failure(reason="GROUP_NOT_FOUND")] * 6
+        async with self.store.watch("a") as watch:
+            await watch.next()
+            with self.assertRaisesRegex(dtkv.DidNotHappen, "GROUP_NOT_FOUND"):
+                await watch.next()
+        self.assertEqual(self.connections, 7)
+
+    async def test_a_registration_keeps_the_guard_of_its_store(self) -> None:
+        self.answers = [pb.WriteResponse(code=pb.FENCED), pb.OwnedResponse()]
+        with self.assertRaises(dtkv.Fenced):
+            await self.store.guarded(dtkv.Guard("lock", 7)).register("a", "1", ttl=600)
+        self.assertEqual(self.requests[0].guard.fencing_token, 7)
+
+    async def test_a_leader_removes_its_value_of_an_earlier_grant(self) -> None:
+        self.answers = [pb.LockResponse(code=pb.LOCK_BY_OTHER), pb.LockResponse(fencing_token=1)]
+        self.answers += [UNKNOWN, EXPIRED, pb.LockResponse(fencing_token=2)] + [pb.WriteResponse()] * 3
+        async with self.store.elect("a", "1", ttl=600):
+            self.assertEqual([it.key for it in self.requests[5:]], [b"a.leader-1", b"a.leader-2"])
+            self.assertIsInstance(self.requests[5], pb.RemoveRequest)
+
+    async def test_closing_leaves_a_lock_unknown_if_its_release_fails(self) -> None:
+        self.answers = [SILENCE, FORBIDDEN]
+        waiter = asyncio.ensure_future(self.store.lock("a", ttl=600))
+        await self.is_silent.wait()
+        await self.client.close()
+        with self.assertRaises(dtkv.OutcomeUnknown):
+            await waiter
 
     async def test_kept_errors_and_closed_watches_keep_no_call_and_so_no_socket(self) -> None:
         self.answers = [FORBIDDEN, pb.ListResponse(), SILENCE]

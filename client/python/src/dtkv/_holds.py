@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Self
 
 from dtkv import txn
-from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, Taken, check
+from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, OutcomeUnknown, Taken, check
 from dtkv._resource import Resource, Scope
 from dtkv._session import Session
 from dtkv._target import Target
@@ -30,6 +30,7 @@ class Hold(Resource):
     """Each hold is an owner of its own, so two of one client exclude each other and expire separately."""
 
     _node_count = 1
+    _is_guard_lost = _may_remain = False
 
     def __init__(self, scope: Scope, target: Target, key: str, ttl: float, wait: float | None) -> None:
         if not TTL_SECONDS_MIN <= ttl < math.inf:
@@ -61,6 +62,14 @@ class Hold(Resource):
     async def _wait_for_turn(self, seconds: float) -> None:
         await asyncio.sleep(min(seconds, RETRY_SECONDS))
 
+    async def _start(self) -> Self:
+        try:
+            return await super()._start()
+        except DidNotHappen as error:
+            if error.name == "CLOSED" and self._may_remain:
+                raise OutcomeUnknown(error.name, f"{self._key!r} may stay taken until it expires") from None
+            raise
+
     async def _run(self) -> None:
         await self._acquire()
         raise await self._keep()
@@ -78,6 +87,8 @@ class Hold(Resource):
                 self._renewed = sent
                 return self._publish()
             except Fenced:
+                if self._is_guard_lost:
+                    raise
                 await self._drop()
                 if time.monotonic() >= deadline:
                     raise
@@ -128,6 +139,7 @@ class Hold(Resource):
         try:
             await self._drop()
         except Error as error:
+            self._may_remain = True
             level = logging.WARNING if self._is_ready else logging.DEBUG
             log.log(level, "%r may stay until its TTL expires: %s: %s", self._key, error.name, error.detail)
         else:
@@ -143,7 +155,7 @@ class Registration(Hold):
 
     def __init__(self, scope: Scope, target: Target, put: pb.PutRequest, wait: float | None) -> None:
         super().__init__(scope, target, decode(put.key), put.ttl_ms / 1000, wait)
-        self._request = put
+        self._request, self._guard = put, target.guard
 
     async def wait_held(self, timeout: float | None = None) -> bool:
         """Waits until it is registered again. Returns False after `timeout` seconds, or once it is closed."""
@@ -151,7 +163,9 @@ class Registration(Hold):
         return self.held
 
     async def _take(self) -> None:
-        response = await self._target.write("Put", self._request, pb.WriteResponse)
+        target = replace(self._target, guard=self._guard)
+        response = await target.write("Put", self._request, pb.WriteResponse)
+        self._is_guard_lost = response.code == pb.FENCED
         check(response.code, f"register {self._key!r}", pb.SUCCESS_OVERWRITE)
 
     async def _run(self) -> None:
@@ -221,6 +235,7 @@ class Leadership(Lock):
     """The lock `KEY.lock` of an election, together with the leader's value in `KEY.leader-TOKEN`."""
 
     _node_count = 2
+    _announced = ""
 
     def __init__(
         self, scope: Scope, target: Target, key: str, value: bytes, ttl: float, wait: float | None
@@ -232,6 +247,12 @@ class Leadership(Lock):
 
     async def _take(self) -> None:
         await super()._take()
-        request = txn.put(f"{self._election}.leader-{self.token}", self._value, ttl=self._ttl).put
+        node = f"{self._election}.leader-{self.token}"
+        if self._announced not in ("", node):
+            # The node of an expired grant would be renewed too, and the wrong count would look like a loss.
+            removed = await self._target.write("Remove", txn.remove(self._announced).remove, pb.WriteResponse)
+            check(removed.code, f"remove {self._announced!r}", pb.NOT_FOUND)
+        self._announced = node
+        request = txn.put(node, self._value, ttl=self._ttl).put
         response = await replace(self._target, guard=self.guard).write("Put", request, pb.WriteResponse)
         check(response.code, f"lead {self._election!r}", pb.SUCCESS_OVERWRITE)

@@ -22,6 +22,9 @@ from dtkv.v1 import kv_pb2 as pb
 # Within a partition a position in its log, and above the partitions an opaque one. None is "from now on".
 Cursor = pb.WatchCursor | bytes | None
 
+# A watch whose group is not found tries this many other connections before it takes the group for deleted.
+MISSES_MAX = 5
+
 log = logging.getLogger("dtkv")
 
 
@@ -45,7 +48,7 @@ class Follower(Resource):
         self._cursor: Cursor = b"" if target.keyspace else None
         if from_index is not None:
             self._cursor = pb.WatchCursor(index=from_index)
-        self._backoff = pauses()
+        self._backoff, self._misses = pauses(), 0
         self.connected = False
         """False while it reconnects, and so may be behind."""
 
@@ -60,7 +63,11 @@ class Follower(Resource):
                     await self._resync()
                 await self._follow()
             except (FailedAttempt, Error) as failure:
-                if not failure.transient or (not self._is_ready and time.monotonic() >= deadline):
+                may_pass = failure.transient or failure.name == "INTERNAL"
+                if failure.name == "GROUP_NOT_FOUND" and self._is_ready:
+                    self._misses += 1
+                    may_pass = self._misses <= MISSES_MAX
+                if not may_pass or (not self._is_ready and time.monotonic() >= deadline):
                     raise (failure if isinstance(failure, Error) else failure.as_error()) from None
                 if self.connected:
                     log.info("resuming the watch of %r after %s: %s", self._key, failure.name, failure.detail)
@@ -109,7 +116,7 @@ class Follower(Resource):
                 if response.HasField("end"):
                     self._needs_state = True
                     return
-                self._backoff = pauses()
+                self._backoff, self._misses = pauses(), 0
 
 
 Item = TypeVar("Item")

@@ -45,6 +45,11 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     return TRANSIENT.contains(reason);
   }
 
+  /** These end a call, but another node may do better. */
+  static boolean blamesNode(Reason reason) {
+    return reason == Reason.INTERNAL || reason == Reason.GROUP_NOT_FOUND;
+  }
+
   private static Metadata.Key<String> header(String name) {
     return Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER);
   }
@@ -76,6 +81,11 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     call.cancel("the stream is closed", null);
   }
 
+  /** For how long no call on this connection has had a response. */
+  long silence() {
+    return Tasks.now() - link.answeredAt().get();
+  }
+
   void leaveNode(Failure failure) {
     connection.leave(link, failure.getMessage());
   }
@@ -87,6 +97,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
 
   @Override
   public void onMessage(R response) {
+    link.answeredAt().set(Tasks.now());
     receiver.accept(response);
   }
 

@@ -1,6 +1,7 @@
 package dev.dtkv;
 
 import com.google.protobuf.ByteString;
+import dev.dtkv.v1.Failure.Reason;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
@@ -14,7 +15,7 @@ import java.util.function.Supplier;
 
 /**
  * A copy of the values at or below a key, without directories and locks. It lags behind the store, and keeps its last
- * state during an outage. After a permanent failure, reads throw. It is safe for all threads.
+ * state during an outage. After a permanent failure or closing, reads throw. It is safe for all threads.
  */
 public final class Cache implements Subscription {
   private final Watch watch;
@@ -106,13 +107,19 @@ public final class Cache implements Subscription {
     try {
       listener.run();
     } catch (RuntimeException error) {
-      Tasks.LOG.log(Level.WARNING, "a listener of the cache of " + watch.key + " has failed", error);
+      // Closing makes the reads of a running listener throw.
+      var level = watch.isClosed() ? Level.DEBUG : Level.WARNING;
+      Tasks.LOG.log(level, "a listener of the cache of " + watch.key + " has failed", error);
     }
   }
 
   private void checkHealth() {
     if (ended.isCompletedExceptionally()) {
       Tasks.await(ended);
+    }
+    if (watch.isClosed()) {
+      throw watch.cause != null ? watch.cause
+          : new DidNotHappenException(Reason.UNSPECIFIED, "the cache or its client is closed; open a new one", null);
     }
   }
 

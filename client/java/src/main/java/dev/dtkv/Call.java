@@ -121,17 +121,20 @@ final class Call {
     private void recover(Attempt<R> attempt, Failure failure, long limit, boolean hasTimedOut) {
       // A later definite failure says nothing about this attempt.
       isUnknown |= isWrite && failure.getOutcomeUnknown();
+      if (Attempt.blamesNode(failure.getReason())) {
+        attempt.leaveNode(failure);
+      }
       if (!Attempt.isTransient(failure.getReason())) {
         result.completeExceptionally(error(failure.getReason(), failure.getReason() + ": " + failure.getMessage()));
         return;
       }
       Tasks.LOG.log(Level.DEBUG, "retrying {0}: {1}", method.getBareMethodName(), failure.getMessage());
-      // An attempt that had hardly any time is no evidence against the node.
+      // An attempt that had hardly any time is no evidence against the node, unless that has long been silent.
       boolean wasCutShort = hasTimedOut && limit < ATTEMPT_MS_MIN;
       if (!wasCutShort || failures == 0) {
         last = failure;
       }
-      if (!wasCutShort && failure.getReason() != Reason.OVERLOADED) {
+      if ((!wasCutShort || attempt.silence() >= ATTEMPT_MS_MAX) && failure.getReason() != Reason.OVERLOADED) {
         attempt.leaveNode(failure);
       }
       if (hasTimedOut) {

@@ -9,6 +9,7 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** The channel for new calls. It is replaced after a failure, and when the credentials change. */
@@ -28,7 +29,7 @@ final class Connection {
   private boolean hasWarned;
   private volatile boolean isClosed;
 
-  record Link(URI address, ManagedChannel channel, Credentials credentials) {}
+  record Link(URI address, ManagedChannel channel, Credentials credentials, AtomicLong answeredAt) {}
 
   Connection(List<URI> addresses, Path directory, boolean gzip) {
     this.addresses = addresses;
@@ -88,7 +89,7 @@ final class Connection {
     channels.forEach(ManagedChannel::shutdown);
     channels.removeIf(ManagedChannel::isTerminated);
     channels.add(channel);
-    link = new Link(address, channel, credentials);
+    link = new Link(address, channel, credentials, new AtomicLong(Tasks.now()));
   }
 
   private String unusable(Exception error) {

@@ -44,8 +44,7 @@ public final class Lock implements AutoCloseable {
       }
       return lock;
     } catch (RuntimeException error) {
-      owner.release(false);
-      throw error;
+      throw owner.abandon(error);
     }
   }
 
@@ -114,11 +113,11 @@ public final class Lock implements AutoCloseable {
       return isHeld();
     } catch (DtkvException error) {
       boolean isLost = !isHeld() || error instanceof RefusedException refusal && refusal.code() == Code.FENCED;
-      owner.release(false);
       if (isLost || Attempt.isTransient(error.reason())) {
+        owner.release(false);
         return false;
       }
-      throw error;
+      throw owner.abandon(error);
     }
   }
 

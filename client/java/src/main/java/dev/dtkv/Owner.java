@@ -5,6 +5,7 @@ import static java.util.concurrent.CompletableFuture.failedFuture;
 
 import dev.dtkv.v1.Code;
 import dev.dtkv.v1.DropOwnerRequest;
+import dev.dtkv.v1.Failure.Reason;
 import dev.dtkv.v1.Guard;
 import dev.dtkv.v1.KeepAliveRequest;
 import dev.dtkv.v1.KvGrpc;
@@ -112,6 +113,17 @@ final class Owner {
           });
     }
     return released;
+  }
+
+  /** Ends a failed acquisition. After an interrupt or a close, its node remains until the release succeeds. */
+  RuntimeException abandon(RuntimeException error) {
+    release(false);
+    if (error instanceof DidNotHappenException failure && !(error instanceof RefusedException)
+        && failure.reason() == Reason.UNSPECIFIED) {
+      return new UnknownOutcomeException(
+          failure.reason(), failure.problem + "; " + key + " may stay taken until it expires", failure.getCause());
+    }
+    return error;
   }
 
   synchronized boolean isReleased() {

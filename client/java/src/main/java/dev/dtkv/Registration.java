@@ -24,8 +24,7 @@ public final class Registration implements AutoCloseable {
       registration.waitForKey();
       return registration;
     } catch (RuntimeException error) {
-      registration.owner.release(false);
-      throw error;
+      throw registration.owner.abandon(error);
     }
   }
 

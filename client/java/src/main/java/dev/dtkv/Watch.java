@@ -32,7 +32,12 @@ import java.util.stream.Stream;
  * {@link Event.Resync} if the store no longer has the next event. One thread iterates; any thread can close it.
  */
 public final class Watch implements Iterable<Event>, AutoCloseable {
+  // If its group is not found, it tries this many other connections before it takes the group for deleted.
+  static final int MISSES_MAX = 5;
+
   final String key;
+  /** The permanent failure that has closed it, if any. */
+  volatile RuntimeException cause;
   private final AsyncStore store;
   private final Target target;
   private final Queue<Event> ready = new ArrayDeque<>();
@@ -42,6 +47,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
   private Supplier<Feed<Step>> resume;
   private long silenceMax = 10_000;
   private int failures;
+  private int misses;
   private Feed<Step> feed;
   private volatile CompletableFuture<?> awaited = completedFuture(null);
   private volatile boolean isClosed;
@@ -85,15 +91,25 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
       try {
         advance();
       } catch (RuntimeException error) {
-        if (error instanceof DtkvException failure && Attempt.isTransient(failure.reason())) {
+        if (error instanceof DtkvException failure && mayPass(failure.reason())) {
           failures++;
         } else if (!isClosed) {
+          cause = error;
           close();
           throw error;
         }
       }
     }
     return !isClosed;
+  }
+
+  private boolean mayPass(Reason reason) {
+    return reason == Reason.GROUP_NOT_FOUND ? ++misses <= MISSES_MAX
+        : reason == Reason.INTERNAL || Attempt.isTransient(reason);
+  }
+
+  boolean isClosed() {
+    return isClosed;
   }
 
   private void advance() {
@@ -107,6 +123,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     var stream = open();
     var step = stream.poll(Tasks.now() + silenceMax).orElseThrow(() -> abandon(stream));
     failures = 0;
+    misses = 0;
     resume = step.resume;
     silenceMax = step.interval > 0 ? Math.max(2L * step.interval, 2_000) : silenceMax;
     for (var event : step.events) {
@@ -126,7 +143,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     var failure = stream.attempt.ended.getNow(
         Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("the stream is silent").build());
     closeFeed();
-    if (!isClosed && Attempt.isTransient(failure.getReason())) {
+    if (!isClosed && (Attempt.isTransient(failure.getReason()) || Attempt.blamesNode(failure.getReason()))) {
       stream.attempt.leaveNode(failure);
     }
     return new DidNotHappenException(failure.getReason(), failure.getReason() + ": " + failure.getMessage(), null);

@@ -2,6 +2,7 @@ package dev.dtkv;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -17,10 +18,14 @@ import dev.dtkv.v1.Failure.Reason;
 import dev.dtkv.v1.GetRequest;
 import dev.dtkv.v1.GetResponse;
 import dev.dtkv.v1.KvGrpc;
+import dev.dtkv.v1.ListRequest;
+import dev.dtkv.v1.ListResponse;
 import dev.dtkv.v1.LockResponse;
 import dev.dtkv.v1.OwnedResponse;
 import dev.dtkv.v1.Session;
 import dev.dtkv.v1.TryLockRequest;
+import dev.dtkv.v1.WatchEventsRequest;
+import dev.dtkv.v1.WatchEventsResponse;
 import dev.dtkv.v1.WhoAmIRequest;
 import dev.dtkv.v1.WhoAmIResponse;
 import io.grpc.Server;
@@ -156,6 +161,56 @@ class RetryTest {
     assertTrue(call.isCancelled());
   }
 
+  @Test
+  void interruptedLockIsUnknown() {
+    queued.thenRun(Thread.currentThread()::interrupt);
+    assertThrows(UnknownOutcomeException.class, () -> client.group(1).lock("lock", Duration.ofHours(1)));
+    assertTrue(Thread.interrupted());
+    Tasks.await(dropped);
+  }
+
+  @Test
+  void impatientCallersLeaveASilentConnection() {
+    var link = client.connection.link();
+    var store = client.group(1).withTimeout(Duration.ofMillis(200));
+    link.answeredAt().addAndGet(-3_000);
+    for (int calls = 0; calls < 10 && client.connection.link() == link; calls++) {
+      assertThrows(DidNotHappenException.class, () -> store.get("key"));
+    }
+    assertNotSame(link, client.connection.link());
+  }
+
+  @Test
+  void nextCallLeavesABrokenNode() {
+    for (var reason : List.of(Reason.INTERNAL, Reason.GROUP_NOT_FOUND)) {
+      var link = client.connection.link();
+      assertThrows(DidNotHappenException.class, () -> put(1, reason));
+      assertNotSame(link, client.connection.link());
+    }
+  }
+
+  @Test
+  void cacheOutlivesBrokenNodesButNotItsGroup() {
+    script.add(Reason.INTERNAL);
+    script.addAll(Collections.nCopies(Watch.MISSES_MAX + 1, Reason.GROUP_NOT_FOUND));
+    var link = client.connection.link();
+    var error = assertThrows(DidNotHappenException.class, () -> Tasks.await(client.group(1).cache("key").ended()));
+    assertEquals(Reason.GROUP_NOT_FOUND, error.reason());
+    assertTrue(script.isEmpty());
+    assertNotSame(link, client.connection.link());
+  }
+
+  @Test
+  void closedCacheRefusesReads() {
+    var first = client.group(1).cache("key");
+    var second = client.group(1).cache("key");
+    first.close();
+    assertThrows(DidNotHappenException.class, () -> first.get("key"));
+    assertTrue(second.snapshot().isEmpty());
+    client.close();
+    assertThrows(DidNotHappenException.class, second::snapshot);
+  }
+
   private List<Code> put(int items, Object... answers) {
     script.addAll(List.of(answers));
     return client.group(1).batchPut(Collections.nCopies(items, Map.entry("key", ByteString.copyFromUtf8("value"))));
@@ -168,6 +223,12 @@ class RetryTest {
   private static <T> void reply(StreamObserver<T> caller, T response) {
     caller.onNext(response);
     caller.onCompleted();
+  }
+
+  private static void fail(StreamObserver<?> caller, Reason reason) {
+    var failure = Failure.newBuilder().setReason(reason).setOutcomeUnknown(reason == Reason.TIMEOUT);
+    caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
+        .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
   }
 
   private static final class Admin extends AdminGrpc.AdminImplBase {
@@ -193,9 +254,19 @@ class RetryTest {
         var codes = Collections.nCopies(request.getItemsCount(), code);
         reply(caller, BatchWriteResponse.newBuilder().setCode(code).addAllCodes(codes).build());
       } else {
-        var failure = Failure.newBuilder().setReason((Reason) answer).setOutcomeUnknown(answer == Reason.TIMEOUT);
-        caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
-            .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
+        fail(caller, (Reason) answer);
+      }
+    }
+
+    @Override
+    public void list(ListRequest request, StreamObserver<ListResponse> caller) {
+      reply(caller, ListResponse.getDefaultInstance());
+    }
+
+    @Override
+    public void watchEvents(WatchEventsRequest request, StreamObserver<WatchEventsResponse> caller) {
+      if (script.poll() instanceof Reason reason) {
+        fail(caller, reason);
       }
     }
 
