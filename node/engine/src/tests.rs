@@ -476,20 +476,15 @@ fn small_writes_wait_for_the_end_of_a_sync() {
     let engine = Engine::open(options(dir.path()), metrics.clone()).unwrap();
     let submit = |index| engine.submit(super::Write { ops: vec![put(index, b"small")], done: None });
     engine.hold_syncs(true);
-    submit(0);
-    let mut batches = None;
+    let before = metrics.write_seconds.get_sample_count();
     for index in 1..=10 {
-        let held = Duration::from_millis(20 * index);
-        eventually_blocking("the sync goes on", || {
-            get(&engine, 0).is_some() && engine.disk_busy_for() > held
-        });
         submit(index);
-        batches = batches.or(Some(metrics.write_seconds.get_sample_count()));
+        let held = engine.disk_busy_for().min(Duration::from_secs(5)) + Duration::from_millis(20);
+        eventually_blocking("a thread has had time to write it", || engine.disk_busy_for() > held);
     }
-    let later = metrics.write_seconds.get_sample_count();
+    let batches = metrics.write_seconds.get_sample_count() - before;
     engine.hold_syncs(false);
-    // A slow machine may have begun the sync only after some of them.
-    assert!(later < batches.unwrap() + 5, "{batches:?} batches, then {later}");
+    assert!(batches <= 2, "{batches} batches");
     eventually_blocking("they are written after the sync", || get(&engine, 10).is_some());
 }
 
