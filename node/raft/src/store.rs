@@ -39,8 +39,8 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// When to retry a write that was refused for lack of disk space or memory.
@@ -95,6 +95,8 @@ struct Inner {
     options: StoreOptions,
     metrics: ReplicaMetrics,
     started: Instant,
+    /// When a write first needed a data format that not every node had confirmed.
+    format_needed_at: OnceLock<Instant>,
     peers: Arc<PeerLiveness>,
     member_memory: memory::MemberMemory,
     roles: Mutex<roll_call::Roles>,
@@ -145,6 +147,7 @@ impl Store {
             options,
             metrics,
             started: dtkv_node_base::clock::now(),
+            format_needed_at: OnceLock::new(),
             peers: Arc::default(),
             member_memory: memory::MemberMemory::default(),
             roles: Mutex::default(),

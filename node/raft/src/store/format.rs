@@ -12,6 +12,10 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 use std::sync::Weak;
+use std::time::Duration;
+
+/// A node that runs has reported its format by then.
+const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Runs until the node writes the newest format.
 pub(super) async fn run(store: Weak<Inner>) {
@@ -72,7 +76,7 @@ impl Store {
     /// Checks that every node can apply these well-formed writes.
     ///
     /// # Errors
-    /// `PRECONDITION` if a node runs a release that cannot, or was lost before it named its release.
+    /// `PRECONDITION` if a node runs a release that cannot, or does not report its release.
     /// `GROUP_NOT_READY` in the first moments of a cluster.
     pub fn check_format(&self, ops: &[u8]) -> Result<(), Failure> {
         if self.0.engine.format() >= FORMAT_EMPTY_VALUES || !single_ops(ops).any(|op| op.uses_empty_value()) {
@@ -95,7 +99,8 @@ impl Store {
     /// Whether a node has not reported its format, and is not just starting. A client that kept retrying would delay its
     /// other writes to the group, renewals among them.
     fn misses_format(&self) -> bool {
-        self.other_nodes().any(|node| self.0.transport.data_format(node) == 0 && self.0.peers.is_lost(node))
+        self.0.format_needed_at.get_or_init(dtkv_node_base::clock::now).elapsed() > REPORT_TIME_MAX
+            && self.other_nodes().any(|node| self.0.transport.data_format(node) == 0)
     }
 
     fn other_nodes(&self) -> impl Iterator<Item = NodeId> {
