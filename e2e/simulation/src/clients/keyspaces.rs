@@ -16,6 +16,8 @@ pub(crate) struct Lives {
     pub(super) is_running: bool,
     /// From the success of a destroy until the next create.
     pub is_free: bool,
+    /// The last create was killed, and the destroy after it found nothing. Its write may still be committed.
+    has_open_create: bool,
     /// The number of the keyspace, from the success of its create until its destroy.
     ready: Option<u32>,
     /// The keys whose writes began and succeeded within one such time, with its number.
@@ -37,7 +39,10 @@ pub(super) async fn administer(program: Program) {
             visit(&program).await;
         }
         let was_ready = lives.borrow_mut().ready.take().is_some();
-        if insist("the destroy of a keyspace", async || Ok(admin.keyspace_destroy(NAME).await?)).await {
+        let was_found =
+            insist("the destroy of a keyspace", async || Ok(admin.keyspace_destroy(NAME).await?)).await;
+        lives.borrow_mut().has_open_create = !was_ready && !was_found;
+        if was_found {
             trace::reach(if was_ready { reach::KEYSPACE_DESTROYED } else { reach::KEYSPACE_GIVEN_UP });
         }
         lives.borrow_mut().is_free = true;
@@ -59,10 +64,14 @@ async fn create(program: &Program) -> Option<u32> {
         let patience = time::ms(rand::random_range(1..60) * program.setup().tick);
         return Some(tokio::time::timeout(patience, admin.keyspace_create(&new)).await.ok()?.ok()?.0.number);
     }
+    let has_open_create = program.records.lives.borrow().has_open_create;
+    let command = async || match admin.keyspace_create(&new).await {
+        Err(error) if has_open_create && error.message().contains("exists already") => Ok(None),
+        result => Ok(Some(result?)),
+    };
     loop {
-        if let Some((keyspace, is_new)) =
-            attempt("the create of a keyspace", async || Ok(admin.keyspace_create(&new).await?)).await
-        {
+        if let Some(created) = attempt("the create of a keyspace", &command).await {
+            let (keyspace, is_new) = created?;
             if !is_new {
                 trace::reach(reach::KEYSPACE_RESUMED);
             }
