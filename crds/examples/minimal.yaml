@@ -2,4 +2,4 @@
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata: {name: orders}
-spec: {version: 0.23.0}
+spec: {version: 0.24.0}

@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: catalogue
 spec:
-  version: 0.23.0
+  version: 0.24.0
   nodes: 6
   groups:
     count: 64

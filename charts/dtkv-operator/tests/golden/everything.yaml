@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 spec:
   podSelector:
     matchLabels:
@@ -38,9 +38,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 spec:
   maxUnavailable: 1
   # A process that is not ready does not block the drain of its machine.
@@ -61,9 +61,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
   annotations:
     note: hello
 automountServiceAccountToken: false
@@ -78,9 +78,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
     grafana_dashboard: "1"
   annotations:
     folder: Stores
@@ -1165,9 +1165,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvkeyspaces]
@@ -1185,9 +1185,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -1203,9 +1203,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -1229,9 +1229,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -1252,9 +1252,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -1278,9 +1278,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-keyspaces}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1294,9 +1294,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-ca-bundles}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1310,9 +1310,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: prod-stores-dtkv-operator-reader}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1327,9 +1327,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   - apiGroups: [dtkv.dev]
     resources: [dtkvkeyspaces]
@@ -1351,9 +1351,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
@@ -1424,9 +1424,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.
   - apiGroups: [dtkv.dev]
@@ -1497,9 +1497,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -1519,9 +1519,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: prod-stores-dtkv-operator-keyspaces}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1536,9 +1536,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1553,9 +1553,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1570,9 +1570,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stores-dtkv-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: stores, namespace: prod}
@@ -1587,9 +1587,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
 spec:
   replicas: 3
   selector:
@@ -1604,9 +1604,9 @@ spec:
         app.kubernetes.io/name: dtkv-operator
         app.kubernetes.io/instance: stores
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.23.0"
+        app.kubernetes.io/version: "0.24.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: dtkv-operator-0.23.0
+        helm.sh/chart: dtkv-operator-0.24.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
         note: hello
@@ -1702,9 +1702,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
     release: prometheus
 spec:
   selector:
@@ -1726,9 +1726,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -1755,9 +1755,9 @@ metadata:
     app.kubernetes.io/name: dtkv-operator
     app.kubernetes.io/instance: stores
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.23.0"
+    app.kubernetes.io/version: "0.24.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-operator-0.23.0
+    helm.sh/chart: dtkv-operator-0.24.0
     release: prometheus
 spec:
   groups:

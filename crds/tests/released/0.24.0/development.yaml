@@ -1,0 +1,14 @@
+# One node without replication, for experiments. Deleting the cluster deletes its data.
+apiVersion: dtkv.dev/v1alpha1
+kind: DtKvCluster
+metadata:
+  name: playground
+spec:
+  version: 0.24.0
+  nodes: 1
+  groups:
+    count: 4
+    replicas: 1
+  storage:
+    size: 1Gi
+    whenDeleted: Delete
