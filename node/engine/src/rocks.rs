@@ -10,6 +10,10 @@ use crate::directory::format;
 use crate::directory::inspect::incomplete;
 use crate::directory::manifest::DATABASES;
 use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
+use rocksdb::properties::{
+    CUR_SIZE_ACTIVE_MEM_TABLE, CUR_SIZE_ALL_MEM_TABLES, NUM_IMMUTABLE_MEM_TABLE, PropName,
+    TOTAL_SST_FILES_SIZE,
+};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
     Options, ReadOptions, WriteBatch,
@@ -29,6 +33,7 @@ pub(super) struct Rocks {
     log: DB,
     state: DB,
     log_buffer_bytes: usize,
+    log_buffers_max: u8,
     logged_bytes: AtomicU64,
 }
 
@@ -44,6 +49,7 @@ impl Rocks {
             log: open(Family::Log)?,
             state: open(Family::State)?,
             log_buffer_bytes: options.write_buffer_bytes,
+            log_buffers_max: options.write_buffers_max,
             logged_bytes: AtomicU64::new(0),
         })
     }
@@ -56,22 +62,31 @@ impl Rocks {
         self.database(family).cf_handle(family.name()).expect("the family was opened with its database")
     }
 
-    fn active_memtable_bytes(&self, family: Family) -> io::Result<u64> {
-        let name = rocksdb::properties::CUR_SIZE_ACTIVE_MEM_TABLE;
-        let bytes = self.database(family).property_int_value_cf(self.family(family), name);
-        Ok(bytes.map_err(io_error)?.unwrap_or(0))
+    fn logged_families(&self) -> [&ColumnFamily; Family::LOGGED.len()] {
+        Family::LOGGED.map(|family| self.family(family))
+    }
+
+    fn property(&self, family: Family, name: &PropName) -> io::Result<u64> {
+        let value = self.database(family).property_int_value_cf(self.family(family), name);
+        Ok(value.map_err(io_error)?.unwrap_or(0))
     }
 
     /// Starts to flush the memtable of the log if it is mostly full. Right after a purge, the least of its
     /// content is still needed, and only that is written; new file pages are the main cost of writing.
     /// RocksDB blocks here until there is room for another table, and may still refuse.
     pub(super) fn flush_purged_log(&self) -> io::Result<()> {
-        if self.active_memtable_bytes(Family::Log)? < (self.log_buffer_bytes / 4 * 3) as u64 {
+        // A busy group purges about a quarter of the memtable at a time, so one purge comes before it is full.
+        let is_due =
+            self.property(Family::Log, CUR_SIZE_ACTIVE_MEM_TABLE)? >= (self.log_buffer_bytes / 8 * 5) as u64;
+        // RocksDB would wait for earlier flushes, and then flush whichever memtable is current.
+        let is_behind =
+            self.property(Family::Log, NUM_IMMUTABLE_MEM_TABLE)? >= u64::from(self.log_buffers_max / 2);
+        if !is_due || is_behind {
             return Ok(());
         }
         let mut options = FlushOptions::default();
         options.set_wait(false);
-        self.log.flush_cf_opt(self.family(Family::Log), &options).map_err(io_error)
+        self.log.flush_cfs_opt(&self.logged_families(), &options).map_err(io_error)
     }
 
     /// Calls `each` for the records as they are now, after calling `ready` when this view is fixed.
@@ -101,13 +116,8 @@ impl Rocks {
 
     /// Bytes of the memtables and of the table files of a family.
     pub(super) fn sizes(&self, family: Family) -> (u64, u64) {
-        let property = |name: &rocksdb::properties::PropName| {
-            self.database(family).property_int_value_cf(self.family(family), name).ok().flatten().unwrap_or(0)
-        };
-        (
-            property(rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES),
-            property(rocksdb::properties::TOTAL_SST_FILES_SIZE),
-        )
+        let property = |name| self.property(family, name).unwrap_or(0);
+        (property(CUR_SIZE_ALL_MEM_TABLES), property(TOTAL_SST_FILES_SIZE))
     }
 
     /// Bytes of the table files that a range takes, deleted or not.
@@ -128,10 +138,7 @@ impl Rocks {
     pub(super) fn switch_log_file(&self) -> io::Result<()> {
         // RocksDB stays in a file that is empty. No record has this key.
         self.log.delete_cf(self.family(Family::Meta), b"").map_err(io_error)?;
-        Family::LOGGED
-            .into_iter()
-            .try_for_each(|family| self.log.flush_cf(self.family(family)))
-            .map_err(io_error)
+        self.log.flush_cfs_opt(&self.logged_families(), &FlushOptions::default()).map_err(io_error)
     }
 
     /// Interrupts compactions and flushes, and allows no others. Nothing may be written any more.
@@ -171,7 +178,7 @@ impl Databases for Rocks {
 
     fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
         // Three lookups instead of one for each of thousands of operations.
-        let handles = Family::LOGGED.map(|family| self.family(family));
+        let handles = self.logged_families();
         let mut batch = WriteBatch::with_capacity_bytes(bytes + 64);
         for op in writes.iter().flat_map(|write| &write.ops) {
             add(&mut batch, handles[op.family() as usize], op);
@@ -202,7 +209,7 @@ impl Databases for Rocks {
     }
 
     fn unflushed_state_bytes(&self) -> io::Result<u64> {
-        self.active_memtable_bytes(Family::State)
+        self.property(Family::State, CUR_SIZE_ACTIVE_MEM_TABLE)
     }
 
     fn flush_state(&self) -> io::Result<()> {

@@ -344,6 +344,31 @@ fn writes_go_on_while_rocksdb_has_no_room_for_a_flush_of_the_log() {
     assert_eq!(done, [Ok(true); 4]);
 }
 
+#[test]
+fn small_records_are_flushed_with_the_log_after_a_purge_and_when_it_is_full() {
+    let purge = WriteOp::delete_range(Family::Log, dtkv_node_base::disk_format::group_log_range(GroupId(2)));
+    for (bytes, last) in [(700_000, purge), (1_200_000, put(2, b"x"))] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path());
+        for op in [WriteOp::put(Family::Meta, *b"small", "x"), put(1, &vec![1; bytes]), last] {
+            engine.write_blocking(vec![op]).unwrap();
+        }
+        let has_table = |family| engine.rocks().sizes(family).1 > 0;
+        eventually_blocking("both have a table", || has_table(Family::Log) && has_table(Family::Meta));
+    }
+}
+
+#[test]
+fn no_family_runs_out_of_memtables_before_the_log_that_it_is_flushed_with() {
+    let dir = tempfile::tempdir().unwrap();
+    let _engine =
+        Engine::open(EngineOptions { write_buffers_max: 5, ..options(dir.path()) }, metrics()).unwrap();
+    let files = std::fs::read_dir(dir.path().join("db")).unwrap().map(|entry| entry.unwrap().path());
+    let latest = files.filter(|file| file.to_string_lossy().contains("OPTIONS-")).max().unwrap();
+    let in_effect = std::fs::read_to_string(latest).unwrap();
+    assert_eq!(in_effect.matches(" max_write_buffer_number=5\n").count(), Family::LOGGED.len());
+}
+
 fn failing(fault: impl Fn(&Engine)) -> (Vec<String>, io::Error, io::Error) {
     let dir = tempfile::tempdir().unwrap();
     let causes = Arc::new(Mutex::new(Vec::new()));

@@ -13,9 +13,11 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// State is written to table files when it has this part of the log's memtable.
 pub(crate) const STATE_PART: usize = 4;
 
-/// What each database may write to table files in a second. RocksDB takes a twentieth of it, so that a flush or a
+/// What the state may write to table files in a second. RocksDB takes a twentieth of it, so that a flush or a
 /// compaction does not keep the syncs of the log waiting, and more only while that is not enough.
-const TABLE_BYTES_PER_SECOND_MAX: i64 = 1 << 30;
+const STATE_BYTES_PER_SECOND_MAX: i64 = 1 << 30;
+/// Likewise for the log. RocksDB raises the rate slowly, and meanwhile full memtables would stop all writes.
+const LOG_BYTES_PER_SECOND_MAX: i64 = 2 << 30;
 /// After a hundred of these periods, it takes up to five percent more or less.
 const RATE_PERIOD_US: i64 = 2_000;
 const RATE_FAIRNESS: i32 = 10;
@@ -45,10 +47,13 @@ pub(crate) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
     // drops.
     db.set_recycle_log_file_num(RECYCLED_FILES);
     db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    // Records in the small families must not keep old log files from being recycled.
+    // Records in the small families must not keep old log files from being recycled. If those families were flushed on
+    // their own, RocksDB would leave a recycled file early and cut off the rest of it, while a sync waits.
+    db.set_atomic_flush(true);
     db.set_max_total_wal_size(2 * options.write_buffer_bytes as u64);
     db.set_bytes_per_sync(1 << 20);
     db.set_wal_bytes_per_sync(512 << 10);
+    db.set_auto_tuned_ratelimiter(LOG_BYTES_PER_SECOND_MAX, RATE_PERIOD_US, RATE_FAIRNESS);
     common(&mut db, options, threads);
     db
 }
@@ -58,13 +63,13 @@ pub(crate) fn state_database(options: &EngineOptions, threads: &Env) -> Options 
     let mut db = Options::default();
     // Small, so that a table file does not reach the disk in one burst that every sync of the log waits for.
     db.set_bytes_per_sync(256 << 10);
+    db.set_auto_tuned_ratelimiter(STATE_BYTES_PER_SECOND_MAX, RATE_PERIOD_US, RATE_FAIRNESS);
     common(&mut db, options, threads);
     db
 }
 
 fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
     db.set_env(threads);
-    db.set_auto_tuned_ratelimiter(TABLE_BYTES_PER_SECOND_MAX, RATE_PERIOD_US, RATE_FAIRNESS);
     db.create_if_missing(true);
     db.create_missing_column_families(true);
     // The log has one writer at a time, and state is rarely written.
@@ -92,12 +97,11 @@ pub(crate) fn family(family: Family, engine: &EngineOptions, cache: &Cache) -> O
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::None);
+    // Families that are flushed together need equally many memtables: the first to run out stops all writes.
+    options.set_max_write_buffer_number(engine.write_buffers_max.into());
     match family {
-        Family::Log => log_options(&mut options, log_buffer_bytes, engine.write_buffers_max),
-        Family::State1 => {
-            options.set_write_buffer_size(log_buffer_bytes / STATE_PART);
-            options.set_max_write_buffer_number(3);
-        }
+        Family::Log => log_options(&mut options, log_buffer_bytes),
+        Family::State1 => options.set_write_buffer_size(log_buffer_bytes / STATE_PART),
         Family::State => state_options(&mut options, log_buffer_bytes / STATE_PART),
         Family::Meta => options.set_write_buffer_size(META_BUFFER_BYTES),
     }
@@ -106,9 +110,8 @@ pub(crate) fn family(family: Family, engine: &EngineOptions, cache: &Cache) -> O
 
 /// Entries are short-lived: most are purged before their memtable is flushed, and nearly all before a
 /// compaction would pay off.
-fn log_options(options: &mut Options, buffer_bytes: usize, buffers_max: u8) {
+fn log_options(options: &mut Options, buffer_bytes: usize) {
     options.set_write_buffer_size(buffer_bytes);
-    options.set_max_write_buffer_number(buffers_max.into());
     options.set_compaction_style(DBCompactionStyle::Universal);
     options.set_universal_compaction_options(&UniversalCompactOptions::default());
     options.set_level_zero_file_num_compaction_trigger(8);
