@@ -2,7 +2,8 @@
 
 use crate::group::Group;
 use crate::store::{Inner, Store};
-use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use futures::StreamExt;
 use std::sync::Weak;
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub(super) async fn run(store: Weak<Inner>) {
     let Some(interval) = store.upgrade().map(|inner| inner.options.tick_interval) else { return };
     let mut eviction: Option<tokio::task::JoinHandle<()>> = None;
     let (mut turns, mut idle_turns) = ((0..PARKED_TURNS).cycle(), 0);
+    let mut busy = Vec::new();
     loop {
         // Waking up is most of what an idle node costs.
         let at_once = if idle_turns >= TURNS { TURNS } else { 1 };
@@ -32,7 +34,8 @@ pub(super) async fn run(store: Weak<Inner>) {
         let store = Store(inner);
         store.0.engine.look_for_stall();
         store.memory().look();
-        let busy_turns = turns.by_ref().take(at_once as usize).filter(|turn| store.tick(*turn)).count();
+        let busy_turns =
+            turns.by_ref().take(at_once as usize).filter(|turn| store.tick(*turn, &mut busy)).count();
         idle_turns =
             if busy_turns > 0 || store.memory().wants_pages_back() { 0 } else { TURNS.min(idle_turns + 1) };
         if store.is_evicting_leaders() && eviction.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
@@ -42,14 +45,21 @@ pub(super) async fn run(store: Weak<Inner>) {
 }
 
 impl Store {
-    /// Returns whether any replica of this turn is awake.
-    fn tick(&self, turn: u32) -> bool {
+    /// Returns whether any replica of this turn is awake. The `busy` ones purge their logs between their turns as well,
+    /// because the engine has to write to table files whatever is purged late.
+    fn tick(&self, turn: u32, busy: &mut Vec<GroupId>) -> bool {
         let (groups, mut is_any_awake) = (self.0.groups.read(), false);
         let share = self.0.options.group.log_tail_bytes / groups.len().max(1) as u64;
+        let log_tail_bytes = share.min(LOG_TAIL_BYTES_MAX);
+        busy.retain(|id| id.0 % TURNS != turn % TURNS);
+        for group in busy.iter().filter_map(|id| groups.get(id)).filter(|group| !group.is_parked()) {
+            group.purge_behind_checkpoint(clock::now(), log_tail_bytes);
+        }
         for (id, group) in groups.iter().filter(|(id, _)| id.0 % TURNS == turn % TURNS) {
             if !group.is_parked() {
                 is_any_awake = true;
-                group.tick(share.min(LOG_TAIL_BYTES_MAX));
+                group.tick(log_tail_bytes);
+                busy.extend(group.is_log_busy().then_some(*id));
             } else if id.0 % PARKED_TURNS == turn {
                 group.trim_history();
             }

@@ -428,9 +428,8 @@ impl Replica {
 
     /// Applies one committed entry. A damaged replica only notes it, and has no result.
     pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
-        let _timer = self.metrics.apply_seconds.start_timer();
         let (mut outcome, index) = (EntryResult::default(), entry.log_id.index());
-        let mut state = self.state.write();
+        let (called, mut state) = (clock::now(), self.state.write());
         let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
         let deadline = state.machine.tree.next_deadline();
         let (commands, compares) = match &entry.payload {
@@ -451,12 +450,11 @@ impl Replica {
             self.outages.begin_term(&self.clock, state.machine.tree.counters().clock_ms, began);
         }
         if let Some(commands) = commands {
-            let now = clock::now();
-            let age = self.clock.age_of(commands.clock_ms, now);
+            let age = self.clock.age_of(commands.clock_ms, began);
             if commands.format < disk_format::FORMAT_DELAY_IN_ENTRY {
-                self.outages.note_jump(self.clock.until(commands.clock_ms, now));
+                self.outages.note_jump(self.clock.until(commands.clock_ms, began));
             }
-            self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, now);
+            self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, began);
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {
                 outcome.results.reserve(commands.count as usize);
@@ -501,7 +499,9 @@ impl Replica {
         } else {
             self.hub.publish(index, commands.map_or(0, |commands| commands.time_ms), events);
         }
-        self.expiry_pace.note(expired, began.elapsed());
+        let ended = clock::now();
+        self.expiry_pace.note(expired, ended - began);
+        self.metrics.apply_seconds.observe((ended - called).as_secs_f64());
         Some(Applied { index, outcome })
     }
 

@@ -14,6 +14,8 @@ const SMALL_CHECKPOINT_BYTES_MAX: u64 = 256 << 10;
 const ENTRIES_KEPT: u64 = 64;
 /// ... but only the newest ones, up to this many bytes in total: a single entry can have 4 MiB.
 const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
+/// A group that writes this many bytes a second purges between its upkeeps as well.
+const BUSY_RATE_MIN: f64 = 16_000_000.0;
 
 /// The last checkpoint and purge, and whether the replica has recovered.
 pub struct Upkeep {
@@ -53,6 +55,11 @@ impl Group {
         self.note_writes(now);
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);
+    }
+
+    /// Whether the log grew quickly before the last upkeep.
+    pub(crate) fn is_log_busy(&self) -> bool {
+        self.0.upkeep.written.lock().rate >= BUSY_RATE_MIN
     }
 
     fn note_writes(&self, now: Instant) {
@@ -116,7 +123,7 @@ impl Group {
 
     /// Followers keep a tail of the log as well. If one of them becomes the leader, it can serve a member
     /// that lags a little from its log.
-    fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
+    pub(crate) fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
         let settled = self.0.replica.settled_index();
         let (needed, bytes_max) = (self.needed_by_followers(now), self.0.options.log_bytes_max);
         let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));

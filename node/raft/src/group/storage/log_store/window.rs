@@ -151,11 +151,11 @@ impl Window {
 
     /// The size of the entries after this index.
     pub(super) fn bytes_after(&self, index: u64) -> u64 {
-        let before = (index + 1).saturating_sub(self.first) as usize;
-        self.bytes() - self.sizes().take(before).sum::<usize>() as u64
+        let after = self.next_index().saturating_sub(index + 1) as usize;
+        self.sizes().rev().take(after).sum::<usize>() as u64
     }
 
-    fn sizes(&self) -> impl Iterator<Item = usize> {
+    fn sizes(&self) -> impl DoubleEndedIterator<Item = usize> {
         self.evicted.iter().map(|gone| gone.bytes).chain(self.entries.iter().map(|(_, bytes)| *bytes))
     }
 
