@@ -101,7 +101,7 @@ impl KvCall {
     }
 
     fn pipe(self) -> Response<Body> {
-        unbuffered::streamed(self.service.open_pipe(self.caller, self.pass, self.requests))
+        unbuffered::replies(self.service.open_pipe(self.caller, self.pass, self.requests))
     }
 
     fn status(&self) -> impl Fn(Failure) -> Status + use<> {

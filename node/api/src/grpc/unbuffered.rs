@@ -8,12 +8,15 @@ use crate::calls;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::{BufMut, Bytes};
+use dtkv_contract::v1::FrameReply;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -22,6 +25,14 @@ use tonic::{Response, Status};
 
 /// Messages that are ready together are sent together, until they have this size.
 const BATCH_BYTES: usize = 32 << 10;
+/// Results of this size are sent from where they are, without a copy. No budget counts them until the connection has
+/// taken the start of their reply, so larger ones are copied.
+const UNCOPIED_BYTES: Range<usize> = 16 << 10..64 << 10;
+/// The number of the field `FrameReply.results`.
+const RESULTS_FIELD: u32 = 3;
+
+/// Appends a message to a batch. May return the end of the message instead of appending it, which ends the batch.
+type Append<M> = fn(M, &mut Vec<u8>) -> Option<Bytes>;
 
 type Encoded = BoxStream<'static, Bytes>;
 
@@ -41,11 +52,25 @@ pub(super) fn single(message: &impl Message) -> hyper::Response<Body> {
 }
 
 /// The response of a stream.
-pub(super) fn streamed<M: Message>(
+pub(super) fn streamed<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> hyper::Response<Body> {
+    streamed_with(messages, append_whole)
+}
+
+/// The response of a stream of frames.
+pub(super) fn replies(
+    replies: impl Stream<Item = Result<FrameReply, Status>> + Send + 'static,
+) -> hyper::Response<Body> {
+    streamed_with(replies, append_reply)
+}
+
+fn streamed_with<M: 'static>(
+    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+    append: Append<M>,
+) -> hyper::Response<Body> {
     let failed = Failed::default();
-    let batches = encode(messages, failed.clone()).map(|batch| Ok(Frame::data(batch)));
+    let batches = encode(messages, append, failed.clone()).map(|batch| Ok(Frame::data(batch)));
     with_frames(batches.chain(stream::once(async move { trailers(failed.lock().take()) })))
 }
 
@@ -71,12 +96,31 @@ fn append(message: &impl Message, to: &mut Vec<u8>) {
     message.encode(to).expect("a vector grows as needed");
 }
 
+fn append_whole(message: impl Message, to: &mut Vec<u8>) -> Option<Bytes> {
+    append(&message, to);
+    None
+}
+
+/// Protobuf allows fields in any order, so the results can come last.
+fn append_reply(mut reply: FrameReply, to: &mut Vec<u8>) -> Option<Bytes> {
+    if !UNCOPIED_BYTES.contains(&reply.results.len()) {
+        return append_whole(reply, to);
+    }
+    to.put_u8(0);
+    to.put_u32(reply.encoded_len() as u32);
+    let results = std::mem::take(&mut reply.results);
+    reply.encode_raw(to);
+    encode_key(RESULTS_FIELD, WireType::LengthDelimited, to);
+    encode_varint(results.len() as u64, to);
+    Some(results)
+}
+
 /// For a service of tonic: a response that lacks its messages until it has passed [`complete`].
 pub(super) fn respond<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> Response<BoxStream<'static, Result<M, Status>>> {
     let failed = Failed::default();
-    let encoded = encode(messages, failed.clone());
+    let encoded = encode(messages, append_whole, failed.clone());
     let extension = Messages(Arc::new(Mutex::new(Some(encoded))));
     let mut response =
         Response::new(stream::poll_fn(move |_| Poll::Ready(failed.lock().take().map(Err))).boxed());
@@ -84,14 +128,19 @@ pub(super) fn respond<M: Message + 'static>(
     response
 }
 
-fn encode<M: Message>(
+fn encode<M: 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+    append: Append<M>,
     failed: Failed,
 ) -> Encoded {
-    let mut messages = Some(Box::pin(messages));
+    let (mut messages, mut end) = (Some(Box::pin(messages)), None);
     let batches = stream::poll_fn(move |context| {
+        if end.is_some() {
+            return Poll::Ready(end.take());
+        }
         let mut batch = Vec::new();
         while batch.len() < BATCH_BYTES
+            && end.is_none()
             && let Some(Poll::Ready(next)) =
                 messages.as_mut().map(|messages| messages.poll_next_unpin(context))
         {
@@ -99,7 +148,7 @@ fn encode<M: Message>(
                 (*failed.lock(), messages) = (next.and_then(Result::err), None);
                 break;
             };
-            append(&message, &mut batch);
+            end = append(message, &mut batch);
         }
         match batch.is_empty() {
             true if messages.is_some() => Poll::Pending,
@@ -136,5 +185,32 @@ impl hyper::body::Body for Completed {
             self.messages = None;
         }
         Pin::new(&mut self.status).poll_frame(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Buf;
+
+    #[tokio::test]
+    async fn results_of_medium_size_are_not_copied_and_all_replies_arrive_in_order() {
+        let reply = |bytes| FrameReply {
+            id: 7,
+            results: vec![1; bytes].into(),
+            generation: 9,
+            ..FrameReply::default()
+        };
+        let sent = [5, UNCOPIED_BYTES.start, 1 << 20, 0, UNCOPIED_BYTES.start - 1, 50_000].map(reply);
+        let input = stream::iter(sent.clone()).map(Ok);
+        let chunks: Vec<_> = encode(input, append_reply, Failed::default()).collect().await;
+        assert_eq!(chunks[1].as_ptr(), sent[1].results.as_ptr());
+        assert!(chunks[2].len() > 1 << 20, "a large reply is one part, which is counted at once");
+        let mut body = Bytes::from(chunks.concat());
+        for reply in sent {
+            let (flag, length) = (body.get_u8(), body.get_u32() as usize);
+            assert_eq!((flag, FrameReply::decode(body.split_to(length))), (0, Ok(reply)));
+        }
+        assert!(body.is_empty());
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// More than this is not collected. Larger writes are not copied.
+/// More than this is not collected. A write that does not fit is not copied.
 const COLLECTED_BYTES_MAX: usize = 32 << 10;
 
 /// A stream that ignores flushes. Its owner keeps a clone, and calls [`Corked::poll_send`] before its task sleeps.
@@ -50,6 +50,23 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         }
         Poll::Ready(Ok(()))
     }
+
+    /// Writes what has been collected and some of the slices, in one call if possible. Returns the bytes of the slices.
+    fn poll_write_behind(
+        &mut self,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        while !self.collected.is_empty() {
+            let all = [&[IoSlice::new(&self.collected)], slices].concat();
+            match ready!(Pin::new(&mut self.stream).poll_write_vectored(context, &all))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                some if some <= self.collected.len() => self.collected = self.collected.split_off(some),
+                more => return Poll::Ready(Ok(more - std::mem::take(&mut self.collected).len())),
+            }
+        }
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
@@ -74,10 +91,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
     ) -> Poll<io::Result<usize>> {
         let (inner, bytes) = (&mut *self.0.lock(), slices.iter().map(|slice| slice.len()).sum());
         if inner.collected.len() + bytes > COLLECTED_BYTES_MAX {
-            ready!(inner.poll_drain(context))?;
-        }
-        if bytes > COLLECTED_BYTES_MAX {
-            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+            return inner.poll_write_behind(context, slices);
         }
         inner.collected.reserve(bytes);
         slices.iter().for_each(|slice| inner.collected.extend_from_slice(slice));
