@@ -359,14 +359,18 @@ fn small_records_are_flushed_with_the_log_after_a_purge_and_when_it_is_full() {
 }
 
 #[test]
-fn no_family_runs_out_of_memtables_before_the_log_that_it_is_flushed_with() {
+fn no_family_stops_writes_before_the_log_that_it_is_flushed_with() {
     let dir = tempfile::tempdir().unwrap();
     let _engine =
         Engine::open(EngineOptions { write_buffers_max: 5, ..options(dir.path()) }, metrics()).unwrap();
     let files = std::fs::read_dir(dir.path().join("db")).unwrap().map(|entry| entry.unwrap().path());
     let latest = files.filter(|file| file.to_string_lossy().contains("OPTIONS-")).max().unwrap();
     let in_effect = std::fs::read_to_string(latest).unwrap();
-    assert_eq!(in_effect.matches(" max_write_buffer_number=5\n").count(), Family::LOGGED.len());
+    for limit in
+        ["max_write_buffer_number=5", "level0_slowdown_writes_trigger=40", "level0_stop_writes_trigger=64"]
+    {
+        assert_eq!(in_effect.matches(limit).count(), Family::LOGGED.len(), "{limit}");
+    }
 }
 
 fn failing(fault: impl Fn(&Engine)) -> (Vec<String>, io::Error, io::Error) {

@@ -97,8 +97,13 @@ pub(crate) fn family(family: Family, engine: &EngineOptions, cache: &Cache) -> O
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::None);
-    // Families that are flushed together need equally many memtables: the first to run out stops all writes.
-    options.set_max_write_buffer_number(engine.write_buffers_max.into());
+    if Family::LOGGED.contains(&family) {
+        // These are flushed together, and the first one with too many memtables or tables stops all writes.
+        let least = if family == Family::Log { 2 } else { 3 };
+        options.set_max_write_buffer_number(engine.write_buffers_max.max(least).into());
+        options.set_level_zero_slowdown_writes_trigger(40);
+        options.set_level_zero_stop_writes_trigger(64);
+    }
     match family {
         Family::Log => log_options(&mut options, log_buffer_bytes),
         Family::State1 => options.set_write_buffer_size(log_buffer_bytes / STATE_PART),
@@ -115,8 +120,6 @@ fn log_options(options: &mut Options, buffer_bytes: usize) {
     options.set_compaction_style(DBCompactionStyle::Universal);
     options.set_universal_compaction_options(&UniversalCompactOptions::default());
     options.set_level_zero_file_num_compaction_trigger(8);
-    options.set_level_zero_slowdown_writes_trigger(40);
-    options.set_level_zero_stop_writes_trigger(64);
 }
 
 /// The engine flushes the memtable itself, which has `bytes` then. RocksDB does it only if the engine is late.

@@ -9,6 +9,7 @@ use crate::group::leader::leader_view::LeaderView;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::leader::vote_hold::VoteHold;
 use crate::group::storage::snapshot::SnapshotHandle;
+use bytes::Bytes;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::EntryRoom;
 use dtkv_node_base::peer_v1 as pb;
@@ -38,6 +39,9 @@ const QUEUE_BYTES_MAX: usize = 32 << 20;
 const PIPELINE: usize = 64;
 /// After this many answers, the worker yields to other tasks.
 const ANSWERS_PER_TURN: usize = 128;
+/// Operations up to this size are copied out of the batch in which they arrived. Otherwise the log's cache
+/// would keep the whole batch, with the entries of all groups, in memory.
+const COPY_BYTES_MAX: usize = 16 << 10;
 
 /// Receives the messages of one group. Cheap to clone.
 pub struct GroupInbound<SM>
@@ -387,13 +391,22 @@ where
 }
 
 fn append_from_pb(append: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Refusal> {
-    let entries = append.entries.into_iter().map(entry_from_pb).collect::<Result<Vec<Entry>, _>>()?;
+    let entries = append.entries.into_iter().map(entry).collect::<Result<Vec<Entry>, _>>()?;
     Ok(AppendEntriesRequest {
         vote: vote_from_pb(append.vote.as_ref().ok_or_else(|| missing("vote"))?),
         prev_log_id: append.prev_log_id.as_ref().map(log_id_from_pb),
         leader_commit: append.leader_commit.as_ref().map(log_id_from_pb),
         entries,
     })
+}
+
+fn entry(mut entry: pb::Entry) -> std::io::Result<Entry> {
+    if let Some(pb::entry::Payload::Commands(commands)) = &mut entry.payload
+        && commands.ops.len() <= COPY_BYTES_MAX
+    {
+        commands.ops = Bytes::copy_from_slice(&commands.ops);
+    }
+    entry_from_pb(entry)
 }
 
 fn append_reply(answer: &AppendEntriesResponse<TypeConfig>, last: Option<LogId>) -> pb::AppendReply {

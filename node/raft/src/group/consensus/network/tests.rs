@@ -363,6 +363,7 @@ async fn serves(leader: &TestRaft) {
 }
 
 fn op(i: usize) -> Bytes {
+    // Small operations are copied on arrival, and large ones are not.
     let padding = if i.is_multiple_of(50) { 30_000 } else { 100 };
     Bytes::from(format!("{i:06}{}", "x".repeat(padding)))
 }
