@@ -6,6 +6,7 @@
 //! A client that cannot reach a leader opens a stream on which frames are forwarded. There, each frame has a task.
 
 use super::message;
+use super::unbuffered::UNCOPIED_BYTES;
 use crate::access::Pass;
 use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES};
 use crate::admission::{Access, Hold};
@@ -31,7 +32,7 @@ use tonic::{Code, Status};
 /// A reply on its way to the connection, and what it occupies until then.
 struct QueuedReply {
     reply: FrameReply,
-    _hold: Option<Hold>,
+    hold: Option<Hold>,
     _place: OwnedSemaphorePermit,
 }
 
@@ -44,6 +45,8 @@ pub struct FrameReplies {
     /// The error for a frame that could not be read, or for a token that is no longer accepted. It follows the replies
     /// to all earlier frames.
     error: oneshot::Receiver<Status>,
+    /// Of the last reply, if the encoder keeps its results until the connection has room. It polls again only after that.
+    uncopied: Option<Hold>,
     _open: Gauged,
 }
 
@@ -51,8 +54,12 @@ impl Stream for FrameReplies {
     type Item = Result<FrameReply, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.uncopied = None;
         self.queue.poll_recv(context).map(|next| match next {
-            Some(outgoing) => Some(Ok(outgoing.reply)),
+            Some(QueuedReply { reply, hold, .. }) => {
+                self.uncopied = hold.filter(|_| UNCOPIED_BYTES.contains(&reply.results.len()));
+                Some(Ok(reply))
+            }
             None => self.error.try_recv().ok().map(Err),
         })
     }
@@ -70,7 +77,7 @@ impl Service {
                 let _ = report.send(service.status(caller, failure));
             }
         });
-        FrameReplies { queue, error, _open: self.0.metrics.stream() }
+        FrameReplies { queue, error, uncopied: None, _open: self.0.metrics.stream() }
     }
 
     async fn read_frames(
@@ -102,7 +109,7 @@ impl Service {
                     let Some(id) = id_in(&head) else { return Err(failure) };
                     let reply = self.failed_frame(id, failure);
                     // The client may be gone.
-                    let _ = replies.send(QueuedReply { reply, _hold: None, _place: place });
+                    let _ = replies.send(QueuedReply { reply, hold: None, _place: place });
                     continue;
                 }
             };
@@ -145,7 +152,7 @@ impl Service {
                 }
             };
             // If the client is gone, the reply is dropped and releases what it occupies.
-            let _ = replies.send(QueuedReply { reply, _hold: hold, _place: place });
+            let _ = replies.send(QueuedReply { reply, hold, _place: place });
         };
         match pass.and_then(|pass| Ok((pass, self.read_frame(frame)?))) {
             Ok((pass, submission)) => self.submit(submission, pass, answer),
@@ -182,7 +189,7 @@ impl Service {
             let reply = result.unwrap_or_else(|failure| service.failed_frame(id, failure));
             let hold = service.0.budget.force(reply.results.len() + REQUEST_OVERHEAD_BYTES);
             // The client may be gone.
-            let _ = replies.send(QueuedReply { reply, _hold: Some(hold), _place: place });
+            let _ = replies.send(QueuedReply { reply, hold: Some(hold), _place: place });
             // The next frame must not overtake the previous one, even if this one has failed early.
             if let Some(previous) = previous.filter(|task| !task.is_finished()) {
                 drop(previous.await);
@@ -204,5 +211,30 @@ fn id_in(head: &[u8]) -> Option<u64> {
     match (head[0], &head[PREFIX_BYTES..]) {
         (0, [ID, id @ ..]) => prost::encoding::decode_varint(&mut &*id).ok(),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::Budget;
+    use crate::grpc::unbuffered;
+    use futures::FutureExt;
+    use http_body_util::BodyExt;
+    use prometheus::IntGauge;
+
+    #[tokio::test]
+    async fn results_count_against_the_budget_until_the_connection_has_taken_them() {
+        let (budget, bytes) = (Budget::new(1 << 20), UNCOPIED_BYTES.start);
+        let ((send, queue), (_report, error)) = (unbounded_channel(), oneshot::channel());
+        let reply = FrameReply { results: vec![1; bytes].into(), ..FrameReply::default() };
+        let _place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        assert!(send.send(QueuedReply { reply, hold: Some(budget.force(bytes)), _place }).is_ok());
+        let _open = Gauged::new(&IntGauge::new("streams", "Open streams").unwrap());
+        let mut body = unbuffered::replies(FrameReplies { queue, error, uncopied: None, _open }).into_body();
+        let mut next_length = || Some(body.frame().now_or_never()??.ok()?.data_ref()?.len());
+        assert!(next_length().is_some_and(|start| start < 100));
+        assert_eq!(budget.used(), bytes);
+        assert_eq!((next_length(), next_length(), budget.used()), (Some(bytes), None, 0));
     }
 }

@@ -25,9 +25,9 @@ use tonic::{Response, Status};
 
 /// Messages that are ready together are sent together, until they have this size.
 const BATCH_BYTES: usize = 32 << 10;
-/// Results of this size are sent from where they are, without a copy. No budget counts them until the connection has
-/// taken the start of their reply, so larger ones are copied.
-const UNCOPIED_BYTES: Range<usize> = 16 << 10..64 << 10;
+/// Results of this size are sent from where they are, without a copy. Larger ones are copied, so that `admission::unsent`
+/// sees them at once and can close a connection that does not read.
+pub(super) const UNCOPIED_BYTES: Range<usize> = 16 << 10..64 << 10;
 /// The number of the field `FrameReply.results`.
 const RESULTS_FIELD: u32 = 3;
 

@@ -141,7 +141,7 @@ mod tests {
             room in 100..40_000_usize,
         ) {
             let (near, mut far) = duplex(room);
-            let parts = Vec::from_iter(lengths.iter().zip(0..).map(|(length, byte)| vec![byte; *length]));
+            let parts = Vec::from_iter(lengths.iter().map(|length| Vec::from_iter((0..*length).map(|at| (at % 251) as u8))));
             let (mut corked, mut read) = (Corked::new(near), Vec::new());
             let write = async {
                 for part in &parts {

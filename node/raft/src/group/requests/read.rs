@@ -314,6 +314,8 @@ fn answer_gets(replica: &Replica, ops: &[u8], count: u32) -> Result<FrameResult,
             )));
         }
     }
+    // Budgets count the length, and the buffer may be kept until the client has read it.
+    results.shrink_to(2 * results.len() + FIRST_RESULT_BYTES);
     Ok(FrameResult { index: state.applied_index(), results: results.into(), lag_ms: None })
 }
 
