@@ -3,7 +3,7 @@
 use super::wall_clock::WallClock;
 use super::{ClusterOptions, host};
 use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde::{Deserialize, Serialize};
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -213,10 +213,13 @@ impl NodeProcess {
         }
     }
 
-    fn signal(&self, signal: Signal) -> Result<()> {
+    fn running_pid(&self) -> Result<Pid> {
         let pid = self.pid().with_context(|| format!("n{} is not running", self.id))?;
-        let pid = Pid::from_raw(i32::try_from(pid)?).context("process id")?;
-        kill_process(pid, signal).with_context(|| format!("send a signal to n{}", self.id))
+        Pid::from_raw(i32::try_from(pid)?).context("process id")
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        kill_process(self.running_pid()?, signal).with_context(|| format!("send a signal to n{}", self.id))
     }
 
     /// Sends SIGKILL and waits until the process has exited.
@@ -261,13 +264,17 @@ impl NodeProcess {
         bail!("n{} did not stop within {within:?} of SIGTERM:\n{end}", self.id)
     }
 
-    /// Pauses the process with SIGSTOP. Its connections stay open.
+    /// Pauses the process with SIGSTOP, and waits until all its threads have stopped. Its connections stay open.
     ///
     /// # Errors
     /// When it is not running.
     pub fn pause(&mut self) -> Result<()> {
         self.is_paused = true;
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        // The other threads go on serving until the one that takes the signal gets a processor.
+        let until = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(self.running_pid()?), until).context("wait until the process has stopped")?;
+        Ok(())
     }
 
     /// Resumes a paused process with SIGCONT.
