@@ -215,8 +215,9 @@ impl Recovery {
             let found = page.nodes.iter().find(|node| node.key == key.as_bytes());
             let is_right = match found {
                 Some(node) => {
-                    *index <= last
-                        && node.update_index == *index
+                    // A put that a replaced leader never committed is retried, and then acknowledged at another index.
+                    (node.update_index == *index || node.update_index > kept)
+                        && node.update_index <= last
                         && node.value.as_deref() == Some(key.as_bytes())
                 }
                 None => *index > kept,
