@@ -17,7 +17,7 @@ mod limit;
 mod pages;
 
 pub use limit::{is_small, is_tiny, memory_limit};
-pub use pages::release_pages;
+pub use pages::{reclaim_buffers, release_pages};
 
 use crate::clock;
 use crate::planted::{self, Mistake};

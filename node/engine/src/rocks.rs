@@ -89,18 +89,17 @@ impl Rocks {
         self.log.flush_cfs_opt(&self.logged_families(), &options).map_err(io_error)
     }
 
-    /// Calls `each` for the records as they are now, after calling `ready` when this view is fixed.
+    /// Calls `each` for the records as they are now, unless `ready` returns false. It is called when this view is fixed.
     pub(super) fn scan_snapshot(
         &self,
         family: Family,
         from: &[u8],
         to: &[u8],
-        ready: impl FnOnce(),
+        ready: impl FnOnce() -> bool,
         mut each: impl FnMut(io::Result<Record>) -> bool,
     ) {
         let snapshot = self.database(family).snapshot();
-        ready();
-        if from >= to {
+        if !ready() || from >= to {
             return;
         }
         let mode = IteratorMode::From(from, Direction::Forward);

@@ -128,6 +128,8 @@ struct Peer {
     append: Arc<Link>,
     control: Arc<Link>,
     forward: ForwardLane,
+    /// One for each snapshot that may be on its way to it.
+    snapshot_permits: Semaphore,
     refused_snapshots: snapshot_stream::Refused,
     contact: Contact,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
@@ -305,8 +307,8 @@ impl Transport {
     /// the future cancels the transfer.
     ///
     /// # Errors
-    /// When the peer cannot be reached or refuses, when reading fails, and when the transfer makes no
-    /// progress.
+    /// When the peer cannot be reached or refuses, when too many snapshots are on their way to it, when reading fails, and
+    /// when the transfer makes no progress.
     pub fn send_snapshot(
         &self,
         to: NodeId,
@@ -316,7 +318,7 @@ impl Transport {
         snapshot_stream::send(self.0.clone(), to, header, records)
     }
 
-    /// After the peer has refused a snapshot as overloaded: waits until it should be sent again.
+    /// After a snapshot was refused as overloaded: waits until it should be sent again.
     pub async fn snapshot_turn(&self, to: NodeId) {
         self.0.watch(to).refused_snapshots.turn().await;
     }
@@ -450,6 +452,7 @@ impl Shared {
             append: Link::new(node, pb::Lane::Append, self),
             control: Link::new(node, pb::Lane::Control, self),
             forward: ForwardLane::default(),
+            snapshot_permits: Semaphore::new(self.options.snapshots_outgoing_max),
             refused_snapshots: snapshot_stream::Refused::default(),
             contact: Contact::new(),
             answers_roll_calls: AtomicBool::new(true),

@@ -12,6 +12,8 @@ const LOG_BYTES_MIN: u64 = 8 << 20;
 const LOG_BYTES_MAX: u64 = 128 << 20;
 /// A checkpoint begins after this many bytes of changes if the node has much memory.
 const CHECKPOINT_BYTES_MAX: u64 = 32 << 20;
+/// A node sends each peer one snapshot at a time for this much memory, but at least two, so that small ones pass a large one.
+const BYTES_PER_SNAPSHOT: u64 = 256 << 20;
 
 /// The memory limits of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +44,16 @@ impl MemoryPlan {
         plan
     }
 
-    /// Lowers how much each stream of a peer may send ahead, which waits in memory while the disk is busy.
+    /// Lowers how much each stream of a peer may send ahead, which waits in memory while the disk is busy, and how many
+    /// snapshots are read at once.
     pub(super) fn fit(&self, options: TransportOptions) -> TransportOptions {
-        let fitting = u32::try_from(self.limit / 128).ok().filter(|_| self.limit > 0).unwrap_or(u32::MAX);
+        let part =
+            |part| u32::try_from(self.limit / part).ok().filter(|_| self.limit > 0).unwrap_or(u32::MAX);
         TransportOptions {
-            stream_window_bytes: options.stream_window_bytes.min(fitting.max(1 << 20)),
+            stream_window_bytes: options.stream_window_bytes.min(part(128).max(1 << 20)),
+            snapshots_outgoing_max: options
+                .snapshots_outgoing_max
+                .min(part(BYTES_PER_SNAPSHOT).max(2) as usize),
             ..options
         }
     }

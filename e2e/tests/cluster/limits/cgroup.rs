@@ -104,10 +104,18 @@ async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
     Ok(futures::future::try_join_all((1..=GROUPS).map(fill_group)).await?.into_iter().sum())
 }
 
+async fn lead_all(cluster: &Cluster, node: u64) -> Result<()> {
+    for group in cluster.groups() {
+        let transfer = async || Ok(cluster.client().admin().transfer_leader(group, Some(node)).await);
+        wait_until("a transfer of leadership", WITHIN, transfer).await?;
+    }
+    Ok(())
+}
+
 /// Waits until n3 has the log of every group, and returns how many of its replicas are not loaded.
 async fn caught_up(cluster: &Cluster) -> Result<usize> {
     let mut unloaded = 0;
-    for group in 1..=GROUPS {
+    for group in cluster.groups() {
         let index = cluster.status(1, group).await?.applied_index;
         let has_log = async || Ok(cluster.status(3, group).await?.applied_index >= index);
         wait_until("n3 has caught up", WITHIN, has_log).await?;
@@ -137,6 +145,8 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
         Ok(((written + more) * VALUE_BYTES) as u64 > SMALLEST_MIB << 20)
     })
     .await?;
+    // So n2 has only its reserve for the entries and snapshots that n3 needs.
+    lead_all(&cluster, 2).await?;
     cgroups[2].start(&mut cluster, 3, SMALLEST_MIB).await?;
     wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
 
@@ -153,6 +163,36 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     for group in 1..=GROUPS {
         wait_until("growth", WITHIN, async || Ok(cluster.client().group(group).put("new", "v").await))
             .await?;
+        cluster.same_digest(group, &[1, 2, 3]).await?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Result<()> {
+    let Some(cgroups) = Cgroup::create_all(1) else { return Ok(()) };
+    let options = ClusterOptions::new(3, 24).with("raft.log_bytes_max", "\"1MiB\"");
+    let mut cluster = Cluster::start("full-leader", "a node has little memory", options).await?;
+    cluster.node_mut(2).kill()?;
+    cgroups[0].start(&mut cluster, 2, 320).await?;
+    cluster.wait_ready().await?;
+    cluster.node_mut(3).kill()?;
+    // Half of it in one group, so that one snapshot is long as well.
+    let value = Bytes::from(vec![b'v'; 1_000_000]);
+    for (key, id) in [cluster.groups().repeat(3), vec![1; 72]].concat().into_iter().enumerate() {
+        let group = cluster.client().group(id);
+        wait_until("a put", WITHIN, async || Ok(group.put(key.to_string(), value.clone()).await)).await?;
+    }
+    lead_all(&cluster, 2).await?;
+    fill(&cluster, "rest", 2).await?;
+    for group in cluster.groups() {
+        let first = cluster.client().group(group).get((group - 1).to_string()).await?.context("a key")?;
+        let is_purged = async || Ok(cluster.status(2, group).await?.purged_index >= first.create_index);
+        wait_until("a purged log", WITHIN, is_purged).await?;
+    }
+    cluster.restart(3).await?;
+    caught_up(&cluster).await?;
+    for group in cluster.groups() {
         cluster.same_digest(group, &[1, 2, 3]).await?;
     }
     cluster.finish()

@@ -9,6 +9,8 @@ use tokio::task::JoinSet;
 
 /// The default of mimalloc's option `generic_collect`.
 const ALLOCATIONS: usize = 10_000;
+/// After this many, a thread takes back what other threads have freed for it. mimalloc has no option for that.
+const RECLAIM_ALLOCATIONS: usize = 100;
 /// Too large for the fast path.
 const BYTES: usize = 2 << 10;
 /// Blocking threads take turns, so a few at a time reach all of them soon. They own the pages of the states that they loaded.
@@ -25,6 +27,16 @@ pub async fn release_pages() {
     while tasks.join_next().await.is_some() {}
 }
 
+/// Lets this thread reuse the buffers that it has handed to other threads, once those have freed them. Without it, a thread
+/// that allocates nothing else keeps a hundred of them, however large. Takes a few microseconds.
+pub fn reclaim_buffers() {
+    allocate(RECLAIM_ALLOCATIONS);
+}
+
 fn release_own_pages() {
-    (0..ALLOCATIONS).for_each(|_| drop(black_box(Vec::<u8>::with_capacity(BYTES))));
+    allocate(ALLOCATIONS);
+}
+
+fn allocate(times: usize) {
+    (0..times).for_each(|_| drop(black_box(Vec::<u8>::with_capacity(BYTES))));
 }

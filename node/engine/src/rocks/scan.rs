@@ -4,17 +4,17 @@ use crate::databases::Record;
 use crate::rocks::Rocks;
 use crossbeam_channel::{Receiver, bounded};
 use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::memory::reclaim_buffers;
 use std::io;
 use std::sync::Arc;
 
 type Chunk = Vec<io::Result<Record>>;
 
 const CHUNK_BYTES: usize = 256 << 10;
-/// Number of chunks that the reading thread may be ahead.
-const CHUNKS_AHEAD: usize = 2;
 
 /// Records of a range as they were when the scan was created. A separate thread holds RocksDB's snapshot
-/// until the scan is dropped or read to the end.
+/// until the scan is dropped or read to the end. It reads one chunk ahead, and nothing before the first record is asked for:
+/// a node opens a scan for each group at once when a follower returns.
 pub(super) struct ThreadScan {
     chunks: Receiver<Chunk>,
     current: std::vec::IntoIter<io::Result<Record>>,
@@ -27,14 +27,12 @@ impl ThreadScan {
         from: Vec<u8>,
         to: Vec<u8>,
     ) -> io::Result<ThreadScan> {
-        let (chunks_in, chunks) = bounded(CHUNKS_AHEAD);
+        let (chunks_in, chunks) = bounded(0);
         let (send_ready, ready) = bounded(1);
         std::thread::Builder::new().name("engine-scan".into()).spawn(move || {
             let mut chunk = Chunk::new();
             let mut bytes = 0;
-            let begun = || {
-                let _ = send_ready.send(());
-            };
+            let begun = || send_ready.send(()).is_ok() && chunks_in.send(Chunk::new()).is_ok();
             rocks.scan_snapshot(family, &from, &to, begun, |record| {
                 bytes += record.as_ref().map_or(0, |(key, value)| key.len() + value.len());
                 chunk.push(record);
@@ -42,6 +40,7 @@ impl ThreadScan {
                     return true;
                 }
                 bytes = 0;
+                reclaim_buffers();
                 chunks_in.send(std::mem::take(&mut chunk)).is_ok()
             });
             // The remaining records. If the scan was dropped, nothing needs them.

@@ -12,6 +12,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::memory::reclaim_buffers;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::snapshot_chunk::Part;
 use futures::Stream;
@@ -30,7 +31,7 @@ pub type Records = Box<dyn Iterator<Item = io::Result<(Box<[u8]>, Box<[u8]>)>> +
 /// A chunk is sent when it has this size.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Number of chunks that are read ahead.
-const CHUNKS_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 1;
 /// How often a peer that has refused snapshots is offered one of them.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// After a snapshot that has taken longer, the next one waits for that interval, so that other senders get their share.
@@ -109,7 +110,7 @@ impl Drop for Booked<'_> {
     }
 }
 
-/// The snapshots that one peer has refused because it receives too many others.
+/// The snapshots for one peer that were refused because too many others are on their way.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
     /// When the next regular attempt is due. Locked by the first in line.
@@ -145,6 +146,7 @@ fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
                 return;
             }
             count = 0;
+            reclaim_buffers();
         }
         chunk.reserve(size);
         chunk.put_slice(&records::head(&key, &value));
@@ -295,7 +297,14 @@ pub(super) async fn send(
     if header.format > 0 && !shared.watch(to).append.is_connected() {
         return Err(unreachable(to, "it is not connected"));
     }
-    let group = GroupId(header.group_id);
+    let (group, peer) = (GroupId(header.group_id), shared.watch(to));
+    let Ok(permit) = peer.snapshot_permits.try_acquire() else {
+        let max = shared.options.snapshots_outgoing_max;
+        let text = format!(
+            "this node is already sending {max} snapshots to {to}, which is all that its memory allows"
+        );
+        return Err(Failure::overloaded(text, 1000));
+    };
     let (mut client, _) = dial(&shared.options, to, &address, shared.options.connect_timeout)
         .await
         .map_err(|why| unreachable(to, why.text))?;
@@ -303,7 +312,7 @@ pub(super) async fn send(
     let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
-    let (stop, peer, began) = (shared.stop.clone(), shared.watch(to), clock::now());
+    let (stop, began) = (shared.stop.clone(), clock::now());
     let outgoing = Outgoing {
         key: (to, group),
         shared,
@@ -324,6 +333,7 @@ pub(super) async fn send(
         return Err(Failure::internal(format!("reading the snapshot of {group} failed: {error}")));
     }
     let reply = reply.map_err(|status| failure(to, group, &status))?;
+    drop(permit);
     if began.elapsed() < QUICK_MAX {
         peer.refused_snapshots.room.notify_one();
     }

@@ -511,15 +511,23 @@ async fn a_cancelled_snapshot_leaves_nothing() {
 
 #[tokio::test]
 async fn too_many_incoming_snapshots_are_refused_for_now() {
+    second_snapshot_is_refused_for_now(2, 1).await;
+}
+
+#[tokio::test]
+async fn too_many_outgoing_snapshots_are_refused_for_now() {
+    second_snapshot_is_refused_for_now(1, 2).await;
+}
+
+async fn second_snapshot_is_refused_for_now(outgoing_max: usize, incoming_max: usize) {
     let (a, b) = (
-        Node::start(1, |_, _| {}).await,
-        Node::start(2, |_, options| options.snapshots_incoming_max = 1).await,
+        Node::start(1, |_, options| options.snapshots_outgoing_max = outgoing_max).await,
+        Node::start(2, |_, options| options.snapshots_incoming_max = incoming_max).await,
     );
     a.knows(&b);
     b.recorder.snapshot_gate.forget_permits(usize::MAX);
     let first = tokio::spawn(a.transport.send_snapshot(NodeId(2), header(1), iterate(records(10))));
-    eventually("the first snapshot", || ready(b.transport.0.snapshots_incoming.available_permits() == 0))
-        .await;
+    eventually("the first snapshot", || ready(b.transport.is_receiving_snapshots())).await;
     let failure = a.transport.send_snapshot(NodeId(2), header(2), iterate(records(10))).await.unwrap_err();
     assert!(failure.reason == Reason::Overloaded && failure.retry_after_ms.is_some(), "{failure}");
     b.recorder.snapshot_gate.add_permits(2);

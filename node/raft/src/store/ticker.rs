@@ -34,10 +34,10 @@ pub(super) async fn run(store: Weak<Inner>) {
         let store = Store(inner);
         store.0.engine.look_for_stall();
         store.memory().look();
-        let busy_turns =
+        let awake_turns =
             turns.by_ref().take(at_once as usize).filter(|turn| store.tick(*turn, &mut busy)).count();
         idle_turns =
-            if busy_turns > 0 || store.memory().wants_pages_back() { 0 } else { TURNS.min(idle_turns + 1) };
+            if awake_turns > 0 || store.memory().wants_pages_back() { 0 } else { TURNS.min(idle_turns + 1) };
         if store.is_evicting_leaders() && eviction.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
             eviction = Some(tokio::spawn(evict_leaders(store)));
         }

@@ -10,6 +10,7 @@ use crate::group::consensus::types::{
 use bytes::Bytes;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::memory::reclaim_buffers;
 use dtkv_node_base::peer_v1;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
@@ -357,6 +358,7 @@ fn load(engine: &Engine, group: GroupId, log: &mut Log) -> io::Result<()> {
 }
 
 fn read_disk(engine: &Engine, group: GroupId, range: Range<u64>) -> io::Result<Vec<Entry>> {
+    reclaim_buffers();
     let (from, to) = disk_format::log_range(group, range.start, range.end);
     let records = engine.scan(Family::Log, &from, &to);
     records.map(|item| item.and_then(|(key, record)| decode_entry(&key, record))).collect()
