@@ -216,7 +216,7 @@ impl Recovery {
             let is_right = match found {
                 Some(node) => {
                     // A put that a replaced leader never committed is retried, and then acknowledged at another index.
-                    (node.update_index == *index || node.update_index > kept)
+                    (node.update_index == *index || node.update_index.min(*index) > kept)
                         && node.update_index <= last
                         && node.value.as_deref() == Some(key.as_bytes())
                 }
