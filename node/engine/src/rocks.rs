@@ -89,7 +89,7 @@ impl Rocks {
         self.log.flush_cfs_opt(&self.logged_families(), &options).map_err(io_error)
     }
 
-    /// Calls `each` for the records as they are now, unless `ready` returns false. It is called when this view is fixed.
+    /// Fixes a view of the records and calls `ready`. If that returns true, calls `each` for them.
     pub(super) fn scan_snapshot(
         &self,
         family: Family,

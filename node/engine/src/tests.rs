@@ -345,6 +345,17 @@ fn writes_go_on_while_rocksdb_has_no_room_for_a_flush_of_the_log() {
 }
 
 #[test]
+fn a_scan_that_is_dropped_unread_lets_the_databases_close() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    engine.write_blocking(vec![put(1, b"x")]).unwrap();
+    let databases = std::sync::Arc::downgrade(&engine.0.databases);
+    drop(engine.snapshot_scan(Family::Log, vec![0], vec![255]).unwrap());
+    drop(engine);
+    eventually_blocking("the thread of the scan has ended", || databases.strong_count() == 0);
+}
+
+#[test]
 fn small_records_are_flushed_with_the_log_after_a_purge_and_when_it_is_full() {
     let purge = WriteOp::delete_range(Family::Log, dtkv_node_base::disk_format::group_log_range(GroupId(2)));
     for (bytes, last) in [(700_000, purge), (1_200_000, put(2, b"x"))] {

@@ -110,6 +110,7 @@ pub(crate) struct Shared {
     tasks: Mutex<JoinSet<()>>,
     snapshot_rate: RateLimit,
     snapshots_incoming: Semaphore,
+    extra_snapshots: Arc<Semaphore>,
     /// Number of snapshots on their way, normally one, and when a part of them was last sent.
     snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), (usize, std::time::Instant)>>,
     log_limit: LogLimit,
@@ -128,8 +129,8 @@ struct Peer {
     append: Arc<Link>,
     control: Arc<Link>,
     forward: ForwardLane,
-    /// One for each snapshot that may be on its way to it.
-    snapshot_permits: Semaphore,
+    /// Its own permit to be sent a snapshot, so that it never waits for a slow peer.
+    first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
     contact: Contact,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
@@ -165,6 +166,7 @@ impl Transport {
             is_removed: AtomicBool::new(false),
             snapshot_rate: RateLimit::new(options.snapshot_bytes_per_second),
             snapshots_incoming: Semaphore::new(options.snapshots_incoming_max),
+            extra_snapshots: Arc::new(Semaphore::new(options.extra_snapshots_max)),
             snapshots_outgoing: Mutex::default(),
             options,
             book,
@@ -307,7 +309,7 @@ impl Transport {
     /// the future cancels the transfer.
     ///
     /// # Errors
-    /// When the peer cannot be reached or refuses, when too many snapshots are on their way to it, when reading fails, and
+    /// When the peer cannot be reached or refuses, when too many snapshots are on their way, when reading fails, and
     /// when the transfer makes no progress.
     pub fn send_snapshot(
         &self,
@@ -452,7 +454,7 @@ impl Shared {
             append: Link::new(node, pb::Lane::Append, self),
             control: Link::new(node, pb::Lane::Control, self),
             forward: ForwardLane::default(),
-            snapshot_permits: Semaphore::new(self.options.snapshots_outgoing_max),
+            first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
             contact: Contact::new(),
             answers_roll_calls: AtomicBool::new(true),

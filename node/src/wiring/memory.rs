@@ -12,8 +12,8 @@ const LOG_BYTES_MIN: u64 = 8 << 20;
 const LOG_BYTES_MAX: u64 = 128 << 20;
 /// A checkpoint begins after this many bytes of changes if the node has much memory.
 const CHECKPOINT_BYTES_MAX: u64 = 32 << 20;
-/// A node sends each peer one snapshot at a time for this much memory, but at least two, so that small ones pass a large one.
-const BYTES_PER_SNAPSHOT: u64 = 256 << 20;
+/// A node sends an extra snapshot for this much memory, but at least one, so that small ones can pass a large one.
+const BYTES_PER_SNAPSHOT: u64 = 128 << 20;
 
 /// The memory limits of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +51,7 @@ impl MemoryPlan {
             |part| u32::try_from(self.limit / part).ok().filter(|_| self.limit > 0).unwrap_or(u32::MAX);
         TransportOptions {
             stream_window_bytes: options.stream_window_bytes.min(part(128).max(1 << 20)),
-            snapshots_outgoing_max: options
-                .snapshots_outgoing_max
-                .min(part(BYTES_PER_SNAPSHOT).max(2) as usize),
+            extra_snapshots_max: options.extra_snapshots_max.min(part(BYTES_PER_SNAPSHOT).max(1) as usize),
             ..options
         }
     }
@@ -96,6 +94,15 @@ impl MemoryPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_node_sends_few_snapshots_at_once() {
+        let extra = |mib: u64| {
+            let plan = MemoryPlan::within(&mut Config::default(), mib << 20);
+            plan.fit(TransportOptions::default()).extra_snapshots_max
+        };
+        assert_eq!([64, 320, 1024, 0].map(extra), [1, 2, 8, 1_000]);
+    }
 
     #[test]
     fn a_small_node_takes_little_and_a_large_one_what_is_configured() {

@@ -192,6 +192,8 @@ async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Res
     }
     cluster.restart(3).await?;
     caught_up(&cluster).await?;
+    let sent = cluster.metric(2, r#"dtkv_transport_snapshot_bytes_total{direction="sent""#).await?;
+    ensure!(sent > 0.0, "n2 sent no snapshot");
     for group in cluster.groups() {
         cluster.same_digest(group, &[1, 2, 3]).await?;
     }

@@ -37,8 +37,8 @@ pub struct TransportOptions {
     pub snapshot_bytes_per_second: u64,
     /// Maximum snapshots received at the same time. Others are refused and retried.
     pub snapshots_incoming_max: usize,
-    /// Maximum snapshots sent to one peer at the same time.
-    pub snapshots_outgoing_max: usize,
+    /// Maximum snapshots sent at the same time, besides one to each peer.
+    pub extra_snapshots_max: usize,
     /// A snapshot that makes no progress for this long is given up.
     pub snapshot_idle_timeout: Duration,
     /// HTTP/2 flow control window of a connection.
@@ -80,7 +80,7 @@ impl TransportOptions {
             message_bytes_max: 64 << 20,
             snapshot_bytes_per_second: config.raft.snapshot_bytes_per_second.0 as u64,
             snapshots_incoming_max: peers.snapshots_incoming_max as usize,
-            snapshots_outgoing_max: 1_000,
+            extra_snapshots_max: 1_000,
             snapshot_idle_timeout: Duration::from_secs(60),
             connection_window_bytes: 16 << 20,
             stream_window_bytes: 8 << 20,

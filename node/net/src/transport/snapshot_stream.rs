@@ -298,11 +298,9 @@ pub(super) async fn send(
         return Err(unreachable(to, "it is not connected"));
     }
     let (group, peer) = (GroupId(header.group_id), shared.watch(to));
-    let Ok(permit) = peer.snapshot_permits.try_acquire() else {
-        let max = shared.options.snapshots_outgoing_max;
-        let text = format!(
-            "this node is already sending {max} snapshots to {to}, which is all that its memory allows"
-        );
+    let own = peer.first_snapshot.clone().try_acquire_owned();
+    let Ok(permit) = own.or_else(|_| shared.extra_snapshots.clone().try_acquire_owned()) else {
+        let text = "this node is already sending as many snapshots as its memory allows; try again later";
         return Err(Failure::overloaded(text, 1000));
     };
     let (mut client, _) = dial(&shared.options, to, &address, shared.options.connect_timeout)

@@ -511,17 +511,17 @@ async fn a_cancelled_snapshot_leaves_nothing() {
 
 #[tokio::test]
 async fn too_many_incoming_snapshots_are_refused_for_now() {
-    second_snapshot_is_refused_for_now(2, 1).await;
+    second_snapshot_is_refused_for_now(1, 1).await;
 }
 
 #[tokio::test]
 async fn too_many_outgoing_snapshots_are_refused_for_now() {
-    second_snapshot_is_refused_for_now(1, 2).await;
+    second_snapshot_is_refused_for_now(0, 2).await;
 }
 
-async fn second_snapshot_is_refused_for_now(outgoing_max: usize, incoming_max: usize) {
+async fn second_snapshot_is_refused_for_now(extra_max: usize, incoming_max: usize) {
     let (a, b) = (
-        Node::start(1, |_, options| options.snapshots_outgoing_max = outgoing_max).await,
+        Node::start(1, |_, options| options.extra_snapshots_max = extra_max).await,
         Node::start(2, |_, options| options.snapshots_incoming_max = incoming_max).await,
     );
     a.knows(&b);
