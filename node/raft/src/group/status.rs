@@ -126,10 +126,13 @@ impl Group {
     fn peers(&self, metrics: &RaftMetrics<TypeConfig>) -> Vec<v1::PeerProgress> {
         let Some(replication) = &metrics.replication else { return Vec::new() };
         let others = replication.iter().filter(|(node, _)| **node != self.node_id());
+        // A leader that was woken may park again before openraft has found the end of every follower's log.
+        let committed = metrics.local_committed.filter(|_| self.is_parked()).map_or(0, |id| id.index());
+        let known = |node| self.0.quorum.told(node, metrics.current_term).min(committed);
         others
             .map(|(node, matched)| v1::PeerProgress {
                 node_id: node.0,
-                match_index: matched.map_or(0, |id| id.index()),
+                match_index: matched.map_or(0, |id| id.index()).max(known(*node)),
                 last_contact_ms: self.0.transport.last_contact(*node).map_or(u64::MAX, millis),
                 snapshot_in_flight: self.0.transport.is_sending_snapshot(*node, self.id()),
             })

@@ -235,6 +235,24 @@ async fn a_replica_that_returns_is_ready_although_its_group_is_parked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_parks_again_without_an_answer_still_knows_what_its_follower_has() {
+    let mut cluster = Cluster::start(3, Options::parking()).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    let leader = cluster.leader(1).await;
+    cluster.put(leader, 1, "a", "1").await.unwrap();
+    cluster.wait_parked(1, &[1, 2, 3]).await;
+    cluster.kill(followers(leader)[0]).await;
+    let confirm = || async { cluster.store(leader).group(GroupId(1)).unwrap().status(true).await.is_ok() };
+    eventually("it is confirmed", confirm).await;
+    eventually("no follower lags", || async {
+        let status = cluster.status(leader, 1);
+        status.parked && status.peers.iter().map(|peer| peer.match_index).eq([status.commit_index; 2])
+    })
+    .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_only_voter_is_always_in_contact() {
     let cluster = Cluster::start(1, Options::default()).await;
     cluster.bootstrap(1, &[1]).await;
