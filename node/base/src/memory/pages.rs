@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 /// The default of mimalloc's option `generic_collect`.
 const ALLOCATIONS: usize = 10_000;
-/// After this many, a thread takes back what other threads have freed for it. It is fixed in mimalloc 2.
+/// After this many, a thread takes back what other threads have freed for it. mimalloc 2 hard-codes this number.
 const RECLAIM_ALLOCATIONS: usize = 100;
 /// Too large for the fast path.
 const BYTES: usize = 2 << 10;
