@@ -113,12 +113,16 @@ impl Options {
 
     /// Parks groups soon.
     pub fn parking() -> Options {
+        Options::default().and_parking()
+    }
+
+    pub fn and_parking(self) -> Options {
         let group = GroupOptions {
             checkpoint_interval: Duration::from_millis(100),
             park_after: Some(Duration::from_millis(500)),
-            ..Options::default().group
+            ..self.group
         };
-        Options::of(group)
+        Options { group, ..self }
     }
 }
 

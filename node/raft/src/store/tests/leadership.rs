@@ -236,7 +236,7 @@ async fn a_replica_that_returns_is_ready_although_its_group_is_parked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_parks_again_without_an_answer_still_knows_what_its_follower_has() {
-    let mut cluster = Cluster::start(3, Options::parking()).await;
+    let mut cluster = Cluster::start(3, Options::no_elections().and_parking()).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     let leader = cluster.leader(1).await;
     cluster.put(leader, 1, "a", "1").await.unwrap();
