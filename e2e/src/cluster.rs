@@ -23,6 +23,7 @@ pub use shared::SHARED;
 
 use anyhow::{Context, Result, bail};
 use cut::{Cuts, Port, Proxied};
+use dtkv_checker::ports::free_ports;
 use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, NodeAdmin};
 use dtkv_client::v1::NodeAddress;
@@ -159,7 +160,7 @@ impl Cluster {
         let mut proxied = Vec::new();
         for id in 1..=options.nodes {
             let mut options = options.clone();
-            let proxies = host::free_ports(2)?;
+            let proxies = free_ports(2)?;
             if options.can_be_cut {
                 options = options.with("listen.advertised_peer", format!("\"127.0.0.1:{}\"", proxies[0]));
             }
@@ -463,7 +464,7 @@ fn start_node(id: u64, directory: &Path, keys: &Keys, mut options: ClusterOption
             .with("access.file", format!("{:?}", keys.access_file()))
             .with("access.reload_interval_ms", RELOAD_MS);
     }
-    let ports = host::free_ports(if options.has_external_ports { 4 } else { 3 })?;
+    let ports = free_ports(if options.has_external_ports { 4 } else { 3 })?;
     let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: ports.get(3).copied() };
     NodeProcess::start(id, ports, directory.join(format!("n{id}")), &options)
 }

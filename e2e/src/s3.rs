@@ -3,6 +3,7 @@
 use crate::checker::wait::{PATIENCE, wait_until};
 use crate::cluster::{host, http_get};
 use anyhow::{Context, Result};
+use dtkv_checker::ports::free_ports;
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -38,7 +39,7 @@ impl S3 {
         let (directory, secret) = (tempfile::tempdir()?, format!("{:032x}", rand::random::<u128>()));
         let (data, log) = (directory.path().join("data"), directory.path().join("log"));
         std::fs::create_dir_all(data.join(BUCKET))?;
-        let (address, output) = (SocketAddr::new(ip.into(), host::free_ports(1)?[0]), File::create(&log)?);
+        let (address, output) = (SocketAddr::new(ip.into(), free_ports(1)?[0]), File::create(&log)?);
         let mut command = Command::new(program()?);
         command.args(["server", "--quiet", "--address", &address.to_string()]).arg(data);
         command

@@ -2,6 +2,7 @@
 
 use crate::watch::{WatchScript, Watching};
 use crate::{World, failure, status};
+use dtkv_checker::ports::free_address;
 use dtkv_contract::cluster_id::{METADATA, mismatch, to_metadata};
 use dtkv_contract::packed::{self, scope::Scope};
 use dtkv_contract::v1::admin_server::AdminServer;
@@ -110,11 +111,12 @@ pub struct FakeNode {
 }
 
 impl FakeNode {
-    /// Starts a node on this port, or on any for 0.
+    /// Starts a node on this port, or on a free one for 0.
     pub fn start(id: u64, world: &Arc<World>, port: u16) -> FakeNode {
         let node = Arc::new(Node { id, world: world.clone(), ..Node::default() });
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let port = if port == 0 { free_address().port() } else { port };
         let listener = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();

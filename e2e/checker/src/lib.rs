@@ -12,9 +12,9 @@
 //! ([`locks`]) and writes that must happen exactly once ([`once`]). They report violations as a broken
 //! [`promise`](mod@promise).
 //!
-//! Tests of all crates [`wait`] for conditions here, and [`leftover`] stops the nodes that a test leaves behind. Three
-//! modules check the project itself: [`released`] keeps what users rely on, [`reference`](mod@reference) keeps pages up
-//! to date, and [`layers`] keeps crates acyclic.
+//! Tests of all crates [`wait`] for conditions and get their [`ports`] here, and [`leftover`] stops the nodes that a test
+//! leaves behind. Three modules check the project itself: [`released`] keeps what users rely on,
+//! [`reference`](mod@reference) keeps pages up to date, and [`layers`] keeps crates acyclic.
 
 pub mod events;
 pub mod expiry;
@@ -25,6 +25,7 @@ pub mod locks;
 pub mod once;
 pub mod order;
 pub mod planted;
+pub mod ports;
 pub mod promise;
 pub mod provenance;
 pub mod reference;

@@ -1,10 +1,7 @@
-//! The machine that runs the tests: paths of the programs under test, free ports, and excerpts of logs.
+//! The machine that runs the tests: paths of the programs under test, and excerpts of logs.
 
 use anyhow::{Context, Result, bail};
-use std::fs::File;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 /// Path of a program of this workspace, in `DTKV_BIN_DIR` or cargo's build directory.
 ///
@@ -40,59 +37,6 @@ pub fn build_directory() -> Result<PathBuf> {
 pub fn scratch_directory() -> Result<PathBuf> {
     let release = build_directory()?;
     Ok(release.parent().context("the build directory has no parent")?.join("tmp"))
-}
-
-/// Below the ephemeral ports of the system, so that no outgoing connection takes the port of a node that is down.
-const FIRST: u16 = 20_000;
-const LAST: u16 = 30_000;
-/// Number of ports that a program reserves at a time.
-const BLOCK: u16 = 50;
-
-/// A range of ports that this program has reserved.
-struct Block {
-    next: u16,
-    end: u16,
-    _lock: File,
-}
-
-/// Reserves a free block. The system releases the file lock when the program exits, even after a crash.
-fn take_block() -> Result<Block> {
-    let directory = std::env::temp_dir().join("dtkv-e2e-ports");
-    std::fs::create_dir_all(&directory).with_context(|| format!("make {}", directory.display()))?;
-    let blocks = (LAST - FIRST) / BLOCK;
-    let start = rand::random_range(0..blocks);
-    for number in (start..blocks).chain(0..start) {
-        let path = directory.join(number.to_string());
-        let lock = File::create(&path).with_context(|| format!("lock file {}", path.display()))?;
-        if lock.try_lock().is_ok() {
-            let next = FIRST + number * BLOCK;
-            return Ok(Block { next, end: next + BLOCK, _lock: lock });
-        }
-    }
-    bail!("other test programs have reserved all ports from {FIRST} to {LAST}")
-}
-
-/// Finds free ports on loopback. Never returns a port twice, because its node may be down or not listening yet.
-///
-/// # Errors
-/// When there are not enough.
-pub fn free_ports(count: usize) -> Result<Vec<u16>> {
-    static BLOCKS: Mutex<Vec<Block>> = Mutex::new(Vec::new());
-    let mut blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut ports = Vec::new();
-    while ports.len() < count {
-        let Some(block) = blocks.last_mut().filter(|block| block.next < block.end) else {
-            blocks.push(take_block()?);
-            continue;
-        };
-        let port = block.next;
-        block.next += 1;
-        // Another program may be using the port.
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            ports.push(port);
-        }
-    }
-    Ok(ports)
 }
 
 /// The last lines of a log, preceded by earlier warnings and errors.

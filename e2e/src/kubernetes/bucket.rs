@@ -2,8 +2,8 @@
 
 use super::layout::node_address;
 use super::shared::Kubernetes;
-use crate::cluster::host;
 use anyhow::{Context, Result};
+use dtkv_checker::ports::free_ports;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ impl Bucket {
     /// When the cluster is not on this machine, or the server is not installed.
     pub fn start(cluster: &Kubernetes) -> Result<Bucket> {
         let (directory, secret) = (tempfile::tempdir()?, format!("{:032x}", rand::random::<u128>()));
-        let (data, port) = (directory.path().join("data"), host::free_ports(1)?[0]);
+        let (data, port) = (directory.path().join("data"), free_ports(1)?[0]);
         std::fs::create_dir_all(data.join(NAME))?;
         let (address, log) = (
             format!("{}:{port}", node_address(1)),

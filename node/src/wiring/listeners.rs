@@ -126,8 +126,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_for_clients_is_taken_at_once_but_refuses_until_the_node_serves() {
-        let reserved = Reserved::bind("listen.client", SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
-        let address = reserved.socket.as_ref().unwrap().local_addr().unwrap();
+        let address = dtkv_checker::ports::free_address();
+        let reserved = Reserved::bind("listen.client", address).unwrap();
         let refused = TcpStream::connect(address).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
         let listener = reserved.listen().unwrap();

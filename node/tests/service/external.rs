@@ -1,6 +1,7 @@
 //! The port for clients outside the network of the nodes.
 
 use crate::harness::{GROUP, Running, failure};
+use dtkv_checker::ports::free_address;
 use dtkv_contract::v1::admin_client::AdminClient;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::kv_client::KvClient;
@@ -8,11 +9,7 @@ use dtkv_contract::v1::{self, NodeAddress};
 use tonic::transport::Channel;
 
 async fn with_external_port() -> Running {
-    Running::start_with(|config| {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        config.listen.external = Some(free.local_addr().expect("an address"));
-    })
-    .await
+    Running::start_with(|config| config.listen.external = Some(free_address())).await
 }
 
 async fn outside(node: &Running) -> Channel {

@@ -1,6 +1,7 @@
 //! A node with one group, with its own directory and ports.
 
 use bytes::Bytes;
+use dtkv_checker::ports::free_address;
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_client::admin::ClusterInit;
 use dtkv_client::{Client, Group};
@@ -54,9 +55,8 @@ pub fn config(directory: &Path) -> Config {
     // The node is not optimized, and the machine may be busy.
     sources.flag(&format!("limits.request_timeout_ms={}", PATIENCE.as_millis()));
     sources.flag(&format!("node.data_dir={}", directory.display()));
-    let free: Vec<_> = (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-    for (name, listener) in ["listen.peer", "listen.client", "listen.http"].into_iter().zip(free) {
-        sources.flag(&format!("{name}={}", listener.local_addr().expect("an address")));
+    for name in ["listen.peer", "listen.client", "listen.http"] {
+        sources.flag(&format!("{name}={}", free_address()));
     }
     sources.load().expect("a valid configuration")
 }

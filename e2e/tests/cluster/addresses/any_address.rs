@@ -1,6 +1,7 @@
 //! A node that listens on all IPv4 and IPv6 addresses, which is what the operator configures in IPv6 clusters.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{host, http_get};
 use std::net::TcpListener;
@@ -15,7 +16,7 @@ async fn a_node_that_listens_on_all_ipv6_addresses_is_reached_by_both_families()
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    let ports = host::free_ports(3)?;
+    let ports = free_ports(3)?;
     let (data, config) = (directory.path().join("data"), directory.path().join("dtkv.toml"));
     // As in the ConfigMap of a cluster, where all values are strings.
     let text = format!(

@@ -1,6 +1,7 @@
 //! A node of another cluster takes over an address that clients know, as can happen with the addresses of pods.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_client::v1::TreeDigestResponse;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Change, Client, Consistency, Error};
@@ -105,7 +106,7 @@ async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -
     unchanged(&other, &before).await?;
 
     // Both clusters run again, on different addresses.
-    let port = host::free_ports(1)?[0];
+    let port = free_ports(1)?[0];
     cluster.node_mut(1).serve_clients_at(port)?;
     cluster.restart(1).await?;
     let endpoints = [cluster.endpoints(), other.endpoints()].concat().join(",");

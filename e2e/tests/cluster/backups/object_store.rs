@@ -2,8 +2,9 @@
 
 use super::command::{Shell, fill};
 use anyhow::{Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::s3::S3;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -120,7 +121,7 @@ async fn the_page_about_recovery_brings_everything_back() -> Result<()> {
     shell.run("dtkv put -p user.alice hello; dtkv -g 2 put other world; dtkv backup create $ROOT").await?;
     cluster.finish()?;
     let typed: String = PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    let ports = [9331, 9332, 9333, 9341, 9342, 9343, 9351, 9352, 9353].into_iter().zip(host::free_ports(9)?);
+    let ports = [9331, 9332, 9333, 9341, 9342, 9343, 9351, 9352, 9353].into_iter().zip(free_ports(9)?);
     let typed =
         ports.fold(typed, |text, (shown, free)| text.replace(&format!(":{shown}"), &format!(":{free}")));
     let typed = typed.replace("s3://bucket/dtkv", &s3.url());

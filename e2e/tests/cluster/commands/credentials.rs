@@ -1,6 +1,7 @@
 //! A user without Kubernetes secures a cluster with nothing but `dtkv` and `dtkv-node`.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{ClusterOptions, NodeProcess, Output, Ports, host, run_program_with};
 use serde_json::{Value, json};
@@ -74,7 +75,7 @@ impl User {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_nothing_to_tls_and_rights() -> Result<()> {
-    let ports = host::free_ports(6)?;
+    let ports = free_ports(6)?;
     let user = User::new(&[ports[1], ports[4]])?;
     let ca = user.done("", "cert ca ca").await?;
     user.done("", "cert operator admin --ca ca").await?;
@@ -129,7 +130,7 @@ async fn from_nothing_to_tls_and_rights() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_to_try_out_prints_its_credentials() -> Result<()> {
-    let ports = host::free_ports(8)?;
+    let ports = free_ports(8)?;
     let first =
         ports.windows(3).find(|ports| ports[0] + 2 == ports[2]).context("no three ports in a row")?[0];
     let user = User::new(&[first + 1])?;

@@ -2,6 +2,7 @@
 
 use super::tour::prints_what_it_says;
 use anyhow::{Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use dtkv_e2e::languages::Process;
@@ -21,7 +22,7 @@ const KEYS: [(&str, &str); 5] = [
 /// Returns an etcd that has the [`KEYS`], and the command that reaches it.
 async fn start_etcd(directory: &Path) -> Result<(Process, String)> {
     let programs = host::installed("etcd/bin", "e2e/etcd.sh")?;
-    let ports = host::free_ports(2)?;
+    let ports = free_ports(2)?;
     let [clients, peers] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
     let command = [
         programs.join("etcd").display().to_string(),

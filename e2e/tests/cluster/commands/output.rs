@@ -1,6 +1,7 @@
 //! Output and exit codes of the command line, as scripts use it, on a cluster with three nodes.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
@@ -202,7 +203,7 @@ async fn cluster_init_makes_a_cluster_of_started_nodes_and_can_be_repeated() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_cluster_the_command_line_says_so() -> Result<()> {
-    let port = host::free_ports(1)?[0];
+    let port = free_ports(1)?[0];
     let endpoint = format!("127.0.0.1:{port}");
     let arguments = ["-e", &endpoint, "--timeout", "1s", "-g", "1", "put", "key", "value"];
     let output = run_program(&host::program("dtkv")?, &arguments, "").await?;

@@ -2,6 +2,7 @@
 
 use super::curl::Curl;
 use anyhow::{Context, Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, host};
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ impl Nginx {
     pub async fn start(cluster: &Cluster, change: impl FnOnce(&str, &str) -> String) -> Result<Nginx> {
         let blocks =
             Vec::from_iter(MANUAL.split("```nginx").skip(1).filter_map(|rest| rest.split("```").next()));
-        let (directory, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", host::free_ports(1)?[0]));
+        let (directory, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_ports(1)?[0]));
         let mut block = change(blocks[0], blocks[1]).replace("listen 8080", &format!("listen {address}"));
         for node in 1..=3 {
             block = block.replace(&format!("10.0.0.{node}:9332"), &cluster.node(node).client_address());

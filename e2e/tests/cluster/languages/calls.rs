@@ -2,8 +2,9 @@
 
 use super::scenario::{self, App, PARTS, TREE, each, wait_stored};
 use anyhow::{Result, ensure};
+use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::languages::{Balancer, Network, Object, PATIENCE};
 use serde_json::json;
 
@@ -160,7 +161,7 @@ async fn lost_responses(app: &App, cluster: &Cluster) -> Result<()> {
 async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> {
     let cluster = scenario::cluster("calls", 3).await?;
     let apps = App::start_all(&cluster).await?;
-    let dead = format!("127.0.0.1:{}", host::free_ports(1)?[0]);
+    let dead = format!("127.0.0.1:{}", free_ports(1)?[0]);
     each(&apps, async |app| {
         let names = json!({ "key": "%.nodes.a%2Eb%20c", "path": "/nodes/a.b c" });
         app.driver.library().check("path", json!({ "path": names["path"] }), names).await?;

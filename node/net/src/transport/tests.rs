@@ -7,6 +7,7 @@ mod tls;
 
 use super::dial::dial;
 use super::*;
+use dtkv_checker::ports::free_address;
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::peer_v1::message::Body;
@@ -138,7 +139,7 @@ struct Node {
 
 impl Node {
     async fn start(id: u64, change: impl FnOnce(&mut Identity, &mut TransportOptions)) -> Node {
-        Node::start_at(id, "127.0.0.1:0", change).await
+        Node::start_at(id, &free_address().to_string(), change).await
     }
 
     async fn start_at(

@@ -11,6 +11,7 @@ use crate::group::leader::vote_hold::VoteHold;
 use crate::group::storage::snapshot::Received;
 use crate::group::storage::stored_state::Database;
 use bytes::Bytes;
+use dtkv_checker::ports::free_address;
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_node_net::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
@@ -269,7 +270,7 @@ impl SnapshotSink for Sink {
 
 impl Node {
     async fn start(id: u64) -> Node {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = tokio::net::TcpListener::bind(free_address()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let id = NodeId(id);
         let identity = Identity {
