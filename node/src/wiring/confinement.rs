@@ -5,6 +5,7 @@ mod cases;
 
 use super::Node;
 use cases::{Case, LEAVES, Rules, marker, random_key};
+use dtkv_checker::ports::free_address;
 use dtkv_checker::wait::PATIENCE;
 use dtkv_client::admin::ClusterInit;
 use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
@@ -21,7 +22,6 @@ use futures::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tonic::transport::Channel;
@@ -181,10 +181,7 @@ impl Stage {
 
 async fn violations(seed: u64) -> BTreeSet<String> {
     let (directory, mut config) = (tempfile::tempdir().unwrap(), Config::default());
-    // An address of its own, where no other process has a port.
-    let host = [127, rand::random_range(1..255), rand::random(), 9];
-    let ports = [20_001, 20_002, 20_003].map(|port| SocketAddr::from((host, port)));
-    [config.listen.peer, config.listen.client, config.listen.http] = ports;
+    [config.listen.peer, config.listen.client, config.listen.http] = std::array::from_fn(|_| free_address());
     (config.node.id, config.node.data_dir) = (Some(1), directory.path().join("data"));
     (config.node.handover_timeout_ms, config.limits.request_timeout_ms) = (0, 60_000);
     let (path, rules) = (directory.path().join("access.toml"), Rules::default());
