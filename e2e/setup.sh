@@ -13,6 +13,9 @@ stop() {
   exit 1
 }
 
+# Whether a program listens on this port of loopback.
+is_used() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
 # Runs a command as root, with sudo if necessary. Without a terminal, sudo must not ask for a password.
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; elif [ -t 0 ]; then sudo "$@"; else sudo -n "$@"; fi
@@ -125,6 +128,19 @@ install_conda_packages() {
     return 1
   fi
   echo "$*" >"$directory/packages.stamp"
+}
+
+# Prints the path of the llvm-profdata that fits the compiler.
+llvm_profdata() {
+  local tools llvm
+  tools=$(rustc --print sysroot)/lib/rustlib/$(rustc --print host-tuple)
+  if [ ! -x "$tools/bin/llvm-profdata" ]; then
+    tools=$(tool_cache)/llvm-tools
+    llvm=$(rustc -vV | sed -n 's/^LLVM version: //p')
+    install_conda_packages "$tools" "llvm-tools=$llvm" >&2 ||
+      stop "a tuned build needs llvm-profdata" "install it: rustup component add llvm-tools"
+  fi
+  echo "$tools/bin/llvm-profdata"
 }
 
 # Prints a line every minute, so that a long build without other output does not look stuck.

@@ -19,21 +19,15 @@ build() {
 }
 
 record_profile() {
-  local tools llvm
-  tools=$(rustc --print sysroot)/lib/rustlib/$target
-  if [ ! -x "$tools/bin/llvm-profdata" ]; then
-    tools=$(tool_cache)/llvm-tools
-    llvm=$(rustc -vV | sed -n 's/^LLVM version: //p')
-    install_conda_packages "$tools" "llvm-tools=$llvm" ||
-      stop "--tuned needs llvm-profdata" "install it: rustup component add llvm-tools"
-  fi
+  local profdata
+  profdata=$(llvm_profdata)
   say "recording a profile of the simulation"
   rm -rf "$home/counts"
   build "-Cprofile-generate=$home/counts"
   { echo "0 --load busy" && seq -f "%g --load light" 1 8; } |
     xargs -L 1 -P "$(nproc)" "$program" --worker --seed 2>"$home/reports" ||
     stop "a seed did not come to an end" "see $home/reports, or run without --tuned"
-  "$tools/bin/llvm-profdata" merge --output "$profile.new" "$home/counts"
+  "$profdata" merge --output "$profile.new" "$home/counts"
   mv "$profile.new" "$profile"
 }
 
