@@ -5,8 +5,8 @@
 #   e2e/kubernetes/install.sh              installs missing parts
 #   e2e/kubernetes/install.sh --check      only lists missing parts; exits with 1 if there are any
 #   DTKV_BUILD_KUBERNETES=1                builds the programs even if conda-forge is available
-. "$(dirname "$0")/../setup.sh"
-. e2e/go.sh
+. "$(dirname "$0")/../tools/setup.sh"
+. e2e/tools/go.sh
 
 # etcd is always built. Those of conda-forge and Debian 12 (3.4) cannot report the progress of watches, so the caches of
 # the API server fall behind, and its requests to them time out.

@@ -2,7 +2,7 @@
 # Builds a faster program for the seeds of long runs, and prints its path. `e2e/simulate --tuned` calls this.
 # It is optimized across crates with a profile of some seeds, and has no atomic instructions, because a seed runs on one
 # thread. The profile is recorded once for each Cargo.lock and compiler; later changes of the code only make it less useful.
-. "$(dirname "$0")/../setup.sh"
+. "$(dirname "$0")/../tools/setup.sh"
 
 choose_target
 home=$CARGO_TARGET_DIR/tuned

@@ -1,4 +1,4 @@
-//! Runs what `e2e/languages.sh` has installed: the drivers and examples of the libraries, and grpcurl.
+//! Runs what `e2e/tools/languages.sh` has installed: the drivers and examples of the libraries, and grpcurl.
 
 mod balancer;
 pub mod counting;
@@ -122,5 +122,5 @@ pub fn projects() -> Result<PathBuf> {
 }
 
 fn installed(name: &str) -> Result<PathBuf> {
-    crate::cluster::host::installed(&format!("languages/{name}"), "e2e/languages.sh")
+    crate::cluster::host::installed(&format!("languages/{name}"), "e2e/tools/languages.sh")
 }

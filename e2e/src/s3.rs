@@ -18,7 +18,7 @@ const USER: &str = "dtkv-test";
 /// # Errors
 /// When it is not installed.
 pub fn program() -> Result<PathBuf> {
-    crate::cluster::host::installed("minio/bin/minio", "e2e/s3.sh")
+    crate::cluster::host::installed("minio/bin/minio", "e2e/tools/s3.sh")
 }
 
 /// A server with one empty bucket. Dropping it kills the process and removes its data.

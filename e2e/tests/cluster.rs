@@ -86,7 +86,7 @@ mod cluster {
         mod plain;
         mod rights;
     }
-    /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/languages.sh` installs them.
+    /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/tools/languages.sh` installs them.
     mod languages {
         mod calls;
         mod credentials;

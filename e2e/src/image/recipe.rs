@@ -23,7 +23,7 @@ pub enum Kind {
     Pause,
     /// A shell and common tools, for tests
     Busybox,
-    /// The examples in Python, Go and Java that e2e/languages.sh has built, for tests
+    /// The examples in Python, Go and Java that e2e/tools/languages.sh has built, for tests
     Examples,
 }
 

@@ -1,5 +1,5 @@
 //! The console in Chromium. Each test provides a cluster for one script in `node/api/console/tests/browser`;
-//! `e2e/console.sh` installs what the scripts need.
+//! `e2e/tools/console.sh` installs what the scripts need.
 
 use super::http::proxy::Nginx;
 use anyhow::{Context, Result, bail, ensure};
@@ -134,7 +134,7 @@ fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
 async fn run(mut script: Command, mut cluster: Cluster) -> Result<()> {
     cluster.wait_for_labels().await?;
     script.stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child = script.spawn().context("start Node.js, which e2e/console.sh installs")?;
+    let mut child = script.spawn().context("start Node.js, which e2e/tools/console.sh installs")?;
     let mut answers = child.stdin.take().context("no standard input")?;
     let mut lines = BufReader::new(child.stderr.take().context("no standard error")?).lines();
     while let Some(line) = lines.next_line().await? {

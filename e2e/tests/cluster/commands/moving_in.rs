@@ -21,7 +21,7 @@ const KEYS: [(&str, &str); 5] = [
 
 /// Returns an etcd that has the [`KEYS`], and the command that reaches it.
 async fn start_etcd(directory: &Path) -> Result<(Process, String)> {
-    let programs = host::installed("etcd/bin", "e2e/etcd.sh")?;
+    let programs = host::installed("etcd/bin", "e2e/tools/etcd.sh")?;
     let ports = free_ports(2)?;
     let [clients, peers] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
     let command = [

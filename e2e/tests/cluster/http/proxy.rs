@@ -1,4 +1,4 @@
-//! Python's clients through nginx, as the manual configures it. `e2e/http-clients.sh` installs both.
+//! Python's clients through nginx, as the manual configures it. `e2e/tools/http-clients.sh` installs both.
 
 use super::curl::Curl;
 use anyhow::{Context, Result, ensure};
@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 const MANUAL: &str = include_str!("../../../../client/docs/proxies.md");
 
 fn installed(name: &str) -> Result<PathBuf> {
-    host::installed(&format!("http/{name}"), "e2e/http-clients.sh")
+    host::installed(&format!("http/{name}"), "e2e/tools/http-clients.sh")
 }
 
 /// A proxy in front of the three nodes of a cluster.

@@ -1,4 +1,4 @@
-// Starts Chromium, with the tools that e2e/console.sh has installed.
+// Starts Chromium, with the tools that e2e/tools/console.sh has installed.
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -15,7 +15,7 @@ const executablePath = (process.env.PATH ?? "")
   .split(":")
   .map((directory) => resolve(directory, program))
   .find(existsSync);
-assert.ok(executablePath && existsSync(tools), "Chromium or Playwright is missing; run e2e/console.sh");
+assert.ok(executablePath && existsSync(tools), "Chromium or Playwright is missing; run e2e/tools/console.sh");
 
 export const tool = createRequire(tools);
 

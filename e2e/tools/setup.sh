@@ -3,7 +3,7 @@
 # Source this file; do not run it.
 
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 say() { printf '\n== %s\n' "$*"; }
 stop() {
@@ -168,7 +168,7 @@ use_built_rocksdb() {
   fi
   local variables
   variables=$(mktemp)
-  with_progress "building RocksDB" print_to "$variables" bash e2e/rocksdb.sh || stop "RocksDB could not be built"
+  with_progress "building RocksDB" print_to "$variables" bash e2e/tools/rocksdb.sh || stop "RocksDB could not be built"
   # shellcheck source=/dev/null
   . "$variables"
   rm -f "$variables"

@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# The tools for the console in node/api/console. They live in ~/.cache/dtkv/console, so the clone needs no node_modules.
+#   e2e/tools/console.sh            installs what the tests named `console` need: Node.js, Chromium and the npm packages
+#   e2e/tools/console.sh --check    also checks types, lints and formatting, and runs the unit tests
+#   e2e/tools/console.sh --format   formats the source and the tests
+#   e2e/tools/console.sh --load-time HOST:PORT   measures how fast the console of a plaintext node loads at 100 ms of latency
+. "$(dirname "$(realpath "$0")")/setup.sh"
+
+cache=$(tool_cache)/console
+tools=$cache/node_modules/.bin
+node_version_min=20
+
+install_programs() {
+  local packages=()
+  command -v npm >/dev/null || packages+=(nodejs npm)
+  command -v "${DTKV_CHROMIUM:-chromium}" >/dev/null || packages+=(chromium)
+  [ "${#packages[@]}" = 0 ] || require_packages "${packages[@]}"
+  [ "$(node -p 'parseInt(process.versions.node)')" -ge "$node_version_min" ] ||
+    stop "the tests of the console need Node.js $node_version_min or newer, found $(node --version)" \
+      "install it from https://nodejs.org"
+}
+
+install_tools() {
+  local stamp
+  stamp=$(cat package.json package-lock.json | sha256sum)
+  if [ "$(cat "$cache/node_modules/.stamp" 2>/dev/null)" = "$stamp" ]; then
+    echo "npm packages: installed"
+    return
+  fi
+  mkdir -p "$cache"
+  cp package.json package-lock.json "$cache"
+  (cd "$cache" && npm ci --ignore-scripts --no-audit --no-fund)
+  echo "$stamp" >"$cache/node_modules/.stamp"
+}
+
+# Works on a copy, because tsc looks for the types of packages in the directories above the source.
+check_types() (
+  copy=$(mktemp -d "$cache/check-XXXXXX")
+  trap 'rm -rf "$copy"' EXIT
+  cp -r src tests tsconfig.json "$copy"
+  cd "$copy" && "$tools/tsc"
+)
+
+cd node/api/console || exit
+install_programs
+install_tools
+case ${1:-} in
+  "") ;;
+  --check)
+    check_types
+    "$tools/biome" ci --error-on-warnings
+    node --test --test-reporter=spec tests/unit/*.test.js
+    ;;
+  --format) "$tools/biome" check --write ;;
+  --load-time) node tests/load-time.js "${2:?give the client address of a node, like 127.0.0.1:9332}" ;;
+  *) stop "e2e/tools/console.sh has no option $1" "the head of e2e/tools/console.sh lists the options" ;;
+esac

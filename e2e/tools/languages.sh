@@ -1,0 +1,140 @@
+#!/usr/bin/env bash
+# Checks and builds the libraries for Python, Go and Java with their own Makefiles, and installs grpcurl. Works on a copy in
+# ~/.cache/dtkv/languages, and skips a language if nothing has changed. DTKV_LANGUAGE selects one. The tests run:
+#   run/LANGUAGE        the driver and the examples with their runtime, which also work in a container image
+#   projects/LANGUAGE   two examples that got the library as users do: from a wheel, by `go get`, or from Maven
+. "$(dirname "$(realpath "$0")")/setup.sh"
+. e2e/tools/go.sh
+
+cache=$(tool_cache)/languages
+grpcurl_version=1.9.3
+
+export CGO_ENABLED=0 GOTOOLCHAIN=local GOGC=400 GOCACHE=$cache/go/objects GOMODCACHE=$cache/go/modules
+export GOFLAGS="-modcacherw -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-s"
+export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+# The build is too short for the JVM's optimizing compiler to pay off.
+export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dmaven.repo.local=$cache/maven"
+
+install_toolchains() {
+  local packages=()
+  command -v git >/dev/null || packages+=(git)
+  command -v make >/dev/null || packages+=(make)
+  command -v protoc >/dev/null || packages+=(protobuf-compiler)
+  command -v jlink >/dev/null || packages+=(default-jdk-headless)
+  command -v mvn >/dev/null || packages+=(maven)
+  python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
+  [ "${#packages[@]}" = 0 ] || require_packages "${packages[@]}"
+  install_go
+}
+
+# Tries conda-forge first, because building grpcurl takes minutes.
+install_grpcurl() {
+  local home=$cache/grpcurl-$grpcurl_version
+  if [ ! -x "$home/bin/grpcurl" ] && ! install_conda_packages "$home" "grpcurl=$grpcurl_version"; then
+    say "building grpcurl $grpcurl_version"
+    GOBIN=$home/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$grpcurl_version"
+  fi
+  ln -sf "$home/bin/grpcurl" "$cache/grpcurl"
+}
+
+# A reproducible archive of what a language needs, without what `make` may have left in the checkout.
+sources() {
+  git --git-dir="$cache/empty.git" --work-tree=. ls-files -z --others --exclude-standard -- \
+    LICENSE client/contract/{proto/dtkv,tests/names.tsv} "client/$1" "client/examples/$1" |
+    tar -c --null --files-from=- --mtime=@1 --owner=0 --group=0
+}
+
+# Each of these adds a runtime to the directory that `make bundle` has filled.
+runtime_go() { :; }
+
+runtime_java() {
+  jlink --add-modules java.base,java.logging,java.naming,java.sql,jdk.crypto.ec,jdk.unsupported \
+    --no-header-files --no-man-pages --output "$1/jre"
+}
+
+runtime_python() {
+  local standard library
+  standard=$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
+  library=$1/lib/$(basename "$standard")
+  mkdir -p "$1/bin" "$library"
+  cp -L "$(python3 -c 'import sys; print(sys.executable)')" "$1/bin/python3"
+  # Leaves out large parts of the standard library that no service needs.
+  tar -ch -C "$standard" --exclude={__pycache__,'config-*',ensurepip,idlelib,site-packages,test,'*tkinter*'} . |
+    tar -x -C "$library"
+}
+
+# Each of these makes a project in the current, empty directory. Arguments: the sources, and the bundle.
+project_go() {
+  local module
+  module=$(go list -C "$1/client/go" -m)
+  export GIT_CONFIG_GLOBAL=$PWD/gitconfig GOPRIVATE=${module%/client/go}
+  git config --global protocol.allow never
+  git config --global protocol.file.allow always
+  git config --global "url.file://$1.insteadOf" "https://${GOPRIVATE%.git}"
+  git -C "$1" init --quiet --initial-branch=main
+  git -C "$1" add LICENSE client/go
+  git -C "$1" -c user.name=test -c user.email=test@example.com commit --quiet --message="Add the library"
+  mkdir cmd
+  cp -R "$1"/client/examples/go/{counter,service} cmd
+  go mod init example.com/shop
+  # The build of the library has downloaded and verified its dependencies.
+  GOPROXY=file://$GOMODCACHE/cache/download GOSUMDB=off go get "$module@main"
+  go build -o . ./cmd/...
+}
+
+project_java() {
+  local version
+  version=$(sed -n 's|^  <version>\(.*\)</version>|\1|p' "$2/dist/pom.xml")
+  mkdir -p src/main/java/example
+  cp "$1"/client/examples/java/src/main/java/example/{Counter,Service}.java src/main/java/example
+  cp "$1/client/examples/java/pom.xml" .
+  rm -rf "$cache/maven/dev/dtkv"
+  mvn --batch-mode --quiet --file "$2/dist/pom.xml" install:install-file \
+    -Dfile="$2/dist/dtkv-client-$version.jar" -DpomFile="$2/dist/pom.xml"
+  mvn --batch-mode --quiet compile dependency:copy-dependencies -DoutputDirectory=lib
+  jar --create --file lib/shop.jar -C target/classes .
+  ln -s "$cache/run/java/jre" .
+}
+
+project_python() {
+  python3 -m venv .
+  bin/pip freeze --path "$2/app" --exclude dtkv >tested-versions.txt
+  bin/pip install --no-compile --constraint tested-versions.txt "$2"/dist/*.whl
+  mkdir app
+  cp "$1"/client/examples/python/{counter,service}.py app
+}
+
+build() {
+  local language=$1 began=$SECONDS stamp
+  local copy=$cache/build/$language bundle=$cache/run/$language project=$cache/projects/$language
+  local stamp_file=$cache/$language.stamp
+  stamp=$({ sources "$language" && cat e2e/tools/languages.sh && python3 --version; } | sha256sum)
+  if [ "$(cat "$stamp_file" 2>/dev/null)" = "$stamp" ]; then
+    echo "$language: already checked and built"
+    return
+  fi
+  say "checking and building the library for $language"
+  rm -rf "$stamp_file" "$copy"
+  mkdir -p "$copy"/{bundle,project} "$cache"/{run,projects}
+  sources "$language" | tar -xm -C "$copy"
+  make --silent -C "$copy/client/$language" check bundle OUT="$copy/bundle"
+  "runtime_$language" "$copy/bundle"
+  (
+    cd "$copy/project" || exit
+    "project_$language" "$copy" "$copy/bundle"
+  )
+  # Only now, because running tests may use the old ones.
+  rm -rf "$bundle" "$project" "$copy/bundle/dist"
+  mv "$copy/bundle" "$bundle"
+  mv "$copy/project" "$project"
+  rm -rf "$copy"
+  echo "$stamp" >"$stamp_file"
+  echo "$language: checked and built in $((SECONDS - began)) s"
+}
+
+mkdir -p "$cache"
+install_toolchains
+install_grpcurl
+# Lets git apply the .gitignore files even if the checkout is no clone.
+git init --quiet --bare "$cache/empty.git"
+for language in ${DTKV_LANGUAGE:-python go java}; do build "$language"; done

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# Builds RocksDB once per version from the sources that cargo fetched, and prints the variables that make cargo link it:
+#   eval "$(e2e/tools/rocksdb.sh)"; cargo build --release
+# It compiles many files per translation unit, which takes 4 to 8 minutes on two cores; the crate compiles each file
+# separately and takes 40. If the build is not possible here, it prints no variables and cargo builds RocksDB itself.
+# The library from conda-forge is no substitute: it computes checksums without CRC instructions, and needs four
+# compression libraries and the C++ runtime of a newer GCC than Debian 12 has.
+set -euo pipefail
+cd "$(dirname "$(realpath "$0")")/../.."
+
+# Small enough that each unit fits in memory, many enough to keep four cores busy.
+units=16
+
+note() { printf '%s\n' "$*" >&2; }
+by_cargo() {
+  note "$1: cargo builds RocksDB itself, which takes 40 minutes on two cores"
+  exit 0
+}
+
+version=$(awk '$3 == "\"librocksdb-sys\"" { getline; gsub(/"/, "", $3); print $3 }' Cargo.lock)
+find_sources() {
+  compgen -G "${CARGO_HOME:-$HOME/.cargo}/registry/src/*/librocksdb-sys-$version" | head -1
+}
+
+# The same flags as in the crate's build script. On Arm, the node checks for CRC instructions when it starts; on x86-64,
+# .cargo/config.toml requires them.
+case $(uname -s)-$(uname -m) in
+  Linux-x86_64) machine=(-march=x86-64-v2 -mpclmul) ;;
+  Linux-aarch64) machine=(-march=armv8-a+crc+crypto) ;;
+  *) by_cargo "$(uname -s) on $(uname -m)" ;;
+esac
+flags=(-O2 -std=c++20 -fPIC "${machine[@]}" -w -include cstdint -DNDEBUG -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
+  -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
+  -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
+
+# Makes GCC collect garbage less often, which saves 10 % of the time. Kept separate from the flags above, because their
+# checksum names the result.
+gcc_memory=()
+"${CXX:-g++}" --version 2>/dev/null | grep -q "Free Software" && gcc_memory=(--param ggc-min-expand=400 --param ggc-min-heapsize=1500000)
+
+# `set -e` has no effect in a function that is called with `||`, so every step that can fail returns explicitly.
+compile() {
+  local sources=$1 scratch=$2 files file number=0
+  mapfile -t files < <(sed '/^ *$/d; /^util\/build_version.cc$/d' "$sources/rocksdb_lib_sources.txt")
+  [ "${#files[@]}" -gt 0 ] || return
+  for file in "${files[@]}"; do
+    printf '#include "%s"\n' "$file" >>"$scratch/$((number * units / ${#files[@]})).cc"
+    number=$((number + 1))
+  done
+  cp "$sources/build_version.cc" "$scratch/version.cc"
+  printf '%s\0' "$scratch"/*.cc |
+    xargs -0 -P "$(nproc)" -I{} "${CXX:-g++}" "${flags[@]}" "${gcc_memory[@]}" -I "$sources/rocksdb/include" \
+      -I "$sources/rocksdb" -I "$sources" -c {} -o {}.o >&2 || return
+  ar crs "$scratch/librocksdb.a" "$scratch"/*.o
+}
+
+library=${XDG_CACHE_HOME:-$HOME/.cache}/dtkv/rocksdb/$version-$(cksum <<<"${flags[*]}" | cut -d' ' -f1)
+if [ ! -f "$library/librocksdb.a" ]; then
+  [ -n "$(find_sources)" ] || cargo fetch --locked >&2
+  sources=$(find_sources)
+  [ -n "$sources" ] || by_cargo "the sources of librocksdb-sys $version are not in cargo's registry directory"
+  mkdir -p "$library"
+  scratch=$(mktemp -d "$library/build.XXXXXX")
+  trap 'rm -rf "$scratch"' EXIT
+  note "building RocksDB ${version#*+}: 4 to 8 minutes on two cores, once"
+  compile "$sources" "$scratch" || by_cargo "the faster build of RocksDB failed"
+  # A concurrent run may have finished first; both libraries are the same.
+  mv -f "$scratch/librocksdb.a" "$library/librocksdb.a"
+fi
+printf 'export ROCKSDB_LIB_DIR=%q ROCKSDB_STATIC=1\n' "$library"
