@@ -3,27 +3,31 @@
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 
-/// Path of a program of this workspace, in `DTKV_BIN_DIR` or cargo's build directory.
+/// Path of a program of this workspace, in the [`program_directory`].
 ///
 /// # Errors
 /// When it has not been built; the message contains the command that builds it.
 pub fn program(name: &str) -> Result<PathBuf> {
-    let directory = match std::env::var_os("DTKV_BIN_DIR") {
-        Some(directory) => PathBuf::from(directory),
-        None => build_directory()?,
-    };
-    let path = directory.join(name);
+    let path = program_directory()?.join(name);
     if !path.is_file() {
-        bail!("{} is missing: run `cargo build --release --workspace --bins` first", path.display());
+        bail!("{} is missing: run `cargo build --workspace --bins` first", path.display());
     }
     Ok(path)
 }
 
-/// `target/release`, where cargo puts programs. Test programs are in its subdirectory `deps`.
+/// The directory with the programs under test: `DTKV_BIN_DIR`, or else the one in which cargo built this program.
 ///
 /// # Errors
 /// When the path of this program is unknown.
-pub fn build_directory() -> Result<PathBuf> {
+pub fn program_directory() -> Result<PathBuf> {
+    match std::env::var_os("DTKV_BIN_DIR") {
+        Some(directory) => Ok(PathBuf::from(directory)),
+        None => build_directory(),
+    }
+}
+
+/// `target/debug` or `target/release`, where cargo puts programs. Test programs are in its subdirectory `deps`.
+fn build_directory() -> Result<PathBuf> {
     let own = std::env::current_exe().context("the path of this program")?;
     let parent = own.parent().context("this program has no directory")?;
     let in_deps = parent.file_name().is_some_and(|name| name == "deps");
@@ -35,8 +39,8 @@ pub fn build_directory() -> Result<PathBuf> {
 /// # Errors
 /// When the path of this program is unknown.
 pub fn scratch_directory() -> Result<PathBuf> {
-    let release = build_directory()?;
-    Ok(release.parent().context("the build directory has no parent")?.join("tmp"))
+    let build = build_directory()?;
+    Ok(build.parent().context("the build directory has no parent")?.join("tmp"))
 }
 
 /// The last lines of a log, preceded by earlier warnings and errors.

@@ -75,7 +75,7 @@ impl Kubernetes {
             return Ok(format!("{repository}/{}:{tag}", kind.name()));
         }
         let recipe = Recipe {
-            bin_dir: host::build_directory()?,
+            bin_dir: host::program_directory()?,
             out: host::scratch_directory()?.join("images"),
             repository: "localhost/dtkv".to_owned(),
             tag,

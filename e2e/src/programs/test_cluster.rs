@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt;
 const EXAMPLE: &str = "\
 To run one test repeatedly on the same cluster, use a second terminal:
   export DTKV_TEST_STORE=FILE            # as printed by this program
-  cargo test --release --workspace --test cluster NAME";
+  cargo test -p dtkv-e2e --test cluster NAME";
 
 /// Start a cluster that many tests share.
 ///

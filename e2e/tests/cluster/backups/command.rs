@@ -22,7 +22,7 @@ pub struct Shell {
 impl Shell {
     pub fn new(cluster: &Cluster) -> Result<Shell> {
         let mut shell = Shell { directory: tempfile::tempdir()?, variables: BTreeMap::new() };
-        shell.set("PATH", format!("{}:/usr/bin:/bin", host::build_directory()?.display()));
+        shell.set("PATH", format!("{}:/usr/bin:/bin", host::program_directory()?.display()));
         shell.set("HOME", shell.path(""));
         shell.set("DTKV_ENDPOINTS", cluster.endpoints().join(","));
         shell.set("DTKV_CREDENTIALS", cluster.credentials().unwrap_or("".as_ref()));
