@@ -18,16 +18,18 @@ mod node;
 pub mod revival;
 mod round;
 mod survey;
-mod view;
 
-pub use backup::{BackupStream, BackupsView, backup_history};
+pub use backup::BackupStream;
+#[doc(inline)]
+pub use dtkv_health::{
+    BackupsView, GroupInfo, GroupView, GroupsReport, KeyspaceView, NodeInfo, NodeView, ReplicaView,
+    ShardView, backup_history,
+};
 pub use init::{ClusterInit, InitProgress, InitReport};
 #[doc(hidden)]
 pub use keyspaces::Catalog;
-pub use keyspaces::{KeyspaceView, NewKeyspace, ShardView};
+pub use keyspaces::NewKeyspace;
 pub use node::{NodeAdmin, Target};
-pub use survey::{GroupInfo, GroupsReport, NodeInfo};
-pub use view::{GroupView, NodeView, ReplicaView};
 
 use crate::channel::{Address, call_error};
 use crate::connection::Connection;

@@ -230,10 +230,7 @@ mod client;
 mod connection;
 mod credentials;
 mod dispatch;
-mod error;
 mod group;
-#[doc(hidden)]
-pub mod input;
 mod list;
 mod lock;
 pub mod names;
@@ -241,27 +238,29 @@ pub mod placement;
 mod retry;
 mod route;
 mod temp;
-#[doc(hidden)]
-pub mod text;
 mod token;
 mod txn;
-#[doc(hidden)]
-pub mod url_token;
 mod watch;
 
+#[doc(inline)]
+pub use dtkv_contract::{Node, limits, packed, v1};
 #[doc(hidden)]
 pub use dtkv_contract::{cluster_id, keyspace, metadata};
+use dtkv_text::error;
 #[doc(inline)]
-pub use dtkv_contract::{limits, packed, v1};
+pub use dtkv_text::error::{Error, ErrorKind};
+#[doc(inline)]
+pub use dtkv_text::explain;
+#[doc(hidden)]
+pub use dtkv_text::{input, text, url_token};
 
 pub use answer::{
-    BatchRead, BatchWritten, CasOutcome, Expect, ListOptions, Made, MkdirOptions, New, Node, OpAnswer,
-    OpResult, Owned, Page, PutOptions, ReadAnswer, RemoveOptions, Removed, Renewed, Written,
+    BatchRead, BatchWritten, CasOutcome, Expect, ListOptions, Made, MkdirOptions, New, OpAnswer, OpResult,
+    Owned, Page, PutOptions, ReadAnswer, RemoveOptions, Removed, Renewed, Written,
 };
 #[doc(hidden)]
 pub use client::links::HttpLink;
 pub use client::{Client, ClientBuilder};
-pub use error::{Error, ErrorKind, explain};
 pub use group::Group;
 pub use lock::{AutoRenewalLock, Leadership, Lock, LockState};
 pub use temp::keep_alive::{KeepAlive, KeepAliveStatus};

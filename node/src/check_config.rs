@@ -8,7 +8,7 @@ use std::path::Path;
 /// Whether a file begins like an access file. Going by its first name also recognizes one with a wrong syntax.
 pub(crate) fn is_access_file(path: &Path) -> bool {
     // A pipe cannot be read a second time.
-    let text = path.is_file().then(|| dtkv_client::input::read_file(path).ok()).flatten().unwrap_or_default();
+    let text = path.is_file().then(|| dtkv_text::input::read_file(path).ok()).flatten().unwrap_or_default();
     let first = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
     let name = first.and_then(|line| line.split(|c: char| !c.is_alphabetic()).find(|word| !word.is_empty()));
     matches!(name, Some("mode" | "allow" | "tokens" | "issuer"))

@@ -11,6 +11,7 @@ pub mod keyspace;
 pub mod leaders;
 pub mod limits;
 pub mod metadata;
+mod node;
 pub mod operation;
 mod owner_label;
 pub mod packed;
@@ -18,6 +19,8 @@ pub mod packed;
 pub mod records;
 #[doc(hidden)]
 pub mod sharing;
+
+pub use node::Node;
 
 /// gRPC messages and stubs, generated from package `dtkv.v1`.
 #[allow(missing_docs, clippy::unwrap_used, clippy::doc_lazy_continuation)]

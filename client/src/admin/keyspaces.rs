@@ -6,12 +6,9 @@ mod catalog;
 mod create;
 mod found;
 mod repair;
-mod view;
 
 pub use catalog::Catalog;
 pub use create::NewKeyspace;
-pub use view::{KeyspaceView, ShardView};
-pub(super) use view::{shards_of, unlisted, usage, used_bytes};
 
 use super::Admin;
 use crate::error::Error;
@@ -20,6 +17,7 @@ use crate::retry::{self, Next};
 use crate::v1::failure::Reason;
 use crate::v1::keyspace::State;
 use crate::v1::{IdentityResponse, Keyspace, ListKeyspacesResponse};
+use dtkv_health::{shards_of, unlisted};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;

@@ -1,75 +1,13 @@
-//! The nodes and groups of a cluster, merged from the answers of all nodes.
+//! Asks all nodes of a cluster for their state and their groups.
 
 use super::round::Round;
 use super::{Admin, init};
 use crate::channel::parse_address;
 use crate::error::Error;
-use crate::keyspace::CATALOG_GROUP;
 use crate::v1::failure::Reason;
-use crate::v1::{GroupStatus, IdentityResponse, ListGroupsResponse, NodeAddress, Role, Shard};
+use crate::v1::{IdentityResponse, ListGroupsResponse, NodeAddress};
+use dtkv_health::{GroupsReport, NodeInfo, can_hide, merge_groups};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A node of the cluster.
-#[derive(Clone, Debug)]
-pub struct NodeInfo {
-    /// Id and advertised addresses.
-    pub address: NodeAddress,
-    /// Whether the node was removed permanently.
-    pub tombstone: bool,
-    /// Its identity and state, or the error if it did not answer.
-    pub identity: Result<IdentityResponse, Error>,
-}
-
-/// A group of the cluster, merged from the answers of its replicas.
-#[derive(Clone, Debug)]
-pub struct GroupInfo {
-    /// Id of the group.
-    pub group_id: u32,
-    /// The node that leads, by the highest term.
-    pub leader: Option<u64>,
-    /// Highest term of a replica.
-    pub term: u64,
-    /// Voters in the newest configuration.
-    pub voters: Vec<u64>,
-    /// Learners in the newest configuration.
-    pub learners: Vec<u64>,
-    /// Status of each replica that answered, by node id.
-    pub replicas: Vec<GroupStatus>,
-    /// Members whose nodes answered, but have no replica.
-    pub missing: Vec<u64>,
-}
-
-impl GroupInfo {
-    /// Whether it is neither a shard nor the catalog of keyspaces.
-    pub fn is_numbered(&self) -> bool {
-        !self.replicas.iter().any(|replica| replica.of_keyspaces)
-    }
-
-    /// Which shard it is, if a replica knows that.
-    pub fn shard(&self) -> Option<&Shard> {
-        self.replicas.iter().find_map(|replica| replica.shard.as_ref())
-    }
-
-    /// For people: `g7`, `shard 3 of carts (g1000001003)` or `the catalog (g1000000000)`.
-    pub fn name(&self) -> String {
-        match (self.group_id, self.shard()) {
-            (id, Some(shard)) => format!("shard {} of {} (g{id})", shard.number, shard.keyspace),
-            (id @ CATALOG_GROUP, _) if !self.is_numbered() => format!("the catalog (g{id})"),
-            (id, _) => format!("g{id}"),
-        }
-    }
-}
-
-/// All groups of the cluster, and the nodes that did not answer.
-#[derive(Clone, Debug, Default)]
-pub struct GroupsReport {
-    /// The groups, by id.
-    pub groups: Vec<GroupInfo>,
-    /// Address and error of each node that did not answer.
-    pub unreachable: Vec<(String, Error)>,
-    /// Whether groups may be missing, because all their voters can be on the nodes that did not answer.
-    pub is_partial: bool,
-}
 
 impl Admin {
     /// Returns all nodes of the cluster. Waits for each node until it answers, the other nodes have lost it too, or the
@@ -148,96 +86,4 @@ fn members<T>(round: &Round<T>) -> BTreeSet<u64> {
         statuses.filter_map(|status| Some(status.address.as_ref()?.node_id)).collect::<BTreeSet<u64>>()
     };
     &ids(false) - &ids(true)
-}
-
-/// The groups of these replicas, by id. `hosts` are the nodes that have reported theirs.
-pub(super) fn merge_groups(
-    replicas: impl IntoIterator<Item = GroupStatus>,
-    hosts: &BTreeSet<u64>,
-) -> Vec<GroupInfo> {
-    let mut by_id: BTreeMap<u32, Vec<GroupStatus>> = BTreeMap::new();
-    for status in replicas {
-        by_id.entry(status.group_id).or_default().push(status);
-    }
-    by_id.into_iter().map(|(group_id, replicas)| merge_replicas(group_id, replicas, hosts)).collect()
-}
-
-fn merge_replicas(group_id: u32, mut replicas: Vec<GroupStatus>, hosts: &BTreeSet<u64>) -> GroupInfo {
-    replicas.sort_by_key(|status| status.node_id);
-    // A node can answer at two addresses.
-    replicas.dedup_by_key(|status| status.node_id);
-    let leader =
-        replicas.iter().filter(|status| status.role() == Role::Leader).max_by_key(|status| status.term);
-    let config = newest_config(&replicas).cloned().unwrap_or_default();
-    let members = config.voters.iter().chain(&config.outgoing_voters).chain(&config.learners);
-    let has_none = |id: &u64| hosts.contains(id) && !replicas.iter().any(|status| status.node_id == *id);
-    let missing: BTreeSet<u64> = members.copied().filter(has_none).collect();
-    GroupInfo {
-        group_id,
-        leader: leader.map(|status| status.node_id),
-        term: replicas.iter().map(|status| status.term).max().unwrap_or(0),
-        missing: missing.into_iter().collect(),
-        voters: config.voters,
-        learners: config.learners,
-        replicas,
-    }
-}
-
-/// Whether this number of unreachable nodes can have all replicas of a group.
-pub(super) fn can_hide(groups: &[GroupInfo], unreachable: usize) -> bool {
-    let fewest = groups.iter().map(|group| group.voters.len()).min().unwrap_or(0);
-    unreachable >= fewest.max(1)
-}
-
-/// The replica with the newest configuration. A new replica has no configuration, but also returns index 0, like that
-/// of the first one.
-pub(super) fn newest_config(replicas: &[GroupStatus]) -> Option<&GroupStatus> {
-    replicas.iter().max_by_key(|status| (!status.voters.is_empty(), status.config_index, status.term))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn status(node_id: u64, role: Role, term: u64, config_index: u64, voters: &[u64]) -> GroupStatus {
-        let (role, voters) = (role.into(), voters.to_vec());
-        GroupStatus { node_id, role, term, config_index, voters, ..GroupStatus::default() }
-    }
-
-    fn merged(replicas: &[GroupStatus]) -> GroupInfo {
-        merge_replicas(7, replicas.to_vec(), &BTreeSet::from([1, 2, 4]))
-    }
-
-    #[test]
-    fn group_is_described_by_its_newest_leader_and_configuration() {
-        let info = merged(&[
-            status(3, Role::Follower, 5, 9, &[2, 3, 4]),
-            status(1, Role::Leader, 4, 2, &[1, 2, 3]),
-            status(2, Role::Leader, 5, 9, &[2, 3, 4]),
-        ]);
-        assert_eq!((info.leader, info.term), (Some(2), 5));
-        assert_eq!(info.voters, [2, 3, 4]);
-        assert_eq!(info.missing, [4]);
-    }
-
-    #[test]
-    fn a_replica_without_a_configuration_is_ignored() {
-        let [leader, new] = [(1, Role::Leader, &[1, 2][..]), (2, Role::Learner, &[])]
-            .map(|(node, role, voters)| status(node, role, 1, 0, voters));
-        assert_eq!(merged(&[leader, new]).voters, [1, 2]);
-    }
-
-    #[test]
-    fn a_node_with_two_addresses_has_one_replica() {
-        let replica = status(1, Role::Leader, 1, 0, &[1]);
-        assert_eq!(merged(&[replica.clone(), replica]).replicas.len(), 1);
-    }
-
-    #[test]
-    fn groups_can_hide_on_as_many_unreachable_nodes_as_they_have_voters() {
-        let groups = |voters: &[u64]| [merged(&[status(1, Role::Leader, 1, 0, voters)])];
-        assert!(!can_hide(&groups(&[1, 2, 3]), 2) && can_hide(&groups(&[1, 2, 3]), 3));
-        assert!(!can_hide(&groups(&[1]), 0) && can_hide(&groups(&[1]), 1));
-        assert!(!can_hide(&[], 0) && can_hide(&[], 1));
-    }
 }

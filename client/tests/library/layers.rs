@@ -6,7 +6,8 @@ use std::path::Path;
 /// Lowest layer first.
 const LAYERS: Layers<'static> = Layers(&[
     &["cluster_id", "keyspace", "limits", "metadata", "packed", "v1"],
-    &["answer", "error", "input", "placement", "names", "text", "token", "url_token"],
+    &["error", "input", "text", "url_token"],
+    &["answer", "placement", "names", "token"],
     &["check", "credentials", "retry"],
     &["connection"],
     &["channel"],

@@ -5,8 +5,8 @@ use crate::error::{Error, Result};
 use crate::key::{self, Expiring};
 use crate::plan::{Action, Plan, Stored};
 use crate::spool::Place;
-use dtkv_client::Node;
-use dtkv_client::keyspace::partition;
+use dtkv_contract::Node;
+use dtkv_contract::keyspace::partition;
 use std::ops::Range;
 
 /// Up to this many children of a directory are looked up one by one, instead of listing all of it.

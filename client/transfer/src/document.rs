@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use crate::notes::Notes;
 use crate::spool::{Place, Spool};
 use crate::{Action, Format, key};
-use dtkv_client::limits::KEY_BYTES_MAX;
+use dtkv_contract::limits::KEY_BYTES_MAX;
 
 pub const OWN_VALUES: &str = "a key that also has children keeps its value in the child %value";
 

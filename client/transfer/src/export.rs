@@ -8,8 +8,8 @@ use crate::format::{Format, PROPERTIES_MARK};
 use crate::key::{self, Expiring};
 use crate::notes::Notes;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use dtkv_client::Node;
-use dtkv_client::names::{OWN_VALUE, key_to_path, path_to_key};
+use dtkv_contract::Node;
+use dtkv_text::names::{OWN_VALUE, key_to_path, path_to_key};
 use std::io::{self, Write};
 
 /// The text for one key, or why the format cannot hold it.

@@ -1,6 +1,6 @@
 //! Dotted keys as places in a tree.
 
-use dtkv_client::names::{OWN_VALUE, escape, unescape};
+use dtkv_text::names::{OWN_VALUE, escape, unescape};
 use std::cmp::Ordering;
 
 pub fn segments(key: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -100,7 +100,7 @@ impl Expiring {
         self.0.as_ref().is_some_and(|top| is_below(key, top))
     }
 
-    pub fn begins_at(&mut self, node: &dtkv_client::Node) -> bool {
+    pub fn begins_at(&mut self, node: &dtkv_contract::Node) -> bool {
         let expires = node.temp || node.lock;
         if expires {
             self.0 = Some(node.key.to_vec());

@@ -13,7 +13,7 @@ mod yaml;
 
 use crate::error::{Error, Result};
 use crate::{Document, Format, key};
-use dtkv_client::limits::check_key_or_root;
+use dtkv_contract::limits::check_key_or_root;
 use sink::Sink;
 use std::io::Read;
 use text::Text;
@@ -67,7 +67,7 @@ impl ReadOptions {
     /// It exceeds [`ReadOptions::bytes_max`].
     pub fn check_size(&self, bytes: u64) -> Result<()> {
         if bytes > self.bytes_max as u64 {
-            let limit = dtkv_client::text::size(self.bytes_max as u64);
+            let limit = dtkv_text::text::size(self.bytes_max as u64);
             return Err(Error::new(format!("the file is larger than {limit}; split it")));
         }
         Ok(())
@@ -83,7 +83,7 @@ pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
         return Err(Error::new(format!(
             "--under {}: {}",
             key::show(&options.under),
-            dtkv_client::explain(code)
+            dtkv_text::explain(code)
         )));
     }
     let text = &mut Text::new(&mut from, options)?;

@@ -24,7 +24,6 @@ pub use pass::Pass;
 pub(crate) use realm::Realm;
 pub(crate) use writes::Writes;
 
-use dtkv_client::input;
 use dtkv_contract::v1;
 use dtkv_credentials::access_file::{AccessFile, Mode};
 use dtkv_credentials::fingerprint;
@@ -34,6 +33,7 @@ use dtkv_node_base::reload::LastReading;
 use dtkv_node_base::telemetry::registered;
 use dtkv_node_net::accept::Entrance;
 use dtkv_node_net::audit::Line;
+use dtkv_text::input;
 use policy::Policy;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 use std::io::Read;

@@ -3,13 +3,13 @@
 use super::calls::{Change, check_epoch, check_limits};
 use super::{Run, not_yet, refused, unlisted};
 use crate::admin::init::GROUPS_AT_ONCE;
-use crate::admin::survey::merge_groups;
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
 use crate::metadata::FORWARD_OFF;
 use crate::text;
 use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse};
+use dtkv_health::merge_groups;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;

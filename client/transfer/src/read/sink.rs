@@ -5,9 +5,9 @@ use crate::document::{Entry, check_length};
 use crate::error::{Error, Result};
 use crate::spool::Place;
 use crate::{Action, Document, Format, NESTING_MAX, key};
-use dtkv_client::limits::VALUE_BYTES_MAX;
-use dtkv_client::names::path_to_key;
-use dtkv_client::text::{size, slash_hint};
+use dtkv_contract::limits::VALUE_BYTES_MAX;
+use dtkv_text::names::path_to_key;
+use dtkv_text::text::{size, slash_hint};
 
 /// Keys stay in memory, and nesting lets a small file repeat a long name many times.
 const KEYS_BYTES_MAX: usize = 512 << 20;

@@ -1,4 +1,4 @@
-//! Decodes UTF-8 or UTF-16 piece by piece, and turns all line ends into `\n`. Unlike `dtkv_client::input`, it does not
+//! Decodes UTF-8 or UTF-16 piece by piece, and turns all line ends into `\n`. Unlike `dtkv_text::input`, it does not
 //! hold whole lines: etcd prints all keys on one.
 
 use super::ReadOptions;

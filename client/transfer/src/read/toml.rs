@@ -24,7 +24,7 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
     while text.rest().len() <= bytes_max && text.fill()? {}
     let text = text.rest();
     if text.len() > bytes_max {
-        return Err(too_large(dtkv_client::text::size(bytes_max as u64)));
+        return Err(too_large(dtkv_text::text::size(bytes_max as u64)));
     }
     if text.matches(['.', '[', '{']).count() > TABLES_MAX {
         return Err(too_large(format!("{TABLES_MAX} dots and opening brackets")));

@@ -7,7 +7,7 @@ mod export;
 mod names;
 mod read;
 
-use dtkv_client::Node;
+use dtkv_contract::Node;
 use dtkv_transfer::{Diff, DiffOptions, Error, ExportOptions, Exported, Exporter, Format, Plan, ReadOptions};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ impl Tree {
 
     /// Returns whether a store would accept it.
     fn put(&mut self, key: &[u8], value: Option<Vec<u8>>) -> bool {
-        dtkv_client::limits::check_key(key).unwrap();
+        dtkv_contract::limits::check_key(key).unwrap();
         let path = segments(key);
         let fits = (1..path.len()).all(|end| self.0.entry(path[..end].to_vec()).or_default().is_none())
             && self.0.get(&path).is_none_or(|old| old.is_some() == value.is_some());

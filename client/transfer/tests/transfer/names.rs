@@ -1,5 +1,5 @@
 use super::*;
-use dtkv_client::names::{escape, key_to_path, path_to_key, unescape};
+use dtkv_text::names::{escape, key_to_path, path_to_key, unescape};
 
 #[test]
 fn names_match_the_vectors_of_all_clients() {
@@ -23,7 +23,7 @@ proptest! {
     #[test]
     fn every_path_has_a_valid_key_and_comes_back(path in bytes("([/_.% ]|%value|2E|(?s-u:.)){1,12}"), separator in r"/|__|\.") {
         let key = path_to_key(&path, &separator);
-        prop_assert_eq!(dtkv_client::limits::check_key(key.as_bytes()), Ok(()));
+        prop_assert_eq!(dtkv_contract::limits::check_key(key.as_bytes()), Ok(()));
         prop_assert_eq!(key_to_path(key, &separator), path);
     }
 }

@@ -17,7 +17,7 @@ pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ProblemDetails> {
     let parsed = match std::str::from_utf8(body) {
         Ok(text) if !text.contains('\0') => serde_json::from_str(text.trim_start_matches('\u{feff}')),
         _ => serde_json::from_str(
-            &dtkv_client::input::read(body).map_err(|cause| unreadable(cause.to_string()))?,
+            &dtkv_text::input::read(body).map_err(|cause| unreadable(cause.to_string()))?,
         ),
     };
     parsed.map_err(|cause| unreadable(cause.to_string()))

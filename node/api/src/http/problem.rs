@@ -134,7 +134,7 @@ impl From<Code> for ProblemDetails {
             Code::InvalidValue => {
                 "values have at least 1 byte unless you add ?allow_empty; send one as the body, or add ?dir for a directory"
             }
-            code => dtkv_client::explain(code),
+            code => dtkv_text::explain(code),
         };
         let outcome = if code == Code::SessionExpired { Effect::Unknown } else { Effect::DidNotHappen };
         ProblemDetails { outcome, ..ProblemDetails::new(status, code.as_str_name(), detail) }

@@ -3,8 +3,8 @@
 use super::parameters::{CONSISTENCY, Kind, Parameter};
 use super::problem::ProblemDetails;
 use bytes::Bytes;
-use dtkv_client::text::parse_duration;
 use dtkv_contract::v1::Consistency;
+use dtkv_text::text::parse_duration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 /// Parameters that have been checked against their kinds.

@@ -9,10 +9,10 @@ use super::write_options::Owner;
 use crate::calls;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use dtkv_client::text::slash_hint;
 use dtkv_contract::v1::compare::Relation;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
+use dtkv_text::text::slash_hint;
 use schemars::JsonSchema;
 use serde::Serialize;
 

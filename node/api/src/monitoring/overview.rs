@@ -1,4 +1,4 @@
-//! The whole cluster as one node sees it. It collects a report from every node, and has `dtkv_client` judge them.
+//! The whole cluster as one node sees it. It collects a report from every node, and has `dtkv_health` judge them.
 
 mod groups;
 mod keyspaces;
@@ -8,11 +8,10 @@ mod tests;
 use crate::monitoring::statuses;
 use crate::service::Service;
 use bytes::Bytes;
-use dtkv_client::admin::BackupsView;
-use dtkv_client::admin::health::{self, FindingKind, NodeReport, Reports};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_health::{BackupsView, FindingKind, NodeReport, Reports};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -141,10 +140,11 @@ struct Details {
     states_set_aside: u32,
 }
 
-impl From<health::Finding> for Finding {
-    fn from(finding: health::Finding) -> Finding {
-        let health::Finding { kind, severity, text, advice, nodes, groups, .. } = finding;
-        let severity = if severity == health::Severity::Error { Severity::Error } else { Severity::Warning };
+impl From<dtkv_health::Finding> for Finding {
+    fn from(finding: dtkv_health::Finding) -> Finding {
+        let dtkv_health::Finding { kind, severity, text, advice, nodes, groups, .. } = finding;
+        let severity =
+            if severity == dtkv_health::Severity::Error { Severity::Error } else { Severity::Warning };
         Finding { kind, severity, text, advice, nodes, groups }
     }
 }
@@ -207,7 +207,7 @@ impl Service {
                 last_number: catalog.last_number,
             });
         }
-        let health = health::assess(&reports);
+        let health = dtkv_health::assess(&reports);
         let node = |(address, report)| NodeStatus::new(self.as_reached(address), report);
         let BackupsView { newest_at_ms, restored_at_ms, text, .. } =
             BackupsView::new(reports.nodes.values().filter_map(NodeReport::identity), time_ms);
@@ -254,7 +254,8 @@ impl Service {
             || transport.predates_forwarding(node) && transport.is_connected(node)
         {
             NodeReport::Outdated
-        } else if transport.links().iter().any(|link| link.node_id == node.0 && health::is_one_way(link)) {
+        } else if transport.links().iter().any(|link| link.node_id == node.0 && dtkv_health::is_one_way(link))
+        {
             NodeReport::OutOfReach
         } else {
             NodeReport::Silent(String::new())

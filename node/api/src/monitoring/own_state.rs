@@ -1,7 +1,6 @@
 //! What this node measures about itself, for others to judge.
 
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
-use dtkv_client::admin::health;
 use dtkv_contract::v1;
 
 impl Service {
@@ -10,7 +9,7 @@ impl Service {
         let health = self.own_health();
         v1::IdentityResponse {
             memory_bytes: self.0.memory.bytes(),
-            problems: health::problems(&health),
+            problems: dtkv_health::problems(&health),
             tls: Some(self.0.access.entrance.tls.state()),
             access: Some(self.0.access.state()),
             health: Some(health),

@@ -3,9 +3,9 @@
 mod keyspaces;
 
 use crate::monitoring::group_gauges;
-use dtkv_client::text::integrity;
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, Keyspace, NodeStatus, Role};
+use dtkv_text::text::integrity;
 use keyspaces::KeyspaceRow;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use crate::monitoring::statuses;
 use crate::service::Service;
-use dtkv_client::admin::health::WAIT_MS_MAX;
+use dtkv_health::WAIT_MS_MAX;
 use dtkv_node_raft::group::Group;
 
 /// Maximum number of groups that a reason names.

@@ -237,7 +237,7 @@ fn check_shard(group: &Group, create: &v1::WatchCreate) -> Result<(), Failure> {
             Err(group.wrong_shard("does not have the key of the watch"))
         }
         None if create.mode() == v1::WatchMode::WatchState => {
-            Err(Failure::new(Reason::AbovePartition, dtkv_client::explain(v1::Code::AbovePartition)))
+            Err(Failure::new(Reason::AbovePartition, dtkv_text::explain(v1::Code::AbovePartition)))
         }
         _ => Ok(()),
     }

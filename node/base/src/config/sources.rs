@@ -2,7 +2,7 @@
 
 use super::value::shown;
 use super::{Config, SETTINGS, Setting};
-use dtkv_client::input;
+use dtkv_text::input;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fmt;

@@ -7,10 +7,10 @@ use crate::http::query::encode;
 use crate::http::reply::Headers;
 use axum::response::Response;
 use bytes::Bytes;
-use dtkv_client::url_token;
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::ids::NodeId;
+use dtkv_text::url_token;
 
 /// By default, nginx has 4 KiB for all headers of a response, and answers 502 beyond that.
 const HEADER_BYTES_MAX: usize = 3_000;

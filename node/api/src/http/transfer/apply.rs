@@ -5,7 +5,7 @@ use crate::http::exchange::Exchange;
 use crate::http::problem::ProblemDetails;
 use crate::http::tree_node::hex;
 use bytes::Bytes;
-use dtkv_client::Node;
+use dtkv_contract::Node;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;

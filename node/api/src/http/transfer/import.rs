@@ -9,7 +9,7 @@ use crate::http::parameters::{
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, HttpResult};
 use crate::http::tree_node::Content;
-use dtkv_client::Node;
+use dtkv_contract::Node;
 use dtkv_contract::v1::Code;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_transfer::{Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, ReadOptions};

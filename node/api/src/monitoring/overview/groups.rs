@@ -1,9 +1,8 @@
 //! The groups in `/v1/status`.
 
 use super::Temporary;
-use dtkv_client::admin::GroupInfo;
-use dtkv_client::admin::health::{FindingKind, GroupHealth, Health, ReplicaHealth, Reports};
 use dtkv_contract::v1;
+use dtkv_health::{FindingKind, GroupHealth, GroupInfo, Health, ReplicaHealth, Reports};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -1,9 +1,8 @@
 //! The keyspaces in `/v1/status`.
 
 use super::groups::{GroupState, GroupStatus};
-use dtkv_client::admin::KeyspaceView;
-use dtkv_client::admin::health::{Health, Reports};
 use dtkv_contract::v1;
+use dtkv_health::{Health, KeyspaceView, Reports};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;

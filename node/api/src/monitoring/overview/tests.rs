@@ -16,7 +16,7 @@ fn states(up: &[u64], change: impl Fn(&mut v1::GroupStatus)) -> String {
     };
     let nodes = (1..=3).map(|node| (node, report(node))).collect();
     let reports = Reports::from_replicas(nodes, up.iter().map(replica).collect());
-    let group = json!(groups::all(&reports, &health::assess(&reports), &Temporary::new()).0[0]);
+    let group = json!(groups::all(&reports, &dtkv_health::assess(&reports), &Temporary::new()).0[0]);
     let parts = std::iter::once(&group).chain(group["replicas"].as_array().expect("a list"));
     parts.filter_map(|part| part["state"].as_str()).collect::<Vec<_>>().join(" ")
 }
@@ -55,7 +55,7 @@ fn shards_are_listed_only_with_their_keyspace_even_if_no_node_has_them() {
     let replicas = [(CATALOG_GROUP, true), (carts.group_id(1), true), (u32::MAX, false)].map(replica);
     let reports = Reports::from_replicas([(1, NodeReport::Answered(Box::default()))].into(), replicas.into())
         .with_keyspaces(v1::ListKeyspacesResponse { keyspaces: vec![carts], ..Default::default() });
-    let health = health::assess(&reports);
+    let health = dtkv_health::assess(&reports);
     let (numbered, shards) = groups::all(&reports, &health, &Temporary::new());
     assert_eq!((numbered.len(), &json!(numbered)[0]["id"]), (1, &json!(u32::MAX)));
     let carts = json!(keyspaces::all(&reports, &health, shards)[0]);

@@ -1,8 +1,8 @@
 //! The keyspaces on the status page. It asks no other node, so it knows only the usage of the shards that are here.
 
 use super::{badge, escape, row, size};
-use dtkv_client::admin::health::QUOTA_WARNING_PERCENT;
 use dtkv_contract::v1::{GroupStatus, Keyspace};
+use dtkv_health::QUOTA_WARNING_PERCENT;
 use serde::Serialize;
 use std::collections::BTreeMap;
 

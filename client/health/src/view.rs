@@ -1,9 +1,14 @@
 //! Nodes and groups in the form that the command lines print, with warnings.
 
-use super::health::{self, Health, Reports};
+mod backups;
+mod keyspace;
+
+pub use backups::{BackupsView, backup_history};
+pub use keyspace::{KeyspaceView, ShardView};
+
 use super::survey::newest_config;
-use super::{GroupInfo, GroupsReport, NodeInfo};
-use crate::v1::{GroupStatus, Role};
+use super::{GroupInfo, GroupsReport, Health, NodeInfo, Reports, assess};
+use dtkv_contract::v1::{GroupStatus, Role};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -48,7 +53,7 @@ pub struct NodeView {
 /// With the warnings that follow from the report of this node alone.
 impl From<NodeInfo> for NodeView {
     fn from(info: NodeInfo) -> NodeView {
-        let health = health::assess(&Reports::new(std::slice::from_ref(&info), &GroupsReport::default()));
+        let health = assess(&Reports::new(std::slice::from_ref(&info), &GroupsReport::default()));
         NodeView::new(info, &health)
     }
 }
@@ -155,7 +160,7 @@ pub struct ReplicaView {
 /// With the warnings that follow from the reports of its replicas alone.
 impl From<GroupInfo> for GroupView {
     fn from(info: GroupInfo) -> GroupView {
-        let health = health::assess(&Reports { groups: vec![info.clone()], ..Reports::default() });
+        let health = assess(&Reports { groups: vec![info.clone()], ..Reports::default() });
         GroupView::new(info, &health)
     }
 }
@@ -242,9 +247,9 @@ fn replica(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Error;
-    use crate::v1::failure::Reason;
-    use crate::v1::{IdentityResponse, Integrity, NodeAddress, PeerProgress};
+    use dtkv_contract::v1::failure::Reason;
+    use dtkv_contract::v1::{IdentityResponse, Integrity, NodeAddress, PeerProgress};
+    use dtkv_text::error::Error;
 
     /// A healthy replica.
     fn status_of(node_id: u64, role: Role, voters: &[u64]) -> GroupStatus {

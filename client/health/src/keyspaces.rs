@@ -3,10 +3,10 @@
 use super::FindingKind::*;
 use super::finding::Fault;
 use super::{QUOTA_WARNING_PERCENT, Reports};
-use crate::admin::keyspaces::{shards_of, unlisted, usage, used_bytes};
-use crate::keyspace::CATALOG_GROUP;
-use crate::v1::Keyspace;
-use crate::v1::keyspace::State;
+use crate::shards::{shards_of, unlisted, usage, used_bytes};
+use dtkv_contract::keyspace::CATALOG_GROUP;
+use dtkv_contract::v1::Keyspace;
+use dtkv_contract::v1::keyspace::State;
 
 pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
     let Some(listed) = &reports.keyspaces else { return Vec::new() };

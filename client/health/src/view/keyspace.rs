@@ -1,11 +1,10 @@
 //! Keyspaces with their shards and usage, in the form that the command lines and the console show.
 
-use crate::admin::health::{Health, Reports};
-use crate::admin::{GroupInfo, GroupView};
-use crate::keyspace::CATALOG_GROUP;
-use crate::text::{self, size};
-use crate::v1::keyspace::State;
-use crate::v1::{Keyspace, ListKeyspacesResponse};
+use crate::shards::{shards_of, usage, used_bytes};
+use crate::{GroupInfo, GroupView, Health, Reports};
+use dtkv_contract::v1::Keyspace;
+use dtkv_contract::v1::keyspace::State;
+use dtkv_text::text::{self, size};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -144,35 +143,4 @@ impl KeyspaceView {
 
 fn state(warnings: &[String]) -> String {
     if warnings.is_empty() { "ok".into() } else { warnings.join("; ") }
-}
-
-pub(in crate::admin) fn usage(used: u64, quota: u64) -> String {
-    match used.saturating_mul(100).checked_div(quota) {
-        Some(percent) => format!("{} of {} ({percent} %)", size(used), size(quota)),
-        None => size(used),
-    }
-}
-
-/// By the leader, or else by the most recent replica.
-pub(in crate::admin) fn used_bytes(group: &GroupInfo) -> u64 {
-    let newest = group.replicas.iter().max_by_key(|it| (Some(it.node_id) == group.leader, it.applied_index));
-    newest.map_or(0, |replica| replica.used_bytes)
-}
-
-/// The reported shards of a keyspace. `groups` are sorted by id.
-pub(in crate::admin) fn shards_of<'a>(entry: &Keyspace, groups: &'a [GroupInfo]) -> &'a [GroupInfo] {
-    let position = |shard| groups.partition_point(|group| group.group_id < entry.group_id(shard));
-    &groups[position(0)..position(entry.shards)]
-}
-
-/// The shards that belong to no entry; none if entries are hidden.
-pub(in crate::admin) fn unlisted<'a>(
-    listed: &'a ListKeyspacesResponse,
-    groups: &'a [GroupInfo],
-) -> impl Iterator<Item = &'a GroupInfo> {
-    let ids: BTreeSet<u32> =
-        listed.keyspaces.iter().flat_map(Keyspace::group_ids).chain([CATALOG_GROUP]).collect();
-    groups
-        .iter()
-        .filter(move |group| listed.hidden == 0 && !group.is_numbered() && !ids.contains(&group.group_id))
 }

@@ -1,8 +1,9 @@
 //! Errors of calls, and whether the request can have taken effect.
 
-use crate::v1::failure::Reason;
-use crate::v1::{Code, Failure, NodeAddress};
+use crate::explain;
 use dtkv_contract::details;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{Code, Failure, NodeAddress};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,8 @@ impl Error {
     }
 
     /// As [`Error::refused`], with the store's message in place of the explanation.
-    pub(crate) fn refused_with(code: Code, message: &str) -> Error {
+    #[doc(hidden)]
+    pub fn refused_with(code: Code, message: &str) -> Error {
         let message = format!("{}: {message}", code.as_str_name());
         let reason = if code == Code::Forbidden { Reason::Forbidden } else { Reason::Unspecified };
         Error::new(ErrorKind::Refused(code), reason, message)
@@ -111,7 +113,8 @@ impl Error {
         self.0.has_unusable_credentials
     }
 
-    pub(crate) fn unusable_credentials(message: String) -> Error {
+    #[doc(hidden)]
+    pub fn unusable_credentials(message: String) -> Error {
         let inner = Arc::unwrap_or_clone(Error::invalid(message).0);
         Error(Arc::new(Inner { has_unusable_credentials: true, ..inner }))
     }
@@ -125,27 +128,31 @@ impl Error {
     }
 
     /// The store no longer knows whether it applied a write.
-    pub(crate) fn session_expired() -> Error {
+    #[doc(hidden)]
+    pub fn session_expired() -> Error {
         let message = "the store has forgotten the session of this write: it was idle for too long, was removed to \
                        make room for others, or was taken over by another client with the same id";
         Error::did_not_happen(Reason::Unspecified, message)
     }
 
     /// The store refused the number of a write that it had not seen before.
-    pub(crate) fn number_refused() -> Error {
+    #[doc(hidden)]
+    pub fn number_refused() -> Error {
         let message = "the store refused the number of this write: another client with the same id has used higher \
                        numbers, or the group was created again; run only one client with this id at a time";
         Error::did_not_happen(Reason::Unspecified, message)
     }
 
     /// The request was packed by a map of its keyspace that is no longer true.
-    pub(crate) fn wrong_shard() -> Error {
+    #[doc(hidden)]
+    pub fn wrong_shard() -> Error {
         Error::did_not_happen(Reason::WrongShard, "the shards of the keyspace have changed")
     }
 
     /// The failure of a repeated request whose first attempt had the unknown outcome `first`. A definite failure of
     /// the repetition does not determine the outcome of the first attempt.
-    pub(crate) fn of_unknown(self, first: &Error) -> Error {
+    #[doc(hidden)]
+    pub fn of_unknown(self, first: &Error) -> Error {
         if !self.is_definite() {
             return self;
         }
@@ -157,7 +164,8 @@ impl Error {
     }
 
     /// The same failure for a read, which has no effect and so never an unknown outcome.
-    pub(crate) fn of_read(self) -> Error {
+    #[doc(hidden)]
+    pub fn of_read(self) -> Error {
         if self.is_definite() {
             return self;
         }
@@ -256,67 +264,6 @@ impl fmt::Debug for Error {
 }
 
 impl std::error::Error for Error {}
-
-/// Explains a code and what to do about it, in one line.
-pub fn explain(code: Code) -> &'static str {
-    match code {
-        Code::Success => "done",
-        Code::SuccessOverwrite => "done; a previous value was replaced",
-        Code::NotFound => "no node has this key; check the key, or create it first",
-        Code::DirExists => "the key names a directory; choose another key, or remove the directory first",
-        Code::ValueExists => "the key names a value; choose another key, or remove the value first",
-        Code::ParentNotDir => "a node above the key is a value; only directories have children",
-        Code::InvalidKey => {
-            "keys are segments separated by single dots, without control characters or blanks, and not empty"
-        }
-        Code::InvalidValue => {
-            "values have at least 1 byte unless the write allows an empty one; to delete a key use remove"
-        }
-        Code::ParentDirNotExists => {
-            "the parent directory is missing; create it first, or use the option that creates parents"
-        }
-        Code::HasChildren => "the directory is not empty; remove its children first, or remove recursively",
-        Code::KeyTooLong => "keys have at most 8192 bytes; shorten the key",
-        Code::ValueTooLong => "values have at most 1048576 bytes; split the value",
-        Code::CasMismatch => "the value is not the expected one; read it again before you retry",
-        Code::ClientReqError => {
-            "the store does not accept this request; check the options used with this operation"
-        }
-        Code::NotOwner => "another client owns this node; only its owner may change it",
-        Code::NotTempNode => "the node is permanent; only temporary nodes have a TTL",
-        Code::IsTempNode => "the node is temporary; use the operations for temporary nodes",
-        Code::InvalidTtl => "the TTL is out of range; use 1 ms to 36500 days",
-        Code::UnderTempDir => {
-            "a directory above the key is temporary; create temporary nodes and locks outside of it"
-        }
-        Code::ParentIsLock => "a node above the key is a lock; choose a key outside of it",
-        Code::NotLockNode => "the key names a node that is not a lock; choose another key for the lock",
-        Code::IsLockNode => "the key names a lock; use the operations for locks",
-        Code::LockBySelf => "this client already holds the lock; renew it instead",
-        Code::LockByOther => "another client holds the lock; wait for it or try again later",
-        Code::Fenced => "another client has acquired the lock since; acquire it again before writing",
-        Code::SessionExpired => {
-            "the store no longer knows whether this write happened; read before you write again"
-        }
-        Code::Compacted => "the requested history is gone; start again from the current state",
-        Code::Forbidden => {
-            "no rule allows this caller the operation on this key; `dtkv whoami` shows its rules"
-        }
-        Code::IndexAhead => "the group has not reached this index; use one that it has returned",
-        Code::CrossPartition => {
-            "the keys are in different partitions, which may be on different nodes; keep a transaction, or a write and its \
-             guard, within one. `dtkv keyspace show` says how many leading segments make a partition"
-        }
-        Code::AbovePartition => {
-            "the key has fewer segments than a partition, so it is a directory that exists while something is below it; \
-             use a longer key. `dtkv keyspace show` has the partition depth"
-        }
-        Code::WrongShard => "another shard has this key; name the keyspace instead of the group of a shard",
-        Code::InstallSnapshot | Code::RemoveWatch | Code::RemoveAllWatch | Code::TtlIndexMismatch => {
-            "an internal code that clients should never see; please report it"
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests {

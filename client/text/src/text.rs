@@ -1,6 +1,6 @@
 //! Tables, sizes and times as people read and write them.
 
-use crate::v1::Integrity;
+use dtkv_contract::v1::{BackupHistory, Integrity};
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
 
@@ -141,7 +141,7 @@ pub fn integrity(integrity: Integrity) -> &'static str {
 }
 
 /// The age of the newest backup, and whether one was ever restored.
-pub fn backups(history: &crate::v1::BackupHistory, now_ms: u64) -> String {
+pub fn backups(history: &BackupHistory, now_ms: u64) -> String {
     let ago = |ms| age(now_ms.saturating_sub(ms));
     match (history.newest_at_ms, history.restored_at_ms) {
         (0, 0) => "no backup".to_owned(),

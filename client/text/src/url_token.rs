@@ -34,7 +34,7 @@ pub fn read_guard(text: &[u8]) -> Option<(Vec<u8>, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::check_key;
+    use dtkv_contract::limits::check_key;
 
     proptest::proptest! {
         #[test]

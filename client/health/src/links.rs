@@ -3,7 +3,7 @@
 use super::FindingKind::{CallsUnanswered, CannotConnect};
 use super::finding::Fault;
 use super::{Reports, WAIT_MS_MAX, is_one_way};
-use crate::v1::PeerLink;
+use dtkv_contract::v1::PeerLink;
 use std::collections::BTreeMap;
 
 /// By the node that calls, and the one that is called.

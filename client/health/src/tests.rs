@@ -1,6 +1,6 @@
 use super::FindingKind::*;
 use super::*;
-use crate::v1::{Integrity, PeerProgress, Role, TlsState};
+use dtkv_contract::v1::{Integrity, PeerProgress, Role, TlsState};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Three nodes with 100 groups, all led by n1.
@@ -313,8 +313,8 @@ fn a_certificate_is_a_warning_from_three_days_before_its_end() {
 
 #[test]
 fn keyspaces_are_judged_by_their_shards_and_quota() {
-    use crate::keyspace::CATALOG_GROUP;
-    use crate::v1::keyspace::State;
+    use dtkv_contract::keyspace::CATALOG_GROUP;
+    use dtkv_contract::v1::keyspace::State;
     let carts = Keyspace {
         name: "carts".into(),
         number: 1,

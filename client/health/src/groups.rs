@@ -4,10 +4,10 @@ use super::FindingKind::*;
 use super::finding::Fault;
 use super::links::{self, BrokenLinks};
 use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX, nodes, wording};
-use crate::admin::GroupInfo;
-use crate::admin::survey::newest_config;
-use crate::text::{age, count_of, size};
-use crate::v1::{GroupStatus, Integrity, Role};
+use crate::GroupInfo;
+use crate::survey::newest_config;
+use dtkv_contract::v1::{GroupStatus, Integrity, Role};
+use dtkv_text::text::{age, count_of, size};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A group in the light of all reports.

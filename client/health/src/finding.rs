@@ -1,7 +1,7 @@
 //! Findings, and the single faults that they sum up.
 
+use super::GroupInfo;
 use super::wording::words;
-use crate::admin::GroupInfo;
 use serde::Serialize;
 use std::collections::BTreeMap;
 

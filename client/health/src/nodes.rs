@@ -3,8 +3,8 @@
 use super::FindingKind::*;
 use super::finding::Fault;
 use super::{NodeReport, Reports, WAIT_MS_MAX};
-use crate::text::{age, count, size};
-use crate::v1::{AccessState, IdentityResponse, NodeHealth, TlsState};
+use dtkv_contract::v1::{AccessState, IdentityResponse, NodeHealth, TlsState};
+use dtkv_text::text::{age, count, size};
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,0 +1,219 @@
+//! Judges the health of a DtKV cluster. [`assess`] turns the [`Reports`] of its nodes into [`Finding`]s, and the views
+//! prepare both for output. Nothing here asks a node or reads a clock.
+//!
+//! Rust programs use `dtkv-client`, which re-exports all of this in `admin` and `admin::health`. The crate is separate so
+//! that the node does not depend on the client library.
+
+mod finding;
+mod groups;
+mod keyspaces;
+mod links;
+mod nodes;
+mod shards;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod view;
+mod wording;
+
+pub use finding::{Finding, FindingKind, Severity};
+pub use shards::{shards_of, unlisted};
+pub use survey::{GroupInfo, GroupsReport, NodeInfo, can_hide, merge_groups};
+pub use view::{BackupsView, GroupView, KeyspaceView, NodeView, ReplicaView, ShardView, backup_history};
+
+use dtkv_contract::v1::{
+    GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse, NodeHealth, PeerLink,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+/// A replica that lacks more committed entries is behind. Under load, a healthy one lacks a few dozen.
+pub const LAG_ENTRIES_MAX: u64 = 1_000;
+/// A peer, a disk or a commit that takes longer than this, in ms, is a fault. Nodes ping each other several times a
+/// second, also for parked groups.
+pub const WAIT_MS_MAX: u64 = 5_000;
+/// A keyspace that uses this much of its quota is nearly full.
+pub const QUOTA_WARNING_PERCENT: u64 = 80;
+
+/// What is known about one node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum NodeReport {
+    /// Its identity and state.
+    Answered(Box<IdentityResponse>),
+    /// It does not answer. The cause may be empty.
+    Silent(String),
+    /// It runs, but its release makes no reports.
+    Outdated,
+    /// It runs, but the node that collects the reports cannot call it; see [`is_one_way`].
+    OutOfReach,
+}
+
+/// What the nodes of a cluster report.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Reports {
+    /// By id, without tombstones. A member that is missing here counts as silent.
+    pub nodes: BTreeMap<u64, NodeReport>,
+    /// The groups that any node has reported.
+    pub groups: Vec<GroupInfo>,
+    /// Whether groups may be missing, because all their voters can be on nodes that have not reported.
+    pub is_partial: bool,
+    /// The time. Without it, the expiry of certificates is not judged.
+    pub now: Option<SystemTime>,
+    /// The catalog. Without it, keyspaces are not judged.
+    pub keyspaces: Option<ListKeyspacesResponse>,
+}
+
+/// The result of [`assess`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Health {
+    /// One for each cause, however many groups it affects; the worst first. Empty if the cluster is healthy.
+    pub findings: Vec<Finding>,
+    /// Every group, by id.
+    pub groups: BTreeMap<u32, GroupHealth>,
+    /// The findings about each node, in short. Each text continues a sentence that starts with the name of the node.
+    pub node_warnings: BTreeMap<u64, Vec<String>>,
+    /// The findings that are about no single node or group, in short.
+    pub cluster_warnings: Vec<String>,
+    /// Those of them that are about a keyspace, without its name.
+    pub keyspace_warnings: BTreeMap<String, Vec<String>>,
+}
+
+/// The health of one group.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct GroupHealth {
+    /// The leader, unless it has lost its quorum or has not finished loading.
+    pub leader: Option<u64>,
+    /// Whether a majority of the voters answers and can vote, and of the outgoing voters.
+    pub has_quorum: bool,
+    /// Whether it can commit writes.
+    pub can_commit: bool,
+    /// The replica of each member, by node.
+    pub members: BTreeMap<u64, ReplicaHealth>,
+    /// The findings about it, in short.
+    pub warnings: Vec<String>,
+}
+
+/// The health of one replica.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ReplicaHealth {
+    /// What is wrong with it.
+    pub fault: Option<FindingKind>,
+    /// Number of committed entries that it lacks, or has not applied.
+    pub lag_entries: u64,
+}
+
+/// Finds what is wrong with a cluster.
+pub fn assess(reports: &Reports) -> Health {
+    let broken = links::broken(reports);
+    let mut faults: Vec<_> =
+        reports.nodes.iter().flat_map(|(id, report)| nodes::faults(*id, report, reports.now)).collect();
+    faults.extend(links::faults(&broken));
+    faults.extend(nodes::with_other_rules(reports));
+    faults.extend(nodes::of_cluster(reports));
+    faults.extend(keyspaces::faults(reports));
+    let mut health = Health::default();
+    for fault in &faults {
+        let Some(warning) = wording::words(fault, "").of_subject else { continue };
+        match (fault.nodes.first(), &fault.keyspace) {
+            (Some(node), _) => health.node_warnings.entry(*node).or_default().push(warning),
+            (_, Some(name)) => {
+                health.cluster_warnings.push(format!("keyspace {name}: {warning}"));
+                health.keyspace_warnings.entry(name.clone()).or_default().push(warning);
+            }
+            _ => health.cluster_warnings.push(warning),
+        }
+    }
+    health.cluster_warnings.dedup();
+    for group in &reports.groups {
+        let (judged, found) = groups::judge(group, reports, &broken);
+        health.groups.insert(group.group_id, judged);
+        faults.extend(found);
+    }
+    health.findings = finding::merge(&faults, &reports.groups);
+    health
+}
+
+/// Whether the calls of a node to a peer fail although that peer is heard.
+pub fn is_one_way(link: &PeerLink) -> bool {
+    // A peer that has just died was also heard a little later than it has last answered.
+    link.unanswered_ms > WAIT_MS_MAX && link.last_contact_ms < WAIT_MS_MAX / 2
+}
+
+/// The sentences for `IdentityResponse::problems`, which clients before 0.11.0 show.
+#[doc(hidden)]
+pub fn problems(health: &NodeHealth) -> Vec<String> {
+    nodes::of_health(0, health).iter().filter_map(|fault| wording::words(fault, "").of_subject).collect()
+}
+
+impl Reports {
+    /// From the results of `Admin::nodes` and `Admin::groups`.
+    pub fn new(nodes: &[NodeInfo], groups: &GroupsReport) -> Reports {
+        let report = |node: &NodeInfo| {
+            let silence =
+                groups.unreachable.iter().find(|(address, _)| *address == node.address.client_address);
+            let report = match (&node.identity, silence) {
+                (Err(error), _) | (_, Some((_, error))) => NodeReport::Silent(error.message().to_owned()),
+                (Ok(identity), None) => NodeReport::Answered(Box::new(identity.clone())),
+            };
+            (node.address.node_id, report)
+        };
+        Reports {
+            nodes: nodes.iter().filter(|node| !node.tombstone).map(report).collect(),
+            groups: groups.groups.clone(),
+            is_partial: groups.is_partial,
+            ..Reports::default()
+        }
+    }
+
+    /// From the nodes, and the replicas of those that have answered.
+    pub fn from_replicas(nodes: BTreeMap<u64, NodeReport>, replicas: Vec<GroupStatus>) -> Reports {
+        let answered = nodes.iter().filter(|(_, report)| report.identity().is_some());
+        let hosts: BTreeSet<u64> = answered.map(|(id, _)| *id).collect();
+        let groups = merge_groups(replicas, &hosts);
+        Reports {
+            is_partial: can_hide(&groups, nodes.len() - hosts.len()),
+            nodes,
+            groups,
+            ..Reports::default()
+        }
+    }
+
+    /// Also judges the expiry of certificates, at this time.
+    #[must_use]
+    pub fn at(self, now: SystemTime) -> Reports {
+        Reports { now: Some(now), ..self }
+    }
+
+    /// Also judges these keyspaces. The groups must include their shards; see `Admin::with_shards`.
+    #[must_use]
+    pub fn with_keyspaces(self, mut listed: ListKeyspacesResponse) -> Reports {
+        listed.keyspaces.retain(Keyspace::is_valid);
+        Reports { keyspaces: Some(listed), ..self }
+    }
+
+    fn identity(&self, node: u64) -> Option<&IdentityResponse> {
+        self.nodes.get(&node)?.identity()
+    }
+
+    /// Whether a node answers the calls of another one, so that it runs even if its own report is missing.
+    fn is_heard(&self, node: u64) -> bool {
+        let mut links = self.nodes.values().filter_map(NodeReport::health).flat_map(|health| &health.links);
+        links.any(|link| link.node_id == node && link.connected && link.unanswered_ms < WAIT_MS_MAX / 2)
+    }
+}
+
+impl NodeReport {
+    /// The identity and state of the node, if it has answered.
+    pub fn identity(&self) -> Option<&IdentityResponse> {
+        if let NodeReport::Answered(identity) = self { Some(identity) } else { None }
+    }
+
+    fn health(&self) -> Option<&NodeHealth> {
+        self.identity()?.health.as_ref()
+    }
+}
