@@ -8,13 +8,13 @@ choose_target
 home=$CARGO_TARGET_DIR/tuned
 # With an explicit target, build scripts and macros do not get the flags.
 target=$(rustc --print host-tuple)
-program=$home/$target/release/dtkv-simulate
+program=$home/$target/simulation/dtkv-simulate
 profile=$home/$(rustc -vV | cat - Cargo.lock | cksum | cut -d' ' -f1).profdata
 
 build() {
-  CARGO_PROFILE_RELEASE_LTO=thin with_progress "building" cargo build --release --workspace --locked \
-    --config .cargo/simulation.toml --config "target.$target.rustflags = ['-Cpasses=lower-atomic', '$1']" \
-    --config profile.release.package.dtkv-simulation.incremental=false \
+  CARGO_PROFILE_SIMULATION_LTO=thin with_progress "building" cargo build --profile simulation --locked \
+    --package dtkv-simulation --config "target.$target.rustflags = ['-Cpasses=lower-atomic', '$1']" \
+    --config profile.simulation.package.dtkv-simulation.incremental=false \
     --target "$target" --target-dir "$home" --bin dtkv-simulate
 }
 

@@ -1,12 +1,18 @@
 #!/usr/bin/env bash
-# Builds RocksDB once per version from the sources that cargo fetched, and prints the variables that make cargo link it:
-#   eval "$(e2e/tools/rocksdb.sh)"; cargo build --release
-# It compiles many files per translation unit, which takes 4 to 8 minutes on two cores; the crate compiles each file
-# separately and takes 40. If the build is not possible here, it prints no variables and cargo builds RocksDB itself.
-# The library from conda-forge is no substitute: it computes checksums without CRC instructions, and needs four
-# compression libraries and the C++ runtime of a newer GCC than Debian 12 has.
-set -euo pipefail
-cd "$(dirname "$(realpath "$0")")/../.."
+# Provides RocksDB for all clones, and prints the variables that make cargo link it:
+#   eval "$(e2e/tools/rocksdb.sh)"            builds it once per version, from the sources that cargo fetched
+#   eval "$(e2e/tools/rocksdb.sh --trial)"    takes it from conda-forge, unless it is built already or micromamba is missing
+# The build compiles many files per translation unit, which takes 4 to 8 minutes on two cores; the crate compiles each
+# file separately and takes 40. If the build is not possible here, it prints no variables and cargo builds RocksDB itself.
+# The library from conda-forge is only for trials and tests: it computes checksums without CRC instructions, and
+# programs that link it run only while it is in the cache.
+. "$(dirname "$(realpath "$0")")/setup.sh"
+
+case ${1:-} in
+  "") trial= ;;
+  --trial) trial=yes ;;
+  *) stop "e2e/tools/rocksdb.sh has no option $1" "its only option is --trial" ;;
+esac
 
 # Small enough that each unit fits in memory, many enough to keep four cores busy.
 units=16
@@ -54,7 +60,24 @@ compile() {
   ar crs "$scratch/librocksdb.a" "$scratch"/*.o
 }
 
-library=${XDG_CACHE_HOME:-$HOME/.cache}/dtkv/rocksdb/$version-$(cksum <<<"${flags[*]}" | cut -d' ' -f1)
+# The library gets its own path as its name, so programs find it, and through it the newer C++ runtime that it needs.
+install_for_trials() {
+  local home=$1
+  [ ! -f "$home/librocksdb.so" ] || return 0
+  install_conda_packages "$home/conda" "rocksdb=${version#*+}" patchelf || return
+  cp -L "$home/conda/lib/librocksdb.so" "$home/patched" || return
+  "$home/conda/bin/patchelf" --set-soname "$home/librocksdb.so" "$home/patched" || return
+  "$home/conda/bin/patchelf" --set-rpath "$home/conda/lib" "$home/patched" || return
+  mv "$home/patched" "$home/librocksdb.so"
+}
+
+library=$(tool_cache)/rocksdb/$version-$(cksum <<<"${flags[*]}" | cut -d' ' -f1)
+for_trials=$(tool_cache)/rocksdb/$version-trial
+if [ -n "$trial" ] && [ ! -f "$library/librocksdb.a" ] && install_for_trials "$for_trials" >&2; then
+  note "RocksDB: from conda-forge, for trials and tests"
+  printf 'export ROCKSDB_LIB_DIR=%q; unset ROCKSDB_STATIC\n' "$for_trials"
+  exit 0
+fi
 if [ ! -f "$library/librocksdb.a" ]; then
   [ -n "$(find_sources)" ] || cargo fetch --locked >&2
   sources=$(find_sources)
