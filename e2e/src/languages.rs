@@ -7,14 +7,12 @@ mod process;
 
 pub use balancer::{Balancer, Network};
 pub use driver::{Driver, Failed, Object, Pending};
+pub use dtkv_image::BUNDLES_IN_IMAGE;
 pub use process::{PATIENCE, Process};
 
 use anyhow::{Context, Result};
 use std::fmt;
 use std::path::{Path, PathBuf};
-
-/// Where the image of the examples has the [`bundles`].
-pub const BUNDLES_IN_IMAGE: &str = "/opt/examples";
 
 /// A language with a library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,6 @@
 
 pub mod cluster;
 pub mod contract;
-pub mod image;
 pub mod kubernetes;
 pub mod languages;
 pub mod programs;
@@ -14,3 +13,4 @@ pub mod workload;
 
 pub use dtkv_checker as checker;
 pub use dtkv_checker::history;
+pub use dtkv_image as image;

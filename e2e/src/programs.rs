@@ -3,9 +3,6 @@
 //! An async function is compiled by the crate that awaits it. If the programs awaited the harness themselves, each would
 //! compile it again.
 
-pub mod idle_groups;
-pub mod image;
 pub mod kubernetes;
 pub mod sample;
-pub mod security_cost;
 pub mod test_cluster;

@@ -3,6 +3,21 @@
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 
+/// Environment variable that limits a run to the tests that need only the shared clusters and unoptimized programs.
+const SHARED_ONLY: &str = "DTKV_TEST_SHARED_ONLY";
+
+/// Declares that this test needs more than the shared clusters and unoptimized programs, like "a separate cluster".
+/// With `DTKV_TEST_SHARED_ONLY=1`, prints the reason and exits with code 0, so call it before starting anything.
+///
+/// Exiting ends only this test, because `dtkv-run-tests` runs each test in a separate process.
+pub fn needs(what: &str) {
+    if std::env::var_os(SHARED_ONLY).is_some_and(|value| value == "1") {
+        // On one thread, the test harness has not ended the line with the name of the test.
+        println!("\nleft out: it needs {what}");
+        std::process::exit(0);
+    }
+}
+
 /// Path of a program of this workspace, in the [`program_directory`].
 ///
 /// # Errors
@@ -27,7 +42,10 @@ pub fn program_directory() -> Result<PathBuf> {
 }
 
 /// `target/debug` or `target/release`, where cargo puts programs. Test programs are in its subdirectory `deps`.
-fn build_directory() -> Result<PathBuf> {
+///
+/// # Errors
+/// When the path of this program is unknown.
+pub fn build_directory() -> Result<PathBuf> {
     let own = std::env::current_exe().context("the path of this program")?;
     let parent = own.parent().context("this program has no directory")?;
     let in_deps = parent.file_name().is_some_and(|name| name == "deps");
@@ -53,13 +71,12 @@ pub fn end_of_log(path: &Path, lines_max: usize) -> String {
     errors.take(lines_max).chain(late).map(|line| format!("    {line}\n")).collect()
 }
 
-/// A file that this script installs in the cache of tools.
+/// A file that this script installs in the cache of tools. Calls [`needs`].
 ///
 /// # Errors
 /// When it is missing.
 pub fn installed(name: &str, script: &str) -> Result<PathBuf> {
-    let in_home = || Some(std::env::home_dir()?.join(".cache"));
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(in_home);
-    let path = cache.context("HOME is not set")?.join("dtkv").join(name);
+    needs(&format!("what {script} installs"));
+    let path = dtkv_image::tool_cache().join(name);
     path.canonicalize().with_context(|| format!("{} is missing: run {script}", path.display()))
 }

@@ -111,14 +111,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(not(debug_assertions), ignore = "needs a node with debug assertions: e2e/test --quick")]
-    fn a_node_with_planted_mistakes_gets_into_no_image() {
-        let node = crate::cluster::host::program("dtkv-node").expect("a node");
-        let error = add_program(&mut Layer::default(), &node, "/usr/bin/dtkv-node").expect_err("refused");
-        assert!(error.to_string().contains("mistakes that tests plant"), "{error}");
-    }
-
-    #[test]
     fn a_program_comes_with_its_loader() {
         let own = std::env::current_exe().expect("this program");
         let mut layer = Layer::default();

@@ -13,4 +13,4 @@ mod sbom;
 
 pub use archive::{Image, digest, write_archive};
 pub use layer::{Entry, Layer};
-pub use recipe::{Kind, Recipe};
+pub use recipe::{BUNDLES_IN_IMAGE, Kind, Recipe, tool_cache};

@@ -2,6 +2,7 @@
 
 use super::layer::{Layer, USER, gzip};
 use anyhow::{Context, Result};
+use flate2::Compression;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -60,9 +61,9 @@ fn architecture() -> &'static str {
 ///
 /// # Errors
 /// When the layer or the file cannot be written.
-pub fn write_archive(image: &Image, path: &Path) -> Result<String> {
+pub fn write_archive(image: &Image, compression: Compression, path: &Path) -> Result<String> {
     let tar = image.layer.to_tar()?;
-    let layer = Blob::new(gzip(&tar)?);
+    let layer = Blob::new(gzip(&tar, compression)?);
     let config = Blob::json(&json!({
         "architecture": architecture(),
         "os": "linux",
@@ -174,7 +175,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| {
             let path = directory.path().join(name);
-            let digest = write_archive(&image(text), &path).expect("written");
+            let digest = write_archive(&image(text), Compression::fast(), &path).expect("written");
             (digest, std::fs::read(path).expect("read"))
         };
         let first = write("a.tar", "x");
@@ -186,7 +187,7 @@ mod tests {
     fn every_blob_has_the_digest_and_size_in_its_descriptor() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a.tar");
-        let manifest_digest = write_archive(&image("x"), &path).expect("written");
+        let manifest_digest = write_archive(&image("x"), Compression::fast(), &path).expect("written");
         let (index, _, config, layer) = reading::open(&path);
         assert_eq!(index["manifests"][0]["digest"], manifest_digest.as_str());
         assert_eq!(config["config"]["User"], "65532:65532");

@@ -1,12 +1,12 @@
 //! Measures what TLS and rules cost, against plaintext and in turns.
 
-use crate::cluster::{Cluster, ClusterOptions};
 use anyhow::{Context, Result};
 use clap::Parser;
 use dtkv_client::v1::WhoAmIRequest;
 use dtkv_client::v1::admin_client::AdminClient;
 use dtkv_credentials::connect::Connector;
 use dtkv_credentials::{Credentials, Files};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 use std::sync::Arc;
@@ -28,9 +28,8 @@ struct Arguments {
     clients: u32,
 }
 
-/// Runs `security-cost`.
 #[tokio::main]
-pub async fn main() -> Result<()> {
+async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     println!(
         "| load | nodes | plaintext | TLS | and one rule | and 20 prefixes |\n|---|---|---|---|---|---|"

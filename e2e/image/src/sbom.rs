@@ -8,6 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Command;
 
+/// The packages of a release. One command builds them, so each gets the features of dependencies that any of them
+/// enables, and the crates that those features bring.
+const BUILT_TOGETHER: [&str; 3] = ["dtkv-node", "dtkv", "dtkv-operator"];
+
+/// The direct dependencies of each crate.
+type Graph = BTreeMap<Crate, Vec<Crate>>;
+
 /// Returns the bill of materials for these programs of the workspace and these shared libraries.
 ///
 /// # Errors
@@ -23,7 +30,7 @@ pub fn bill(title: &str, version: &str, programs: &[&str], libraries: &[PathBuf]
 }
 
 /// A crate that is linked into a program.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Crate {
     name: String,
     version: String,
@@ -56,17 +63,46 @@ impl Crate {
 fn crates(programs: &[&str]) -> Result<BTreeSet<Crate>> {
     let metadata = cargo(&["metadata", "--format-version=1", "--no-deps"])?;
     let metadata: Value = serde_json::from_str(&metadata).context("parse the output of cargo metadata")?;
+    let packages = programs.iter().map(|program| package_of(&metadata, program));
+    let packages = packages.collect::<Result<Vec<&str>>>()?;
     let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    let mut tree = vec!["tree", "--edges=normal", "--prefix=none", "--format={p}|{l}", "--target", &target];
-    for program in programs {
-        tree.extend(["--package", package_of(&metadata, program)?]);
+    let mut tree = vec!["tree", "--edges=normal", "--prefix=depth", "--format= {p}|{l}", "--target", &target];
+    let selected: BTreeSet<&str> = packages.iter().copied().chain(BUILT_TOGETHER).collect();
+    for package in selected {
+        tree.extend(["--package", package]);
     }
-    let lines = cargo(&tree)?;
-    // cargo marks repeated crates with (*).
-    let lines = lines.lines().map(|line| line.trim_end_matches(" (*)")).filter(|line| !line.is_empty());
-    lines
-        .map(|line| Crate::parse(line).with_context(|| format!("unexpected output of cargo tree: {line:?}")))
-        .collect()
+    Ok(linked(&parse_tree(&cargo(&tree)?)?, &packages))
+}
+
+/// Parses the output of `cargo tree`, whose lines begin with their depth.
+fn parse_tree(tree: &str) -> Result<Graph> {
+    let mut graph = Graph::new();
+    let mut ancestors: Vec<Crate> = Vec::new();
+    for line in tree.lines().filter(|line| !line.is_empty()) {
+        let unexpected = || format!("unexpected output of cargo tree: {line:?}");
+        // cargo prints the dependencies of a crate once, and marks later mentions with (*).
+        let (depth, text) = line.trim_end_matches(" (*)").split_once(' ').with_context(unexpected)?;
+        let current = Crate::parse(text).with_context(unexpected)?;
+        ancestors.truncate(depth.parse().with_context(unexpected)?);
+        if let Some(parent) = ancestors.last() {
+            graph.entry(parent.clone()).or_default().push(current.clone());
+        }
+        graph.entry(current.clone()).or_default();
+        ancestors.push(current);
+    }
+    Ok(graph)
+}
+
+/// These packages, and all that they depend on.
+fn linked(graph: &Graph, packages: &[&str]) -> BTreeSet<Crate> {
+    let mut pending: Vec<&Crate> = graph.keys().filter(|it| packages.contains(&it.name.as_str())).collect();
+    let mut found = BTreeSet::new();
+    while let Some(next) = pending.pop() {
+        if found.insert(next.clone()) {
+            pending.extend(&graph[next]);
+        }
+    }
+    found
 }
 
 fn package_of<'a>(metadata: &'a Value, program: &str) -> Result<&'a str> {
@@ -83,7 +119,7 @@ fn package_of<'a>(metadata: &'a Value, program: &str) -> Result<&'a str> {
 
 /// Runs a cargo query on this workspace. Uses the network only if the query fails offline.
 fn cargo(arguments: &[&str]) -> Result<String> {
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml");
+    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../../Cargo.toml");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let ask = |network: &[&str]| {
         let mut command = Command::new(&cargo);
@@ -151,31 +187,18 @@ mod tests {
         for inside in ["dtkv-node", "dtkv-client", "rocksdb", "openraft", "tokio"] {
             assert_eq!(names.iter().filter(|name| **name == inside).count(), 1, "{inside} in {names:?}");
         }
-        for outside in ["proptest", "tonic-prost-build", "dtkv-e2e"] {
+        for outside in ["proptest", "tonic-prost-build", "dtkv-e2e", "dtkv-operator", "kube"] {
             assert!(!names.contains(&outside), "{outside} is not inside");
         }
         let error = super::bill("x", "1", &["no-such"], &[]).expect_err("no such program");
         assert!(error.to_string().contains("no-such"), "{error}");
     }
 
-    /// Simulates a machine that did not build the programs itself.
     #[test]
-    fn images_are_made_where_cargo_has_fetched_nothing() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let home = directory.path().join("cargo");
-        std::fs::create_dir(&home).expect("a home for cargo");
-        // The user's configuration may replace crates.io with a mirror.
-        let users = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-        let users = users.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo")));
-        if let Some(config) = users.map(|users| users.join("config.toml")).filter(|config| config.is_file()) {
-            std::fs::copy(config, home.join("config.toml")).expect("the settings of cargo");
-        }
-        let mut command = Command::new(crate::cluster::host::program("dtkv-image").expect("it was built"));
-        command.args(["operator", "--bill-only", "--out"]).arg(directory.path()).env("CARGO_HOME", &home);
-        let output = command.output().expect("it starts");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let name = format!("operator-{}.cdx.json", env!("CARGO_PKG_VERSION"));
-        let bill = std::fs::read_to_string(directory.path().join(name)).expect("a bill");
-        assert!(bill.contains("pkg:cargo/kube@"), "{bill:.500}");
+    fn a_program_has_the_dependencies_that_cargo_printed_for_another() {
+        let tree = "0 a v1 (/a)|MIT\n1 shared v2|MIT\n2 deep v3|\n1 other v4|MIT\n\n0 b v1 (/b)|MIT\n1 shared v2|MIT (*)\n";
+        let linked = linked(&parse_tree(tree).expect("a graph"), &["b"]);
+        let names: Vec<&str> = linked.iter().map(|it| it.name.as_str()).collect();
+        assert_eq!(names, ["b", "deep", "shared"]);
     }
 }

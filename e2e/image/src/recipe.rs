@@ -5,10 +5,19 @@ use super::directory::add_directory;
 use super::layer::{Entry, Layer, USER};
 use super::program::add_program;
 use super::sbom;
-use crate::languages;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use flate2::Compression;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+/// Where the image of the examples has the programs and the runtime of each language.
+pub const BUNDLES_IN_IMAGE: &str = "/opt/examples";
+
+/// The directory in which the scripts of `e2e` install tools. The images for tests contain some of them.
+pub fn tool_cache() -> PathBuf {
+    let in_home = || std::env::home_dir().unwrap_or_default().join(".cache");
+    std::env::var_os("XDG_CACHE_HOME").map_or_else(in_home, PathBuf::from).join("dtkv")
+}
 
 /// The images that `dtkv-image` can build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -78,6 +87,14 @@ impl Kind {
         }
     }
 
+    /// Images for tests are built in every run and usually stay on the machine, so time matters more than size.
+    fn compression(self) -> Compression {
+        match self {
+            Kind::Node | Kind::Operator => Compression::new(6),
+            Kind::Sample | Kind::Pause | Kind::Busybox | Kind::Examples => Compression::fast(),
+        }
+    }
+
     fn description(self) -> &'static str {
         match self {
             Kind::Node => "A store node of DtKV",
@@ -113,7 +130,7 @@ impl Recipe {
             Kind::Pause => self.add_foreign(&mut layer, &self.pause.clone(), "/pause")?,
             Kind::Busybox => self.add_busybox(&mut layer)?,
             Kind::Examples => {
-                add_directory(&mut layer, &languages::bundles()?, languages::BUNDLES_IN_IMAGE)?;
+                add_examples(&mut layer)?;
                 // Each container names its example.
                 Vec::new()
             }
@@ -121,7 +138,7 @@ impl Recipe {
         };
         let path = self.out.join(format!("{}-{}.tar", kind.name(), self.tag));
         let image = Image { reference: self.reference(kind), layer, entrypoint, labels: self.labels(kind) };
-        let digest = write_archive(&image, &path)?;
+        let digest = write_archive(&image, kind.compression(), &path)?;
         Ok(Written { reference: image.reference, path, digest })
     }
 
@@ -188,6 +205,12 @@ impl Recipe {
     }
 }
 
+fn add_examples(layer: &mut Layer) -> Result<()> {
+    let bundles = tool_cache().join("languages/run");
+    ensure!(bundles.is_dir(), "{} is missing: run e2e/tools/languages.sh", bundles.display());
+    add_directory(layer, &bundles.canonicalize()?, BUNDLES_IN_IMAGE)
+}
+
 fn add_common(layer: &mut Layer) -> Result<()> {
     let file = |text: String| Entry::File { mode: 0o644, content: text.into_bytes() };
     layer.add(
@@ -249,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_containerfile_uses_the_same_labels() {
-        let text = include_str!("../../kubernetes/Containerfile");
+        let text = include_str!("../Containerfile");
         let recipe = recipe(Path::new(""));
         for kind in [Kind::Node, Kind::Operator, Kind::Sample] {
             for (label, value) in recipe.labels(kind) {

@@ -1,9 +1,8 @@
 //! Builds container images of the programs in this workspace, as OCI archives.
 
-use crate::image::{Kind, Recipe};
-use crate::kubernetes::tools;
 use anyhow::Result;
 use clap::Parser;
+use dtkv_image::{Kind, Recipe, tool_cache};
 use std::path::PathBuf;
 
 /// Build container images as OCI archives for `ctr images import`, `podman load`, `skopeo copy oci-archive:` and kind.
@@ -36,8 +35,7 @@ struct Arguments {
     bill_only: bool,
 }
 
-/// Runs `dtkv-image`.
-pub fn main() -> Result<()> {
+fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let own_directory = || Ok(std::env::current_exe()?.parent().map(PathBuf::from).unwrap_or_default());
     let bin_dir = arguments.bin_dir.map_or_else(own_directory, anyhow::Ok)?;
@@ -47,7 +45,7 @@ pub fn main() -> Result<()> {
         repository: arguments.repository,
         tag: arguments.tag,
         revision: arguments.revision,
-        pause: tools::cached("pause"),
+        pause: tool_cache().join("kubernetes/current/bin/pause"),
     };
     for kind in arguments.images {
         if arguments.bill_only {

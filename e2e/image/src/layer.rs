@@ -1,6 +1,7 @@
 //! The file tree of an image, as a reproducible tar archive.
 
 use anyhow::{Context, Result, ensure};
+use flate2::Compression;
 use std::collections::BTreeMap;
 use std::io::Write;
 use tar::{EntryType, Header};
@@ -116,8 +117,8 @@ fn append(tar: &mut tar::Builder<Vec<u8>>, path: &str, entry: &Entry) -> Result<
 ///
 /// # Errors
 /// Never in practice: it writes to memory.
-pub fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
-    let mut encoder = flate2::GzBuilder::new().mtime(0).write(Vec::new(), flate2::Compression::new(6));
+pub fn gzip(bytes: &[u8], compression: Compression) -> Result<Vec<u8>> {
+    let mut encoder = flate2::GzBuilder::new().mtime(0).write(Vec::new(), compression);
     encoder.write_all(bytes)?;
     encoder.finish().context("compress the layer")
 }
@@ -140,7 +141,8 @@ mod tests {
         };
         let bytes = build(&mut paths.iter());
         assert_eq!(bytes, build(&mut paths.iter().rev()));
-        assert_eq!(gzip(&bytes).expect("gzip"), gzip(&bytes).expect("gzip"));
+        let zip = || gzip(&bytes, Compression::default()).expect("gzip");
+        assert_eq!(zip(), zip());
         let mut tar = tar::Archive::new(bytes.as_slice());
         let names: Vec<String> = tar
             .entries()

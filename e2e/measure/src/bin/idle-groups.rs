@@ -1,11 +1,11 @@
 //! Measures the cost of idle groups or keyspaces: starts nodes with many of them, sends no requests, and prints the CPU
 //! time and memory of each node.
 
-use crate::cluster::{Cluster, ClusterOptions, NodeProcess};
 use anyhow::{Context, Result};
 use clap::Parser;
 use clap::builder::ArgPredicate;
 use dtkv_client::admin::NewKeyspace;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -32,9 +32,8 @@ struct Arguments {
     write: bool,
 }
 
-/// Runs `idle-groups`.
 #[tokio::main]
-pub async fn main() -> Result<()> {
+async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let base = baseline(arguments.nodes).await?;
     let began = Instant::now();
