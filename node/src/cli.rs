@@ -16,13 +16,15 @@ use std::time::Duration;
 const SAME_REQUEST: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
-Try a whole cluster in one process:
+Try a whole cluster in one process, with the keyspace config:
   dtkv-node dev
-Start three nodes on one machine and join them to a cluster:
+  dtkv -K config put hello world
+Start three nodes on one machine, join them to a cluster, and create a keyspace:
   dtkv-node run --id 1 --data n1 --peer 127.0.0.1:9331 --client 127.0.0.1:9332 --http 127.0.0.1:9333
   dtkv-node run --id 2 --data n2 --peer 127.0.0.1:9341 --client 127.0.0.1:9342 --http 127.0.0.1:9343
   dtkv-node run --id 3 --data n3 --peer 127.0.0.1:9351 --client 127.0.0.1:9352 --http 127.0.0.1:9353
-  dtkv -e 127.0.0.1:9332,127.0.0.1:9342,127.0.0.1:9352 cluster init --groups 8
+  dtkv -e 127.0.0.1:9332,127.0.0.1:9342,127.0.0.1:9352 cluster init --groups 0
+  dtkv keyspace create config
 Use a configuration file:
   dtkv-node config --print-default > dtkv.toml     # then edit it
   dtkv-node check-config dtkv.toml

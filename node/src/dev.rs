@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use dtkv_client::Client;
 use dtkv_client::admin::{Admin, ClusterInit, InitProgress, NewKeyspace};
+use dtkv_client::text::count;
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::{keyspace, placement};
 use dtkv_node_base::config::{Config, LogFilter, Sources};
@@ -27,19 +28,21 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const SHAPE_FILE: &str = "dev.json";
 /// Where `e2e/up` writes the output of this program.
 const LOG_FILE: &str = "dev.log";
+const DEFAULT_KEYSPACE: &str = "config";
 
 /// Options of `dtkv-node dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
+    /// Create this keyspace, as one tree, unless it exists; can be repeated [default: config, or none if --groups
+    /// is 1 or more]
+    #[arg(long = "keyspace", value_name = "NAME")]
+    keyspaces: Vec<String>,
     /// Number of nodes [default: 3, or as in the directory]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=99))]
     nodes: Option<u16>,
-    /// Number of groups [default: 8, or as in the directory]
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    /// Number of numbered groups; 0 if you use only keyspaces [default: 8, or as in the directory]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     groups: Option<u32>,
-    /// Create this keyspace, as one tree, unless it exists; can be repeated
-    #[arg(long = "keyspace", value_name = "NAME")]
-    keyspaces: Vec<String>,
     /// Directory for the cluster's data
     #[arg(long, default_value = "dtkv-dev", value_name = "DIR")]
     data: PathBuf,
@@ -57,6 +60,17 @@ pub struct DevArgs {
     settings: Vec<String>,
 }
 
+impl DevArgs {
+    /// The keyspaces to create. A command that asks only for numbered groups gets none: benchmarks use that.
+    fn wanted_keyspaces(&self) -> Vec<String> {
+        let asks_for_groups = self.groups.is_some_and(|groups| groups > 0);
+        if self.keyspaces.is_empty() && !asks_for_groups {
+            return vec![DEFAULT_KEYSPACE.to_owned()];
+        }
+        self.keyspaces.clone()
+    }
+}
+
 /// The size of the cluster in a directory. It cannot change later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Shape {
@@ -71,21 +85,22 @@ struct Shape {
 pub fn run(args: DevArgs) -> Result<()> {
     telemetry::init_log(args.log.directives(), false)?;
     args.log.notice().iter().for_each(|notice| eprintln!("dtkv-node: {notice}"));
-    args.keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
+    let keyspaces = args.wanted_keyspaces();
+    keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
     let shape = shape(&args)?;
     let configs: Vec<Config> = (1..=shape.nodes).map(|id| config(&args, id)).collect::<Result<_>>()?;
     let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
     runtime(0)?.block_on(async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
-        println!(
-            "Starting {} nodes with {} groups; data in {}",
-            shape.nodes,
-            shape.groups,
-            args.data.display()
-        );
+        println!("Starting {}; data in {}", describe(&keyspaces, shape), args.data.display());
+        if cfg!(debug_assertions) {
+            println!(
+                "This build is not optimized; for speed, use e2e/up --optimized or cargo build --release"
+            );
+        }
         let mut cluster = Cluster::start(&configs).await?;
         let formed = tokio::select! {
-            formed = form(&configs, shape.groups, &args.keyspaces, credentials.as_deref()) => formed,
+            formed = form(&configs, shape.groups, &keyspaces, credentials.as_deref()) => formed,
             ended = cluster.ended() => ended,
             () = &mut shutdown => return cluster.stop().await,
         };
@@ -93,11 +108,25 @@ pub fn run(args: DevArgs) -> Result<()> {
             cluster.stop().await?;
             return Err(error);
         }
-        announce(&configs, args.keyspaces.first(), credentials.as_deref());
+        announce(&configs, keyspaces.first(), credentials.as_deref());
         let ended = tokio::select! { ended = cluster.ended() => ended, () = &mut shutdown => Ok(()) };
         println!("\nStopping");
         cluster.stop().await.and(ended)
     })
+}
+
+/// Like "the keyspace config and 8 numbered groups on 3 nodes".
+fn describe(keyspaces: &[String], shape: Shape) -> String {
+    let mut parts = Vec::new();
+    match keyspaces {
+        [] => {}
+        [name] => parts.push(format!("the keyspace {name}")),
+        names => parts.push(format!("the keyspaces {}", names.join(", "))),
+    }
+    if shape.groups > 0 {
+        parts.push(count(shape.groups as usize, "numbered group"));
+    }
+    format!("{} on {}", parts.join(" and "), count(shape.nodes.into(), "node"))
 }
 
 /// Reads the shape of the cluster in the directory, or writes it for a new one.
@@ -238,6 +267,7 @@ async fn form(
 fn show(progress: InitProgress) {
     if let InitProgress::Ready { ready, total } = progress
         && ready == total
+        && total > 0
     {
         println!("All {total} groups have a leader");
     }
@@ -284,20 +314,34 @@ fn shown_data(configs: &[Config]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::{Command, FromArgMatches};
+
+    fn parse(line: &str) -> DevArgs {
+        let grammar = DevArgs::augment_args(Command::new("dev").no_binary_name(true));
+        let matches = grammar.try_get_matches_from(line.split_whitespace()).expect("valid options");
+        DevArgs::from_arg_matches(&matches).expect("valid options")
+    }
+
+    #[test]
+    fn a_cluster_has_a_keyspace_unless_only_numbered_groups_are_asked_for() {
+        for (line, expected) in [
+            ("", "the keyspace config and 8 numbered groups on 3 nodes"),
+            ("--groups 0", "the keyspace config on 3 nodes"),
+            ("--groups 1 --nodes 1", "1 numbered group on 1 node"),
+            ("--groups 2 --keyspace a", "the keyspace a and 2 numbered groups on 3 nodes"),
+            ("--groups 0 --keyspace a --keyspace b", "the keyspaces a, b on 3 nodes"),
+        ] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let args = DevArgs { data: directory.path().to_owned(), ..parse(line) };
+            let shape = shape(&args).expect("an empty directory");
+            assert_eq!(describe(&args.wanted_keyspaces(), shape), expected);
+        }
+    }
 
     #[test]
     fn a_directory_with_other_files_is_refused_and_nothing_written() {
         let directory = tempfile::tempdir().expect("a directory");
-        let args = DevArgs {
-            nodes: None,
-            groups: None,
-            keyspaces: Vec::new(),
-            data: directory.path().to_owned(),
-            port: 9331,
-            log: "error".parse().expect("a filter"),
-            tls: false,
-            settings: Vec::new(),
-        };
+        let args = DevArgs { data: directory.path().to_owned(), ..parse("") };
         let theirs = directory.path().join("passwd");
         std::fs::write(&theirs, "").expect("written");
         let error = shape(&args).expect_err("it has other files").to_string();

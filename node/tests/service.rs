@@ -4,6 +4,8 @@
 mod cluster_id;
 #[path = "service/cost.rs"]
 mod cost;
+#[path = "service/dev.rs"]
+mod dev;
 #[path = "service/disk.rs"]
 mod disk;
 #[path = "service/external.rs"]

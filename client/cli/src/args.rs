@@ -35,7 +35,7 @@ use dtkv_cli::console::ConsoleArgs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const ABOUT: &str = "Reads and writes keys of a DtKV cluster, and administers its groups and nodes.";
+const ABOUT: &str = "Reads and writes keys of a DtKV cluster, and administers its keyspaces and nodes.";
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -60,12 +60,15 @@ group are one setting, so -g also overrides DTKV_KEYSPACE.
   output = \"table\"
 
 Examples:
+  dtkv keyspace create config
+  dtkv -K config mkdir user
+  dtkv -K config put user.alice '{\"age\": 30}'
+  dtkv -K config get user.alice
+  dtkv -K config ls user -o json
+  dtkv -K config shell
   dtkv status
-  dtkv mkdir user
-  dtkv put user.alice '{\"age\": 30}'
-  dtkv get user.alice
-  dtkv -K carts ls cart -o json
-  dtkv shell";
+
+Most examples of the commands leave out -K; set DTKV_KEYSPACE instead.";
 
 /// The `dtkv` command line.
 #[derive(Debug, Parser)]
@@ -410,8 +413,8 @@ selects a keyspace and `use 7` a group (`use -K 7` is the keyspace of that name)
 commands, `exit` or Ctrl-D ends the shell. The history is in ~/.local/state/dtkv/history.
 
 Examples:
-  dtkv shell
-  dtkv -K carts shell")]
+  dtkv -K config shell
+  dtkv shell")]
     Shell,
     /// Print a completion script for a shell
     #[command(after_help = "\

@@ -230,8 +230,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "bring back those nodes",
         )
         .subject("groups may be missing, because some nodes did not answer"),
-        NoGroups => warning("The cluster has no groups yet".to_owned(), "create one with `dtkv group create`")
-            .subject("there are no groups yet; see dtkv group create --help"),
+        NoGroups => warning("The cluster has no groups yet".to_owned(), "run `dtkv keyspace create NAME`")
+            .subject("there are no groups yet; see dtkv keyspace create --help"),
     }
 }
 

@@ -36,15 +36,15 @@ Exit codes:
   4  unknown outcome: it may have happened, so check before you retry
 
 Examples:
+  kubectl dtkv keyspaces
+  kubectl dtkv connect orders -- dtkv -K shop.carts ls
   kubectl dtkv status
   kubectl dtkv status orders -n shop --watch
-  kubectl dtkv keyspaces
   kubectl dtkv groups --unhealthy
   kubectl dtkv drain orders-3
   kubectl dtkv restart orders --wait
   kubectl dtkv backup create --wait
   kubectl dtkv volumes
-  kubectl dtkv connect orders -- dtkv ls
   kubectl dtkv console orders
   kubectl dtkv bundle";
 
@@ -272,7 +272,7 @@ you have set it. If it enforces access rules, reading and writing keys needs --s
 Examples:
   kubectl dtkv connect orders --secret alice -- dtkv -K shop.carts ls
   kubectl dtkv connect orders -- dtkv status
-  kubectl dtkv connect orders -- sh -c 'dtkv mkdir user && dtkv put user.alice hello'
+  kubectl dtkv connect orders -- sh -c 'dtkv -K shop.carts export > carts.json'
   kubectl dtkv connect orders -- bash")]
     Connect {
         #[command(flatten)]

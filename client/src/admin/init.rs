@@ -90,7 +90,7 @@ pub struct InitReport {
     pub cluster_id: String,
     /// Nodes of the groups.
     pub layout: Layout,
-    /// Whether a replica was missing before.
+    /// Whether the cluster is new, or a replica was missing before.
     pub created: bool,
 }
 
@@ -148,7 +148,7 @@ impl Admin {
         shared.router.discover(&shared.channels, &[]).await;
         let ready = |ready, total| progress(InitProgress::Ready { ready, total });
         self.wait_ready(&groups, init.ready_timeout, ready).await?;
-        Ok(InitReport { cluster_id, layout, created })
+        Ok(InitReport { cluster_id, layout, created: created || is_new })
     }
 
     async fn identify(&self, endpoints: &[String]) -> Result<Vec<Member>, Error> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Create a group
+    /// Create a numbered group
     #[command(after_help = "\
 Without --members, the group is placed on the least loaded nodes. You can repeat the command
 safely. It fails if the group already exists with other members.
@@ -101,7 +101,9 @@ Examples:
     #[command(after_help = "\
 This cannot be undone. Confirm it with the id of the cluster, which dtkv status shows.
 
-A shard can be destroyed only if another keyspace has taken the name of its own.
+It destroys numbered groups, and shards that the catalog does not list because another keyspace has
+taken the name of theirs; dtkv keyspace repair names those. It refuses the catalog and all other
+shards: use dtkv keyspace destroy.
 
 Examples:
   dtkv group destroy 9 --confirm 6f1c0a52-...")]
@@ -162,18 +164,21 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Create a cluster and its groups from running, empty nodes
+    /// Create a cluster from running, empty nodes
     #[command(after_help = "\
-List all nodes in --endpoints. The groups get the ids 1 to N; their replicas and leaders are
-spread evenly. If the command is interrupted, repeat it to finish.
+List all nodes in --endpoints, and create a keyspace afterwards. If the command is interrupted,
+repeat it to finish. Numbered groups get the ids 1 to N; their replicas and leaders are spread
+evenly.
 
 Examples:
+  dtkv -e 10.0.0.1:9332,10.0.0.2:9332,10.0.0.3:9332 cluster init --groups 0
+  dtkv -e 10.0.0.1:9332 keyspace create config
   dtkv -e 10.0.0.1:9332,10.0.0.2:9332,10.0.0.3:9332 cluster init --groups 8 --replicas 3")]
     Init {
         /// Number of numbered groups; 0 if you use only keyspaces
         #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(0..=100_000))]
         groups: u32,
-        /// Number of voters of each group; default: 3, or all nodes if there are fewer
+        /// Number of voters of each numbered group; default: 3, or all nodes if there are fewer
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=9))]
         replicas: Option<u32>,
         /// Id of the new cluster; default: the one in the nodes' certificates, or else a random one

@@ -217,7 +217,7 @@ pub mod tests {
         assert_eq!(overview.nodes[1].state, "down");
         let wanted = [
             "n2 at 10.0.0.2:9332 does not answer: connection refused",
-            "there are no groups yet; see dtkv group create --help",
+            "there are no groups yet; see dtkv keyspace create --help",
         ];
         assert_eq!(overview.warnings, wanted);
     }

@@ -1,0 +1,77 @@
+//! `dtkv-node dev`, run as a program.
+
+use dtkv_checker::ports::free_ports;
+use dtkv_client::Client;
+use rustix::process::{Pid, Signal, kill_process};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::timeout;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A running cluster of one node without numbered groups.
+struct Dev {
+    process: Child,
+    /// Kept open, because the program prints a line when it stops.
+    _stdout: Lines<BufReader<ChildStdout>>,
+    /// What it printed until it was ready.
+    output: String,
+    client: Client,
+}
+
+impl Dev {
+    async fn start(data: &Path, port: u16) -> Dev {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dtkv-node"));
+        command.args(["dev", "--nodes", "1", "--groups", "0", "--port", &port.to_string(), "--data"]);
+        command.arg(data).stdout(Stdio::piped()).kill_on_drop(true);
+        let mut process = command.spawn().expect("started");
+        let mut stdout = BufReader::new(process.stdout.take().expect("a pipe")).lines();
+        let mut output = String::new();
+        while !output.contains("Ctrl-C stops the cluster") {
+            let Ok(Ok(Some(line))) = timeout(PATIENCE, stdout.next_line()).await else {
+                panic!("the cluster did not become ready:\n{output}");
+            };
+            output.extend([&line, "\n"]);
+        }
+        let builder = Client::builder().without_credentials().request_timeout(PATIENCE);
+        let client = builder.connect([format!("127.0.0.1:{}", port + 1)]).await.expect("connected");
+        Dev { process, _stdout: stdout, output, client }
+    }
+
+    async fn stop(mut self) {
+        let id = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("it runs");
+        kill_process(id, Signal::TERM).expect("a signal");
+        let status = timeout(PATIENCE, self.process.wait()).await.expect("in time").expect("a status");
+        assert!(status.success(), "{status}");
+    }
+}
+
+/// The first of three free ports in a row.
+fn first_port() -> u16 {
+    let ports = free_ports(8).expect("free ports");
+    ports.windows(3).find(|row| row[0] + 2 == row[2]).expect("three in a row")[0]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_without_numbered_groups_serves_its_keyspace_and_keeps_it() {
+    let data = tempfile::tempdir().expect("a directory");
+    let port = first_port();
+
+    let dev = Dev::start(data.path(), port).await;
+    assert!(dev.output.starts_with("Starting the keyspace config on 1 node;"), "{}", dev.output);
+    for part in [", created\n", "\nKeyspace config is ready\n", "export DTKV_KEYSPACE=config\n"] {
+        assert!(dev.output.contains(part), "no {part:?} in\n{}", dev.output);
+    }
+    assert!(dev.client.admin().groups().await.expect("an answer").groups.is_empty());
+    dev.client.keyspace("config").put("hello", "world").await.expect("written");
+    dev.stop().await;
+
+    let dev = Dev::start(data.path(), port).await;
+    assert!(dev.output.contains(", restarted\n"), "{}", dev.output);
+    let node = dev.client.keyspace("config").get("hello").await.expect("an answer").expect("the key");
+    assert_eq!(node.value.as_deref(), Some(&b"world"[..]));
+    dev.stop().await;
+}
