@@ -65,6 +65,7 @@ async fn a_cluster_without_numbered_groups_serves_its_keyspace_and_keeps_it() {
     for part in [", created\n", "\nKeyspace config is ready\n", "export DTKV_KEYSPACE=config\n"] {
         assert!(dev.output.contains(part), "no {part:?} in\n{}", dev.output);
     }
+    assert_eq!(dev.output.contains("not optimized"), cfg!(debug_assertions), "{}", dev.output);
     assert!(dev.client.admin().groups().await.expect("an answer").groups.is_empty());
     dev.client.keyspace("config").put("hello", "world").await.expect("written");
     dev.stop().await;

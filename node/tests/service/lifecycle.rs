@@ -11,6 +11,7 @@ async fn a_node_without_a_cluster_waits_and_says_who_it_is() {
     let node = Running::start_empty(|_| {}).await;
     let identity = node.admin().await.identity(v1::IdentityRequest {}).await.expect("an answer").into_inner();
     assert_eq!((identity.node_id, identity.cluster_id.as_str()), (1, ""));
+    assert_eq!(identity.unoptimized, cfg!(debug_assertions));
     assert!(node.get("/").await.1.contains("not in a cluster yet"));
     node.stop().await;
 }

@@ -16,6 +16,8 @@ bench watch writes to --watched-keys keys below `bench-watch`, at --rate writes 
 (default 10,000). --watchers watches, spread over -c clients, receive the changes. Latency counts
 from the acknowledgement of the write. Memory is measured at the end, under load.
 
+If dtkv or a node is not an optimized build, a warning says so on standard error, also with -q.
+
 --api:  async      one thread for each connection sends, callbacks receive the answers; the fastest
         await      one task for each operation in flight awaits the client's futures
         unary      as await, but with unary gRPC calls to the leader, as in other languages
@@ -23,8 +25,8 @@ from the acknowledgement of the write. Memory is measured at the end, under load
         balanced   as unary, but each connection to the next node, as behind a Kubernetes Service
 
 Examples:
-  dtkv bench put -d 10s
-  dtkv bench put -K carts
+  dtkv bench put -K config
+  dtkv bench put -g 1 -d 10s
   dtkv bench get -c 2 -p 10000
   dtkv bench put --value-bytes 1024 --rate 50000
   dtkv bench --mix 90 --groups all --runs 3 -o json

@@ -12,6 +12,7 @@ mod record;
 mod report;
 mod store;
 pub mod suite;
+mod unoptimized;
 mod watch;
 mod work;
 
@@ -40,6 +41,8 @@ pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, CommandErro
     if let Some(BenchCommand::Suite(suite)) = &args.command {
         return suite::run(&context.settings, suite).await;
     }
+    unoptimized::check_self();
+    unoptimized::check_nodes(context).await;
     if args.operation == Operation::Watch {
         return watch::run(context, &args).await;
     }

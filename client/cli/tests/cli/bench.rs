@@ -39,6 +39,22 @@ fn runs_are_repeated_and_shown_as_a_table() {
 }
 
 #[test]
+fn builds_that_are_not_optimized_are_named_on_standard_error() {
+    let user = User::new();
+    let line = format!("bench put {BRIEF}");
+    let ran = user.run(&line);
+    assert_eq!(ran.err.contains("the build of dtkv is not optimized"), cfg!(debug_assertions), "{ran:?}");
+    assert!(!ran.err.contains("the build of n1"), "{ran:?}");
+
+    user.fake.settings().identity.unoptimized = true;
+    let ran = user.run(&line);
+    for part in ["the build of n1 is not optimized", "e2e/up --optimized", "cargo build --release"] {
+        assert!(ran.err.contains(part), "{ran:?}");
+    }
+    assert_eq!(ran.json()["runs"][0]["failed"], 0);
+}
+
+#[test]
 fn failures_are_counted_by_reason() {
     let user = User::new();
     user.done("mkdir bench");

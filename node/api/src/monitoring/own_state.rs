@@ -13,6 +13,7 @@ impl Service {
             tls: Some(self.0.access.entrance.tls.state()),
             access: Some(self.0.access.state()),
             health: Some(health),
+            unoptimized: cfg!(debug_assertions),
             ..self.0.store.identity()
         }
     }

@@ -9,6 +9,7 @@ mod report;
 
 use super::report::{Run, micros};
 use super::store::Store;
+use super::unoptimized;
 use crate::args::{BenchArgs, Load, SuiteArgs};
 use crate::context::Context;
 use crate::output::{self, age, count};
@@ -33,6 +34,7 @@ const GROUP: u32 = 1;
 
 pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, CommandError> {
     let mut programs = vec![Program::find(args.node.as_deref()).await?];
+    unoptimized::check_self();
     if args.keyspaces {
         return tokio::select! {
             biased;
@@ -100,18 +102,21 @@ async fn measure_all(
             progress.measured(turn, load, &run);
             measured.push(Measured { load, program: turn.program, run });
         };
-        let done = measure_stage(settings, args, &programs[turn.program], &stages[turn.stage], add).await;
+        let is_first = turn.round == 1 && turn.stage == 0;
+        let done =
+            measure_stage(settings, args, &programs[turn.program], &stages[turn.stage], is_first, add).await;
         done.map_err(|error| error.at(PROGRAMS[turn.program]))?;
     }
     Ok(())
 }
 
-/// Measures the loads of a stage on a new cluster.
+/// Measures the loads of a stage on a new cluster. `is_first` says whether it is the first one of this program.
 async fn measure_stage(
     settings: &Settings,
     args: &SuiteArgs,
     program: &Program,
     stage: &Stage,
+    is_first: bool,
     mut add: impl FnMut(Load, Run),
 ) -> Result<(), CommandError> {
     let mut cluster = Cluster::start(program, stage.groups, args.port).await?;
@@ -119,6 +124,9 @@ async fn measure_stage(
     let settings = settings_for(&cluster, settings);
     let measure = async {
         let context = Context::connect(settings, false).await?;
+        if is_first {
+            unoptimized::check_program(&context, &program.path).await;
+        }
         for (position, &load) in stage.loads.iter().enumerate() {
             let bench = loads::arguments(load, args)?;
             let store = Store::chosen(&context, &bench).await?;

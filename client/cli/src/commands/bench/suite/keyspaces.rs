@@ -5,9 +5,9 @@ use super::program::Program;
 use super::report::name;
 use super::{fill, loads, measure_load, settings_for};
 use crate::args::{BenchArgs, Load, SuiteArgs};
-use crate::commands::bench::DIRECTORY;
 use crate::commands::bench::report::spread;
 use crate::commands::bench::store::Store;
+use crate::commands::bench::{DIRECTORY, unoptimized};
 use crate::context::Context;
 use crate::output::{Report, count, table};
 use crate::settings::Settings;
@@ -76,8 +76,9 @@ impl Report for Comparison {
 
 pub async fn compare(settings: &Settings, args: &SuiteArgs, program: &Program) -> Result<Exit, CommandError> {
     let mut cluster = Cluster::start(program, 2, args.port).await?;
-    let (context, nodes) =
-        (Context::connect(settings_for(&cluster, settings), false).await?, cluster.process_id());
+    let context = Context::connect(settings_for(&cluster, settings), false).await?;
+    let nodes = cluster.process_id();
+    unoptimized::check_program(&context, &program.path).await;
     let measure = async {
         let mut loads = throughput(&context, args, nodes, 1).await?;
         loads.extend(listings(&context, args).await?);
