@@ -1,6 +1,6 @@
 //! Keeps the layers of the node acyclic. Cargo does that between crates; these tests do it within each crate.
 
-use dtkv_checker::layers::Layers;
+use dtkv_checker::layers::{Layers, needed_by};
 use std::path::Path;
 
 /// The directory of each crate, and its modules from the lowest layer to the highest.
@@ -65,4 +65,14 @@ fn one_crate_knows_rocksdb_and_one_knows_openraft() {
     };
     assert_eq!(users("rocksdb"), ["engine"]);
     assert_eq!(users("openraft"), ["raft"]);
+}
+
+/// Otherwise every edit of the library would rebuild the whole node. The program needs it for `dtkv-node dev`.
+#[test]
+fn no_crate_below_the_program_depends_on_the_client_library() {
+    let lock = include_str!("../../Cargo.lock");
+    let mut users = needed_by("dtkv-node", lock);
+    assert!(users.contains("dtkv-client") && users.contains("dtkv-node-base"), "{users:?}");
+    users.retain(|name| name.starts_with("dtkv") && needed_by(name, lock).contains("dtkv-client"));
+    assert!(users.is_empty(), "these crates or their tests depend on dtkv-client: {users:?}");
 }

@@ -1,5 +1,6 @@
-//! Keeps the modules of a crate acyclic: each uses only modules of lower layers.
+//! Keeps modules and crates in layers: each uses only those of lower layers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -44,6 +45,26 @@ impl Layers<'_> {
     fn layer(&self, module: &str) -> Option<usize> {
         self.0.iter().position(|modules| modules.contains(&module))
     }
+}
+
+/// The names of all packages that `package` needs, directly or not, tests included. `lock` is the text of `Cargo.lock`.
+///
+/// # Panics
+/// When `lock` has no such package.
+pub fn needed_by<'a>(package: &'a str, lock: &'a str) -> BTreeSet<&'a str> {
+    let mut direct: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for entry in lock.split("[[package]]").skip(1) {
+        let first_word = |line: &'a str| line.split('"').nth(1)?.split(' ').next();
+        let name = entry.lines().find_map(first_word).expect("a name");
+        let dependencies = entry.lines().filter(|line| line.starts_with(" \""));
+        direct.entry(name).or_default().extend(dependencies.filter_map(first_word));
+    }
+    let mut needed = BTreeSet::new();
+    let mut next = vec![package];
+    while let Some(name) = next.pop() {
+        next.extend(direct[name].iter().filter(|dependency| needed.insert(**dependency)));
+    }
+    needed
 }
 
 /// Every source file with the top-level module that it belongs to.
