@@ -20,7 +20,6 @@ pub mod owner;
 mod signer;
 mod socket;
 #[cfg(test)]
-#[cfg(feature = "manage")]
 mod tests;
 pub mod token;
 

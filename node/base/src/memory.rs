@@ -543,7 +543,10 @@ mod tests {
     fn nodes_share_the_memory_of_their_process() {
         let _ballast = std::hint::black_box(vec![1_u8; 8 << 20]);
         let used = |nodes| MemoryWatch::new(0, nodes, &Registry::new()).unwrap().state().used_bytes;
-        let (alone, one_of_two) = (used(1), used(2));
+        // Other tests in this process allocate and free memory meanwhile.
+        let before = used(1);
+        let one_of_two = used(2);
+        let alone = before.max(used(1));
         assert!(alone > 4 << 20, "{alone}");
         assert!(one_of_two < alone / 4 * 3, "{one_of_two} of {alone}");
     }
