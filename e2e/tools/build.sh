@@ -90,8 +90,8 @@ collect_programs() {
   local directory=$1 program
   rm -rf "$directory"
   mkdir -p "$directory"
-  find "$CARGO_TARGET_DIR/debug" -maxdepth 1 -type f -executable -exec ln -t "$directory" {} +
+  find "$CARGO_TARGET_DIR/debug" -maxdepth 1 -type f -executable -exec cp -t "$directory" {} + || return
   for program in "${shipped[@]}"; do
-    ln -f "$CARGO_TARGET_DIR/release/$program" "$directory"
+    cp "$CARGO_TARGET_DIR/release/$program" "$directory" || return
   done
 }

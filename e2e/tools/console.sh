@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The tools for the console in node/api/console. They live in ~/.cache/dtkv/console, so the clone needs no node_modules.
 #   e2e/tools/console.sh            installs what the tests named `console` need: Node.js, Chromium and the npm packages
-#   e2e/tools/console.sh --check    also checks types, lints and formatting, and runs the unit tests
+#   e2e/tools/console.sh --check    checks types, lints and formatting, and runs the unit tests; needs no Chromium
 #   e2e/tools/console.sh --format   formats the source and the tests
 #   e2e/tools/console.sh --load-time HOST:PORT   measures how fast the console of a plaintext node loads at 100 ms of latency
 . "$(dirname "$(realpath "$0")")/setup.sh"
@@ -13,7 +13,7 @@ node_version_min=20
 install_programs() {
   local packages=()
   command -v npm >/dev/null || packages+=(nodejs npm)
-  command -v "${DTKV_CHROMIUM:-chromium}" >/dev/null || packages+=(chromium)
+  [[ $1 == --check || $1 == --format ]] || command -v "${DTKV_CHROMIUM:-chromium}" >/dev/null || packages+=(chromium)
   [ "${#packages[@]}" = 0 ] || require_packages "${packages[@]}"
   [ "$(node -p 'parseInt(process.versions.node)')" -ge "$node_version_min" ] ||
     stop "the tests of the console need Node.js $node_version_min or newer, found $(node --version)" \
@@ -42,7 +42,7 @@ check_types() (
 )
 
 cd node/api/console || exit
-install_programs
+install_programs "${1:-}"
 install_tools
 case ${1:-} in
   "") ;;

@@ -4,6 +4,7 @@ use super::program::Test;
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -15,6 +16,8 @@ const VIOLATION: &str = "VIOLATION: ";
 const PANIC: &str = "panicked at";
 /// Marks a test that cannot run in this environment.
 const SKIPPED: &str = "skipped: ";
+/// Marks a test that only `--all` runs.
+const LEFT_OUT: &str = "left out: ";
 
 /// Result of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +26,8 @@ pub enum TestResult {
     Passed,
     /// The test cannot run in this environment, and printed the reason.
     Skipped,
+    /// The test needs more than a quick run provides.
+    LeftOut,
     /// The test failed, possibly because the machine is busy.
     Failed,
     /// The test reported a broken guarantee or a panic, which a busy machine cannot cause.
@@ -81,15 +86,21 @@ pub async fn run(test: &Test, environment: &[(String, String)], logs: &Path, num
     Ok(Attempt { outcome: judge(is_success, &text), took, log })
 }
 
-fn append(log: &Path, line: &str) -> Result<()> {
-    let mut file = File::options().append(true).open(log)?;
-    std::io::Write::write_all(&mut file, line.as_bytes()).context("write to the log of a test")
+/// Adds text to an existing file.
+///
+/// # Errors
+/// When it cannot be written.
+pub fn append(path: &Path, text: &str) -> Result<()> {
+    let written =
+        File::options().append(true).open(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    written.with_context(|| format!("write to {}", path.display()))
 }
 
 fn judge(is_success: bool, log: &str) -> TestResult {
-    let is_skipped = || log.lines().any(|line| line.starts_with(SKIPPED));
+    let has = |mark: &str| log.lines().any(|line| line.starts_with(mark));
     match is_success {
-        true if is_skipped() => TestResult::Skipped,
+        true if has(LEFT_OUT) => TestResult::LeftOut,
+        true if has(SKIPPED) => TestResult::Skipped,
         true => TestResult::Passed,
         false if log.contains(VIOLATION) || log.contains(PANIC) => TestResult::Broken,
         false => TestResult::Failed,
@@ -114,6 +125,8 @@ mod tests {
     fn broken_promises_and_panics_are_distinguished_from_other_failures() {
         assert_eq!(judge(true, "all is well"), TestResult::Passed);
         assert_eq!(judge(true, "running 1 test\nskipped: x: no second machine\n"), TestResult::Skipped);
+        assert_eq!(judge(true, "running 1 test\nleft out: it stops nodes\n"), TestResult::LeftOut);
+        assert_eq!(judge(false, "left out: it stops nodes\n"), TestResult::Failed);
         assert_eq!(judge(false, "Error: waited 30 s for a leader"), TestResult::Failed);
         assert_eq!(judge(false, "Error: g1\n\nCaused by:\n    VIOLATION: k1 is lost"), TestResult::Broken);
         assert_eq!(judge(false, "thread 'x' panicked at src/a.rs:1:1"), TestResult::Broken);
@@ -122,7 +135,9 @@ mod tests {
     /// Exists only for the next test, which runs it.
     #[test]
     fn prints_why_it_is_skipped() {
-        println!("skipped: this is an example");
+        if let Ok(reason) = std::env::var("REASON_TO_SKIP") {
+            println!("skipped: {reason}");
+        }
     }
 
     #[tokio::test]
@@ -132,12 +147,12 @@ mod tests {
             name: "n".to_owned(),
             path: std::env::current_exe().expect("this program"),
             directory: env!("CARGO_MANIFEST_DIR").into(),
-            has_debug_assertions: true,
         };
         let all = tests(&Arc::new(program)).expect("a list");
         let test = all.iter().find(|test| test.name.ends_with("prints_why_it_is_skipped")).expect("the test");
         let logs = tempfile::tempdir().expect("a directory");
-        let attempt = run(test, &[], logs.path(), 1).await.expect("it runs");
+        let environment = [("REASON_TO_SKIP".to_owned(), "this is an example".to_owned())];
+        let attempt = run(test, &environment, logs.path(), 1).await.expect("it runs");
         assert_eq!(attempt.outcome, TestResult::Skipped, "{}", end_of(&attempt.log, 50));
         assert!(end_of(&attempt.log, 50).contains("this is an example"));
     }

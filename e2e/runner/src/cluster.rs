@@ -11,6 +11,9 @@ use tokio::process::{Child, Command};
 /// See `dtkv-test-cluster --help`.
 const PROGRAM: &str = "dtkv-test-cluster";
 
+/// This variable names the directory with the programs that tests and clusters start.
+pub const PROGRAMS: &str = "DTKV_BIN_DIR";
+
 /// If this variable is set, tests use the user's Kubernetes cluster and none is started.
 const USERS_KUBERNETES: &str = "DTKV_KUBECONFIG";
 
@@ -40,6 +43,7 @@ impl Shared {
     pub async fn start(name: &'static str, programs: &Path) -> Result<Shared> {
         let path = programs.join(PROGRAM);
         let mut command = Command::new(&path);
+        command.env(PROGRAMS, programs);
         // Keeps Ctrl-C from reaching the cluster, which must stop after its tests.
         command.arg(name).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut process = command.spawn().with_context(|| format!("start {}", path.display()))?;

@@ -53,7 +53,6 @@ mod tests {
             name: "n".to_owned(),
             path: "/p".into(),
             directory: "/d".into(),
-            has_debug_assertions: true,
         });
         let test = |name: &str| Test {
             program: program.clone(),

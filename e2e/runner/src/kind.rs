@@ -19,9 +19,6 @@ pub enum Kind {
 pub const END_TO_END: &str = "dtkv-e2e";
 
 impl Kind {
-    /// The test programs of [`END_TO_END`] that need clusters.
-    pub const CLUSTER_PROGRAMS: [&str; 2] = ["cluster", "kubernetes"];
-
     /// The kind of a test, determined by its package, test program and module.
     pub fn of(package: &str, program: &str, test: &str) -> Kind {
         match (package, program) {

@@ -29,6 +29,10 @@ a broken guarantee are not repeated.";
 
 /// Default number of cases in a property test.
 const PROPERTY_CASES: u32 = 256;
+/// With this variable, tests also show that they find the mistakes that they plant.
+const PLANT_MISTAKES: &str = "DTKV_TEST_PLANTED";
+/// With this variable, a test that needs more than the shared cluster ends at once, as left out.
+const SHARED_CLUSTER_ONLY: &str = "DTKV_TEST_SHARED_ONLY";
 
 /// Run the tests of the workspace, and report failures and the slowest tests.
 #[derive(Debug, Parser)]
@@ -36,10 +40,16 @@ const PROPERTY_CASES: u32 = 256;
 struct Arguments {
     /// Run only tests whose name contains one of these texts [default: all tests]
     filters: Vec<String>,
-    /// Run only tests that need no cluster
-    #[arg(long)]
-    quick: bool,
-    /// Build and run only the tests of the crate in this directory; implies --quick
+    /// Also run the tests that need Kubernetes or a cluster of their own, and plant mistakes
+    #[arg(long, requires = "programs")]
+    all: bool,
+    /// Directory with the programs for the tests on clusters [default: those of the dev profile]
+    #[arg(long, value_name = "DIRECTORY")]
+    programs: Option<PathBuf>,
+    /// Append the names of skipped tests to this file
+    #[arg(long, value_name = "FILE")]
+    skipped: Option<PathBuf>,
+    /// Build and run only the tests of the crate in this directory
     #[arg(long = "crate", value_name = "DIRECTORY")]
     crates: Vec<PathBuf>,
     /// Build the tests, but do not run them
@@ -63,10 +73,7 @@ fn main() -> ExitCode {
 /// Returns whether all tests passed.
 fn build_and_run(arguments: &Arguments) -> Result<bool> {
     let workspace = Workspace::read()?;
-    let mut programs = build::unit(&workspace.select(&arguments.crates)?, &workspace.target)?;
-    if !arguments.quick && arguments.crates.is_empty() {
-        programs.extend(build::optimized()?);
-    }
+    let programs = build::tests(&workspace.select(&arguments.crates)?, arguments.all)?;
     if arguments.no_run {
         return Ok(true);
     }
@@ -79,6 +86,9 @@ fn build_and_run(arguments: &Arguments) -> Result<bool> {
         }
     })?;
     print!("{report}");
+    if let Some(file) = &arguments.skipped {
+        attempt::append(file, &report.skipped())?;
+    }
     Ok(report.is_success())
 }
 
@@ -115,12 +125,12 @@ async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspac
     std::fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
     let times = logs.with_extension("times");
     durations::sort(&mut tests, &times);
-    let setup = schedule::Setup {
-        logs,
-        programs: workspace.target.join("release"),
-        unit_programs: build::unit_programs(&workspace.target),
-        environment: seeds(arguments.seeds),
-    };
+    let mut environment = seeds(arguments.seeds);
+    let scope = if arguments.all { PLANT_MISTAKES } else { SHARED_CLUSTER_ONLY };
+    environment.push((scope.to_owned(), "1".to_owned()));
+    let dev_programs = workspace.target.join("debug");
+    let programs = arguments.programs.clone().unwrap_or_else(|| dev_programs.clone());
+    let setup = schedule::Setup { logs, programs, dev_programs, environment };
     let report = schedule::run(&tests, &setup).await?;
     durations::save(&report.runs, &times)?;
     Ok(report)

@@ -18,8 +18,6 @@ pub struct Program {
     pub path: PathBuf,
     /// Directory of the package, which tests expect as working directory.
     pub directory: PathBuf,
-    /// Whether it was built with debug assertions.
-    pub has_debug_assertions: bool,
 }
 
 /// One test.
@@ -56,14 +54,7 @@ pub fn parse(line: &str) -> Result<Option<Program>> {
     let manifest = message["manifest_path"].as_str().context("the program has no manifest")?;
     let directory = Path::new(manifest).parent().context("the manifest has no directory")?.to_owned();
     let name = message["target"]["name"].as_str().context("the target has no name")?.to_owned();
-    let has_debug_assertions = message["profile"]["debug_assertions"] == true;
-    Ok(Some(Program {
-        package: package(&message)?,
-        name,
-        path: path.into(),
-        directory,
-        has_debug_assertions,
-    }))
+    Ok(Some(Program { package: package(&message)?, name, path: path.into(), directory }))
 }
 
 /// The package name in an id like `path+file:///dtkv/node#dtkv-node@0.2.0` or `path+file:///dtkv/node#0.2.0`.
@@ -122,7 +113,6 @@ mod tests {
             name: "store".to_owned(),
             path: "/t/store-1".into(),
             directory: "/d/node".into(),
-            has_debug_assertions: false,
         };
         let parsed = |id: &str| parse(&line(id, true)).expect("read").expect("a test program");
         assert_eq!(parsed("path+file:///d/node#dtkv-node@0.2.0"), program("dtkv-node"));
@@ -136,13 +126,7 @@ mod tests {
     fn a_program_lists_its_tests() {
         let own = std::env::current_exe().expect("this program");
         let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-        let program = Program {
-            package: "p".to_owned(),
-            name: "n".to_owned(),
-            path: own,
-            directory,
-            has_debug_assertions: true,
-        };
+        let program = Program { package: "p".to_owned(), name: "n".to_owned(), path: own, directory };
         let all = tests(&Arc::new(program)).expect("a list");
         let this = all.iter().find(|test| test.name.ends_with("a_program_lists_its_tests"));
         assert!(this.is_some_and(|test| !test.is_ignored), "{all:?}");

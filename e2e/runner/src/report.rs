@@ -18,7 +18,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// TestResult of the last attempt.
+    /// Result of the last attempt.
     pub fn outcome(&self) -> TestResult {
         self.attempts.last().map_or(TestResult::Failed, |attempt| attempt.outcome)
     }
@@ -58,6 +58,12 @@ impl Report {
         self.count(|outcome| outcome == TestResult::Passed) > 0 && self.failures() == 0
     }
 
+    /// The names of the tests that could not run here, one on each line.
+    pub fn skipped(&self) -> String {
+        let skipped = self.runs.iter().filter(|run| run.outcome() == TestResult::Skipped);
+        skipped.map(|run| run.test.full_name() + "\n").collect()
+    }
+
     fn count(&self, is: impl Fn(TestResult) -> bool) -> usize {
         self.runs.iter().filter(|run| is(run.outcome())).count()
     }
@@ -72,7 +78,8 @@ impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "\nseconds  tests")?;
         for (kind, took) in &self.kinds {
-            let count = self.runs.iter().filter(|run| run.test.kind == *kind).count();
+            let has_run = |run: &&Run| run.test.kind == *kind && run.outcome() != TestResult::LeftOut;
+            let count = self.runs.iter().filter(has_run).count();
             writeln!(f, "{:7.0}  {count} {}", took.as_secs_f64(), kind.title())?;
         }
         let mut slowest: Vec<&Run> = self.runs.iter().collect();
@@ -99,10 +106,8 @@ impl Display for Report {
         for what in &self.broken_clusters {
             writeln!(f, "\nFAILED {what}")?;
         }
-        let (passed, skipped) = (
-            self.count(|outcome| outcome == TestResult::Passed),
-            self.count(|outcome| outcome == TestResult::Skipped),
-        );
+        let passed = self.count(|outcome| outcome == TestResult::Passed);
+        let skipped = self.count(|outcome| matches!(outcome, TestResult::Skipped | TestResult::LeftOut));
         writeln!(f, "\n{passed} passed, {} failed, {} skipped", self.failures(), skipped + self.ignored)
     }
 }
@@ -115,7 +120,6 @@ mod tests {
 
     fn run(name: &str, outcomes: &[TestResult]) -> Run {
         let program = Program {
-            has_debug_assertions: true,
             package: "dtkv-e2e".to_owned(),
             name: "cluster".to_owned(),
             path: "/p".into(),
@@ -145,6 +149,18 @@ mod tests {
         assert!(text.ends_with("\n2 passed, 0 failed, 1 skipped\n"), "{text}");
         let slowest = text.find("    3.0  dtkv-e2e cluster::odd").expect("both attempts count");
         assert!(slowest < text.find("    1.0  dtkv-e2e cluster::good").expect("the other one"));
+    }
+
+    #[test]
+    fn tests_that_did_not_run_are_counted_and_skipped_ones_are_named() {
+        let runs = vec![
+            run("good", &[TestResult::Passed]),
+            run("upgrade", &[TestResult::Skipped]),
+            run("faults", &[TestResult::LeftOut]),
+        ];
+        let report = Report { runs, ..Report::default() };
+        assert_eq!(report.skipped(), "dtkv-e2e cluster::upgrade\n");
+        assert!(report.to_string().ends_with("\n1 passed, 0 failed, 2 skipped\n"), "{report}");
     }
 
     #[test]

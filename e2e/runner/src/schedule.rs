@@ -18,10 +18,10 @@ const LOG_LINES: usize = 60;
 pub struct Setup {
     /// Directory for the logs of tests.
     pub logs: PathBuf,
-    /// Directory with the optimized programs of the workspace.
+    /// Directory with the programs for tests on clusters.
     pub programs: PathBuf,
     /// Directory with the programs for tests that need no cluster.
-    pub unit_programs: PathBuf,
+    pub dev_programs: PathBuf,
     /// Environment variables for every test.
     pub environment: Vec<(String, String)>,
 }
@@ -69,9 +69,8 @@ async fn run_kind(kind: Kind, tests: &[Test], shared: Option<&Shared>, setup: &S
     println!("{}: {}", kind.title(), wanted.len());
     let mut environment = setup.environment.clone();
     environment.extend(shared.iter().flat_map(|cluster| cluster.environment.clone()));
-    if kind == Kind::Process {
-        environment.push(("DTKV_BIN_DIR".to_owned(), setup.unit_programs.display().to_string()));
-    }
+    let programs = if kind == Kind::Process { &setup.dev_programs } else { &setup.programs };
+    environment.push((cluster::PROGRAMS.to_owned(), programs.display().to_string()));
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let mut runs = all_of_a_kind(wanted, kind.at_once(cores), &environment, setup).await?;
     repeat_failed(&mut runs, &environment, setup).await?;
@@ -121,6 +120,7 @@ fn show(run: &Run) {
     let Some(Attempt { outcome, took, log }) = run.attempts.last() else { return };
     let (name, seconds) = (run.test.full_name(), took.as_secs_f64());
     match outcome {
+        TestResult::LeftOut => {}
         TestResult::Passed if seconds < 5.0 => {}
         TestResult::Passed => println!("{seconds:7.1} s  {name}"),
         TestResult::Skipped => println!("  skipped  {name}"),

@@ -1,0 +1,62 @@
+# shellcheck shell=bash disable=SC2154 # `not_done` is from steps.sh
+# The checks that e2e/test runs beside the tests. Source this file after steps.sh.
+
+# Arguments: a program, its version on conda-forge, and its arguments. Without micromamba, it is taken from PATH.
+run_linter() {
+  local name=$1 version=$2 home
+  shift 2
+  home=$(tool_cache)/$name
+  if install_conda_packages "$home" "$name=$version"; then
+    "$home/bin/$name" "$@"
+  elif command -v "$name" >/dev/null; then
+    "$name" "$@"
+  else
+    echo "$name is missing: install it, or add micromamba to PATH"
+    return "$not_done"
+  fi
+}
+
+check_scripts() {
+  local scripts
+  mapfile -t scripts < <(grep -rlIE --exclude-dir={.git,target,node_modules} '^#(!.*bash| shellcheck shell=bash)' .)
+  run_linter shellcheck 0.11.0 --severity=warning "${scripts[@]}"
+}
+
+check_workflows() { run_linter actionlint 1.7.12 .github/workflows/*.yml; }
+
+# Advisories are left out: their database changes daily, and is not in a package registry.
+check_dependencies() { run_linter cargo-deny 0.19.0 --locked --log-level error check bans licenses sources; }
+
+check_console() {
+  if ! command -v npm >/dev/null; then
+    echo "Node.js is missing: install it, or run e2e/tools/console.sh"
+    return "$not_done"
+  fi
+  bash e2e/tools/console.sh --check
+}
+
+check_pages() { RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --keep-going "$@"; }
+
+# The crates whose pages users read.
+check_library_pages() { check_pages --lib --package=dtkv-{client,contract,credentials,crds,health,text}; }
+
+# Runs this many seeds on the build with assertions. A seed ends within seconds, so it need not return freed memory.
+simulate() { MIMALLOC_PURGE_DELAY=-1 "$CARGO_TARGET_DIR/debug/dtkv-simulate" --seeds "0..$1" --load light; }
+
+# `when_idle` starts a new shell for them.
+export -f check_pages check_library_pages simulate
+
+# With --workspace, a crate also gets the features that only other crates ask for. With `cargo test -p CRATE`, it does not.
+check_crates_alone() {
+  local package
+  for package in $(cargo tree --workspace --locked --depth=0 --prefix=none | awk '{ print $1 }'); do
+    cargo check --locked --all-targets --package "$package" || return
+  done
+}
+
+# Runs the tests on clusters again, with a node that is optimized by a profile.
+check_tuned_node() {
+  local programs=$CARGO_TARGET_DIR/tested
+  bash e2e/measure/tune-node "$programs" &&
+    "$CARGO_TARGET_DIR/debug/dtkv-run-tests" --all --programs "$programs" -- "dtkv-e2e cluster::"
+}

@@ -1,0 +1,53 @@
+# shellcheck shell=bash
+# The steps of e2e/test: their times, budgets and results. Source this file after setup.sh.
+
+# Steps also run in the background, so their results go to files, with one line for each.
+results=$(mktemp -d)
+touch "$results"/{steps,failed,skipped}
+# The exit status of a step that cannot be done on this machine.
+not_done=77
+
+# Arguments: a budget, a name, and a command. The budget is in seconds on two cores, after an edit in the node, or `-`.
+# A step that takes longer does not fail, because machines differ.
+step() {
+  local budget=$1 what=$2 began=$SECONDS result=0 seconds remark=
+  shift 2
+  say "$what"
+  "$@" || result=$?
+  seconds=$((SECONDS - began))
+  [ "$budget" = - ] || [ "$seconds" -le "$budget" ] || remark=" (over budget)"
+  printf '%7d %7s  %s\n' "$seconds" "$budget" "$what$remark" >>"$results/steps"
+  case $result in
+    0) echo "$what: $seconds s$([ "$budget" = - ] || echo ", budget $budget s")" ;;
+    "$not_done") echo "$what" | tee -a "$results/skipped" | sed 's/^/skipped: /' ;;
+    *) echo "$what" | tee -a "$results/failed" | sed 's/^/FAILED: /' ;;
+  esac
+}
+
+# Runs a command on processor time that nothing else wants. Linux ranks sessions first, so it needs one of its own.
+when_idle() {
+  setsid --wait setpriv --pdeathsig TERM bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"' - "$@"
+}
+
+in_one_line() { paste -sd';' "$1" | sed 's/;/; /g'; }
+
+stop_if_failed() {
+  local failed
+  failed=$(in_one_line "$results/failed")
+  [ -n "$failed" ] || return 0
+  rm -r "$results"
+  stop "failed: $failed"
+}
+
+# Prints the table of steps and the verdict. The argument names what the run has left out on purpose.
+finish() {
+  local left_out=$1 skipped
+  say "result"
+  echo "seconds  budget  step"
+  cat "$results/steps"
+  echo "Budgets are for two cores, with dependencies and tools in the cache."
+  stop_if_failed
+  skipped=$(in_one_line "$results/skipped")
+  rm -r "$results"
+  echo "passed in $SECONDS s. Skipped: ${skipped:-nothing}. Left out: ${left_out:-nothing}."
+}
