@@ -27,8 +27,8 @@ const timeoutMax = 30 * time.Minute
 // Config holds the options of a client. All fields are optional.
 type Config struct {
 	// Addresses are the host:port of nodes or of a load balancer. The client uses the first, and moves to the next
-	// after a failure. The prefix http:// turns TLS off. Default: the comma-separated DTKV_ADDRESS or DTKV_ENDPOINTS,
-	// or else 127.0.0.1:9332.
+	// after a failure. The prefix http:// turns TLS off. Default: the comma-separated DTKV_ENDPOINTS, or else
+	// 127.0.0.1:9332.
 	Addresses []string
 	// Credentials is a directory with ca.crt, tls.crt, tls.key and token, or some of them. The client moves to renewed
 	// files by itself. Default: DTKV_CREDENTIALS, or else /var/run/secrets/dtkv if it exists.

@@ -1,12 +1,15 @@
 """The parts that need no connection."""
 
 import asyncio
+import os
 import tempfile
 import unittest
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_type
+from unittest import mock
 
 import dtkv
+from dtkv import aio
 from dtkv._batches import Items, split
 from dtkv._credentials import Credentials
 from dtkv._session import WINDOW, Session
@@ -35,6 +38,19 @@ class LocalTest(unittest.IsolatedAsyncioTestCase):
             )
             if kind in ("name", "path"):
                 self.assertEqual(dtkv.escape(raw) if kind == "name" else dtkv.path_to_key(raw), escaped)
+
+    async def test_addresses_come_from_the_environment(self) -> None:
+        cases: list[tuple[dict[str, str], list[str]]] = [
+            ({}, ["127.0.0.1:9332"]),
+            ({"DTKV_ENDPOINTS": "a:1,b:2"}, ["a:1", "b:2"]),
+            ({"DTKV_ENDPOINTS": "a:1", "DTKV_ADDRESS": "c:3"}, ["c:3"]),
+            ({"DTKV_ENDPOINTS": "a:1", "DTKV_ADDRESS": ""}, ["a:1"]),
+        ]
+        connection = self.enterContext(mock.patch("dtkv.aio.Connection"))
+        for variables, expected in cases:
+            with mock.patch.dict(os.environ, variables, clear=True):
+                aio.Client(credentials="")
+            self.assertEqual(connection.call_args.args[0], expected)
 
     def test_batches_are_split_at_each_limit(self) -> None:
         def sizes(items: Items) -> list[int]:

@@ -1,4 +1,4 @@
-//! The examples in Python, Go and Java run as pods that know only the Service of a cluster.
+//! The examples in Python, Go and Java run as pods that know only the ConfigMap of a keyspace.
 
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
@@ -9,9 +9,17 @@ use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Namespace, is_pod_ready};
 use dtkv_e2e::languages::counting::{counted, watched};
 use dtkv_e2e::languages::{BUNDLES_IN_IMAGE, Language};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::LogParams;
+use serde_json::json;
 use std::collections::BTreeSet;
+
+const KEYSPACE: &str = "apiVersion: dtkv.dev/v1alpha1
+kind: DtKvKeyspace
+metadata: {name: config}
+spec: {clusterRef: {name: store}}
+";
+const CONFIG_MAP: &str = "config-dtkv";
 
 const EXAMPLES: [(&str, &str); 4] = [
     ("counter", "LANGUAGE.count 50"),
@@ -21,7 +29,7 @@ const EXAMPLES: [(&str, &str); 4] = [
 ];
 
 /// An example exits after a failure that its retries do not cover. The pod then never becomes ready again.
-fn pod(language: Language, image: &str, address: &str) -> String {
+fn pod(language: Language, image: &str) -> String {
     let containers = EXAMPLES.map(|(name, arguments)| {
         let command = language.command(BUNDLES_IN_IMAGE, &format!("{name} {arguments}"));
         format!(
@@ -29,7 +37,7 @@ fn pod(language: Language, image: &str, address: &str) -> String {
   - name: {name}
     image: {image}
     command: {command:?}
-    env: [{{name: DTKV_ADDRESS, value: {address:?}}}]
+    envFrom: [{{configMapRef: {{name: {CONFIG_MAP}}}}}]
     {RESTRICTED_CONTAINER}"
         )
     });
@@ -70,10 +78,11 @@ async fn progress(namespace: &Namespace, language: Language) -> Result<()> {
 }
 
 /// Waits until each language holds its lock and is registered.
-async fn wait_owned(managed: &Managed, address: &str) -> Result<()> {
+async fn wait_owned(managed: &Managed) -> Result<()> {
+    let keyspace = names::keyspace(managed.namespace.name(), "config");
     let ask = async || {
         let keys =
-            managed.namespace.exec(&managed.pod(1), &["dtkv", "-e", address, "ls", "--recursive"]).await?;
+            managed.namespace.exec(&managed.pod(1), &["dtkv", "-K", &keyspace, "ls", "--recursive"]).await?;
         for key in Language::ALL.iter().flat_map(|it| [format!("{it}-lock."), format!("services.{it}")]) {
             ensure!(keys.contains(&key), "{key} is missing in:\n{keys}");
         }
@@ -86,18 +95,20 @@ async fn wait_owned(managed: &Managed, address: &str) -> Result<()> {
 async fn services_in_python_go_and_java_keep_working_through_a_rolling_update() -> Result<()> {
     let managed = Managed::install(Namespace::create("languages").await?, "store", &[]).await?;
     let namespace = &managed.namespace;
-    managed.create(managed.spec(3, 1)).await?;
+    let mut spec = managed.spec(3, 1);
+    spec.keyspaces = serde_json::from_value(json!([{"namespace": namespace.name()}]))?;
+    managed.create(spec).await?;
+    namespace.apply(KEYSPACE).await?;
     let image = namespace.cluster().image(Kind::Examples).await?;
+    namespace.wait_for::<ConfigMap>(CONFIG_MAP, LONG, |_| true).await?;
     managed.wait_settled().await?;
 
-    let service = names::client_service(managed.name());
-    let address = format!("{service}.{}.svc:{}", namespace.name(), names::PORT_CLIENT);
-    namespace.apply(&Language::ALL.map(|language| pod(language, &image, &address)).join("\n---\n")).await?;
+    namespace.apply(&Language::ALL.map(|language| pod(language, &image)).join("\n---\n")).await?;
     for language in Language::ALL {
         namespace.wait_ready(&language.to_string(), LONG).await?;
         progress(namespace, language).await?;
     }
-    wait_owned(&managed, &address).await?;
+    wait_owned(&managed).await?;
 
     let uids = |pods: Vec<Pod>| pods.into_iter().map(|pod| pod.metadata.uid).collect::<BTreeSet<_>>();
     let before = uids(managed.pods().await?);
@@ -105,7 +116,7 @@ async fn services_in_python_go_and_java_keep_working_through_a_rolling_update() 
     managed.wait_settled().await?;
     ensure!(uids(managed.pods().await?).is_disjoint(&before), "a node was not restarted");
 
-    wait_owned(&managed, &address).await?;
+    wait_owned(&managed).await?;
     for language in Language::ALL {
         progress(namespace, language).await?;
         for (example, _) in EXAMPLES {

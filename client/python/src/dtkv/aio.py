@@ -22,7 +22,7 @@ class Client:
 
     Args:
         addresses: `HOST:PORT` of nodes or of a Service, as a list or with commas. The default is
-            `DTKV_ADDRESS`, or else `127.0.0.1:9332`.
+            `DTKV_ENDPOINTS`, or else `127.0.0.1:9332`.
         credentials: A directory with `ca.crt`, and `token` or `tls.crt` and `tls.key`; "" for none. The
             default is `DTKV_CREDENTIALS`, or else `/var/run/secrets/dtkv` if it exists.
         timeout: The limit of each request with its retries, in seconds.
@@ -40,7 +40,8 @@ class Client:
         gzip: bool = False,
     ) -> None:
         if addresses is None:
-            addresses = os.environ.get("DTKV_ADDRESS") or "127.0.0.1:9332"
+            # DTKV_ADDRESS is the earlier name. It comes first, as in Go and Java.
+            addresses = os.environ.get("DTKV_ADDRESS") or os.environ.get("DTKV_ENDPOINTS") or "127.0.0.1:9332"
         nodes = [a.strip() for a in (addresses.split(",") if isinstance(addresses, str) else addresses)]
         for node in nodes or [""]:
             found = re.fullmatch(r"(?:[\w.-]+|\[[\w:.]+\]):([0-9]{1,5})", node)

@@ -92,7 +92,7 @@ async fn a_service_outside_the_checkout_registers_and_follows_its_configuration(
     let group = cluster.client().keyspace(TREE).with_timeout(PATIENCE);
     let (address, shop) =
         (cluster.node(1).client_address(), cluster.keys().path("shop").display().to_string());
-    let environment = [("DTKV_KEYSPACE", TREE), ("DTKV_ADDRESS", &address), ("DTKV_CREDENTIALS", &shop)];
+    let environment = [("DTKV_KEYSPACE", TREE), ("DTKV_ENDPOINTS", &address), ("DTKV_CREDENTIALS", &shop)];
     group.mkdir("config").await?;
     for language in Language::selected()? {
         let key = format!("services.{language}");

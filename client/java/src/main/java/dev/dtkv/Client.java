@@ -41,12 +41,12 @@ public final class Client implements AutoCloseable {
     }
   }
 
-  /** Connects to one of these addresses or, without any, to those in {@code DTKV_ADDRESS}. */
+  /** Connects to one of these addresses or, without any, to those in {@code DTKV_ENDPOINTS}. */
   public static Client connect(String... addresses) {
     return builder().addresses(addresses).connect();
   }
 
-  /** Starts from {@code DTKV_ADDRESS} and {@code DTKV_CREDENTIALS}. */
+  /** Starts from {@code DTKV_ENDPOINTS} and {@code DTKV_CREDENTIALS}. */
   public static Builder builder() {
     return new Builder();
   }
