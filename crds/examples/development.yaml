@@ -1,4 +1,4 @@
-# One node without replication, for experiments. Deleting the cluster deletes its data.
+# The keyspace scratch on one node without replication, for experiments. Deleting the cluster deletes its data.
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata:
@@ -12,3 +12,12 @@ spec:
   storage:
     size: 1Gi
     whenDeleted: Delete
+  keyspaces:
+    - namespace: dtkv # the namespace in which you apply this file
+---
+apiVersion: dtkv.dev/v1alpha1
+kind: DtKvKeyspace
+metadata:
+  name: scratch
+spec:
+  clusterRef: {name: playground}

@@ -1,4 +1,4 @@
-# Six nodes in three zones. The cluster keeps serving if a zone fails or a node restarts.
+# The keyspace products on six nodes in three zones. It keeps serving if a zone fails or a node restarts.
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata:
@@ -7,7 +7,7 @@ spec:
   version: 0.24.0
   nodes: 6
   groups:
-    count: 64
+    count: 1 # numbered groups; this is the minimum
   storage:
     size: 100Gi
     storageClassName: fast-ssd
@@ -21,3 +21,15 @@ spec:
     replaceLostNodes: WhenDown
   tls:
     mode: Required
+  keyspaces:
+    - namespace: dtkv # the namespace in which you apply this file
+---
+apiVersion: dtkv.dev/v1alpha1
+kind: DtKvKeyspace
+metadata:
+  name: products
+spec:
+  clusterRef: {name: catalogue}
+  partitionDepth: 2
+  shards: 16
+  quota: 4Gi

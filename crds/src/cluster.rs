@@ -121,8 +121,8 @@ use std::collections::BTreeMap;
 #[x_kube(validation = rules::enough_nodes())]
 #[serde(rename_all = "camelCase")]
 pub struct DtKvClusterSpec {
-    /// DtKV version to run, like "0.1.0". Also the image tag, unless `image` has a tag or digest. A change restarts the
-    /// nodes one at a time.
+    /// DtKV version to run, as MAJOR.MINOR.PATCH; usually that of the operator. Also the image tag, unless `image` has a
+    /// tag or digest. A change restarts the nodes one at a time.
     #[schemars(length(max = 64))]
     #[x_kube(validation = rules::version())]
     pub version: String,

@@ -66,7 +66,9 @@ fn accept(objects: Vec<(String, Value)>) {
 
 #[test]
 fn what_is_stored_of_the_least_is_complete() {
-    let stored = store(schema(&definition("DtKvCluster")), None, &example("minimal.yaml")).expect("accepted");
+    let mut least = example("minimal.yaml");
+    least["spec"].as_object_mut().expect("an object").remove("keyspaces");
+    let stored = store(schema(&definition("DtKvCluster")), None, &least).expect("accepted");
     let cluster: DtKvCluster = serde_json::from_value(stored.clone()).expect("read");
     assert_eq!(
         cluster.spec,

@@ -3,6 +3,7 @@
 mod company_ca;
 mod migration;
 mod neighbour;
+mod readme;
 mod rights;
 
 use anyhow::{Context, Result, ensure};

@@ -1,6 +1,6 @@
 //! The smallest example: what protects it from the start, access rules, a new CA, and expired certificates.
 
-use super::{SECURE, dtkv, plugin, plugin_command, refused, trust, wait_tls};
+use super::{SECURE, dtkv, plugin, plugin_command, readme, refused, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
 use dtkv_credentials::issue::{Authority, DAY};
@@ -132,8 +132,9 @@ async fn stop_for_years(managed: &Managed) -> Result<()> {
 async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificates() -> Result<()> {
     let values = ["--set", "replicaCount=1,extraArgs={--ca-overlap=10s}"];
     let mut managed = Managed::install(Namespace::create("rights").await?, "orders", &values).await?;
-    apply_example(&managed, "minimal.yaml").await?;
+    readme::create_cluster(&managed).await?;
     wait_tls(&managed, "Encrypted", "mutual TLS").await?;
+    readme::a_pod_needs_only_the_config_map(&managed).await?;
     let before = processes(&managed).await?;
     managed.start_writer().await?;
     only_insiders_operate(&managed).await?;
