@@ -4,9 +4,11 @@
 //! written once and must never disappear after the write was acknowledged.
 
 mod client;
+mod pace;
 mod verify;
 
 pub use client::INSERTS;
+pub use pace::Pace;
 pub use verify::Verdict;
 
 use crate::cluster::Cluster;
@@ -34,7 +36,7 @@ pub struct WorkloadOptions {
     pub value_bytes: usize,
     /// Timeout of each operation.
     pub timeout: Duration,
-    /// Pause between two operations of a client.
+    /// Pause between two operations of a client at full speed, see [`Pace`].
     pub pause: Duration,
     /// Whether half of the clients use lease reads. The checker applies the same rules to them.
     pub lease_reads: bool,
@@ -77,6 +79,7 @@ struct Shared {
     options: WorkloadOptions,
     origin: Instant,
     stop: AtomicBool,
+    pace: Pace,
     /// Shared by the operations that are running.
     turn: tokio::sync::RwLock<()>,
     next_value: AtomicU64,
@@ -147,6 +150,7 @@ impl Workload {
     pub async fn progress(&self, more: u64) -> Result<()> {
         let (start, since) = (self.acknowledged(), Instant::now());
         while self.acknowledged() < start + more {
+            self.shared.pace.hurry();
             if since.elapsed() > Duration::from_secs(30) {
                 let failures = self.shared.last_failures.lock().clone();
                 bail!(
@@ -182,6 +186,7 @@ impl Shared {
         Shared {
             origin: Instant::now(),
             stop: AtomicBool::new(false),
+            pace: Pace::new(options.pause),
             turn: Default::default(),
             next_value: AtomicU64::new(1),
             acknowledged: AtomicU64::new(0),

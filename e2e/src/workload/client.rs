@@ -66,7 +66,7 @@ pub async fn run(shared: Arc<Shared>, client: Client, group: u32, number: u32) -
             0 => worker.insert().await?,
             _ => worker.operate().await?,
         }
-        tokio::time::sleep(worker.shared.options.pause).await;
+        shared.pace.pause().await;
     }
     Ok(())
 }

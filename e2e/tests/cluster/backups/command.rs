@@ -8,6 +8,8 @@ use dtkv_e2e::cluster::{Cluster, Output, host};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read;
 use std::path::PathBuf;
 use std::process::Stdio;
 use tempfile::TempDir;
@@ -73,10 +75,16 @@ pub async fn finish(child: Child) -> Result<Output> {
     Ok(Output { code: output.status.code(), stdout, stderr })
 }
 
+/// A value of the largest size. The system makes it faster than an unoptimized generator would.
+pub fn random_value() -> Result<Vec<u8>> {
+    let mut value = vec![0; 1 << 20];
+    File::open("/dev/urandom")?.read_exact(&mut value)?;
+    Ok(value)
+}
+
 /// Writes values of the largest size that cannot be compressed.
 pub async fn fill(group: &Group, mib: usize) -> Result<()> {
-    let mut value = vec![0_u8; 1 << 20];
-    rand::fill(&mut value[..]);
+    let value = random_value()?;
     for number in 0..mib {
         group.clone().with_timeout(PATIENCE).put(format!("large{number}"), &value).await?;
     }

@@ -59,6 +59,7 @@ async fn follower_that_was_down_for_long_catches_up_by_snapshot_under_load() -> 
     group.remove_with("before", all).await?;
     let leader = cluster.leader(1).await?;
     wait_out_of_reach(&cluster, leader, last_index).await?;
+    workload.progress(100).await?;
     cluster.restart(follower).await?;
     let index = cluster.status(leader, 1).await?.applied_index;
     wait_caught_up(&cluster, follower, index).await?;

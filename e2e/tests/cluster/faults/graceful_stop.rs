@@ -38,6 +38,7 @@ async fn a_rolling_restart_loses_nothing_and_costs_no_election_timeout() -> Resu
         cluster.client().admin().transfer_leader(1, Some(node)).await?;
         let led = cluster.groups_led_by(node).await?.len();
         ensure!(led > 0, "n{node} leads nothing");
+        workload.progress(100).await?;
         let status = cluster.node_mut(node).terminate(Duration::from_secs(15)).await?;
         ensure!(status.success(), "n{node} exited with {status}");
         cluster.wait_ready().await?;

@@ -203,7 +203,9 @@ async fn is_measured_by_bench(cluster: &Cluster) -> Result<()> {
     for api in ["forwarded", "balanced"] {
         let before = puts().await;
         cluster
-            .dtkv(&["bench", "put", "--api", api, "-c", "2", "-p", "2", "-w", "0s", "-d", "2s"])
+            .dtkv(&[
+                "bench", "put", "--api", api, "-c", "2", "-p", "2", "--rate", "200", "-w", "0s", "-d", "2s",
+            ])
             .await?
             .success()?;
         ensure!(puts().await > before, "{api}");

@@ -1,6 +1,7 @@
 //! Values, conditions, listings, temporary nodes, batches and transactions.
 
 use super::curl::{Curl, JSON};
+use crate::cluster::backups::command::random_value;
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
@@ -20,8 +21,8 @@ async fn any_node_returns_a_value_byte_for_byte_in_every_protocol() -> Result<()
             plain,
             tls,
         ] {
-            let (mut value, path) = (vec![0_u8; 1 << 20], "keys/a/b+%FF%3F");
-            rand::fill(&mut value[..]);
+            let value = random_value()?;
+            let path = "keys/a/b+%FF%3F";
             std::fs::write(&file, &value)?;
             curl.expect(&format!("-T {:?}", file.path()), path, 201).await?;
             promise!(curl.expect("", path, 200).await?.body == value, "curl reads other bytes");

@@ -5,8 +5,10 @@ use dtkv_client::{Change, EventWatch, Group, StateWatch};
 use dtkv_e2e::checker::events::{Event, Log, Seen};
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::Cluster;
+use dtkv_e2e::workload::Pace;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -17,6 +19,7 @@ pub const END: &str = "the end";
 pub struct Writer {
     is_over: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
+    pace: Arc<Pace>,
     task: JoinHandle<Result<Log>>,
 }
 
@@ -26,6 +29,8 @@ impl Writer {
         let (is_over, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let group = group.with_timeout(PATIENCE);
         let (over, count) = (is_over.clone(), acknowledged.clone());
+        let pace = Arc::new(Pace::new(Duration::ZERO));
+        let task_pace = pace.clone();
         let task = tokio::spawn(async move {
             let mut written = Log::new();
             for number in 0.. {
@@ -36,17 +41,21 @@ impl Writer {
                 let done = group.put(&key, &value).await?;
                 written.entry(done.index).or_default().push((key, value));
                 count.fetch_add(1, Ordering::Relaxed);
+                task_pace.pause().await;
             }
             Ok(written)
         });
-        Writer { is_over, acknowledged, task }
+        Writer { is_over, acknowledged, pace, task }
     }
 
     /// Waits until `more` further writes have been acknowledged.
     pub async fn progress(&self, more: usize) -> Result<()> {
         let wanted = self.acknowledged.load(Ordering::Relaxed) + more;
-        wait_until("more writes", PATIENCE, async || Ok(self.acknowledged.load(Ordering::Relaxed) >= wanted))
-            .await
+        wait_until("more writes", PATIENCE, async || {
+            self.pace.hurry();
+            Ok(self.acknowledged.load(Ordering::Relaxed) >= wanted)
+        })
+        .await
     }
 
     /// Stops the writer and returns its writes, each of which was applied once.

@@ -1,0 +1,61 @@
+//! Slows the clients of a test down while the test does not need their operations.
+//!
+//! Tests wait for seconds for elections and timeouts. At full speed, their clients would take the processors from
+//! concurrent tests all that time.
+
+use parking_lot::Mutex;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Tests inject a fault right after they have waited for progress, and it must meet operations in flight.
+const FULL_SPEED_FOR: Duration = Duration::from_millis(500);
+/// Pause between two operations of a client at other times.
+const IDLE_PAUSE: Duration = Duration::from_millis(20);
+
+/// The speed of clients: full at first and after each [`Pace::hurry`], otherwise slow.
+#[derive(Debug)]
+pub struct Pace {
+    full_speed_pause: Duration,
+    hurried_at: Mutex<Instant>,
+}
+
+impl Pace {
+    /// At full speed, a client pauses this long between two operations.
+    pub fn new(full_speed_pause: Duration) -> Pace {
+        Pace { full_speed_pause, hurried_at: Mutex::new(Instant::now()) }
+    }
+
+    /// Call it repeatedly while the test waits for operations.
+    pub fn hurry(&self) {
+        *self.hurried_at.lock() = Instant::now();
+    }
+
+    /// A client calls it between two operations.
+    pub async fn pause(&self) {
+        let pause = self.pause_at(Instant::now());
+        // Even a sleep of zero waits for the next tick of the timer.
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+    }
+
+    fn pause_at(&self, now: Instant) -> Duration {
+        let is_hurried = now < *self.hurried_at.lock() + FULL_SPEED_FOR;
+        if is_hurried { self.full_speed_pause } else { self.full_speed_pause.max(IDLE_PAUSE) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_slow_down_until_the_test_waits_for_them_again() {
+        let pace = Pace::new(Duration::ZERO);
+        let now = Instant::now();
+        *pace.hurried_at.lock() = now - FULL_SPEED_FOR;
+        assert_eq!(pace.pause_at(now), IDLE_PAUSE);
+        pace.hurry();
+        assert_eq!(pace.pause_at(now), Duration::ZERO);
+    }
+}
