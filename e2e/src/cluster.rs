@@ -146,12 +146,17 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts the nodes, initializes the cluster and waits until every group has a leader. `why` explains, as the end
-    /// of a sentence, why the test cannot use the [shared](Cluster::share) cluster.
+    /// of a sentence, why the test cannot use the [shared](Cluster::share) cluster. Calls [`host::needs`].
     ///
     /// # Errors
     /// When a program is missing, a node does not start, or a group does not become ready.
     pub async fn start(name: &str, why: &str, options: ClusterOptions) -> Result<Cluster> {
+        host::needs(&format!("a separate cluster because {why}"));
         eprintln!("{name}: starting a separate cluster because {why}");
+        Cluster::launch(name, options).await
+    }
+
+    async fn launch(name: &str, options: ClusterOptions) -> Result<Cluster> {
         let directory = tempfile::Builder::new().prefix(&format!("dtkv-e2e-{name}-")).tempdir()?;
         let keys = Keys::create(directory.path().join("keys"))?;
         let credentials =
@@ -466,7 +471,7 @@ fn start_node(id: u64, directory: &Path, keys: &Keys, mut options: ClusterOption
     }
     let ports = free_ports(if options.has_external_ports { 4 } else { 3 })?;
     let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: ports.get(3).copied() };
-    NodeProcess::start(id, ports, directory.join(format!("n{id}")), &options)
+    NodeProcess::launch(id, ports, directory.join(format!("n{id}")), &options)
 }
 
 async fn connect_all(nodes: &mut BTreeMap<u64, NodeProcess>, credentials: Option<&Path>) -> Result<Client> {

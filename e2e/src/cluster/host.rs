@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 
-/// Environment variable that limits a run to the tests that need only the shared clusters and unoptimized programs.
+/// Environment variable that limits a run to the tests that need only the shared cluster and unoptimized programs.
 const SHARED_ONLY: &str = "DTKV_TEST_SHARED_ONLY";
 
-/// Declares that this test needs more than the shared clusters and unoptimized programs, like "a separate cluster".
+/// Declares that this test needs more than the shared cluster and unoptimized programs, like "a separate cluster".
 /// With `DTKV_TEST_SHARED_ONLY=1`, prints the reason and exits with code 0, so call it before starting anything.
 ///
 /// Exiting ends only this test, because `dtkv-run-tests` runs each test in a separate process.
@@ -36,7 +36,8 @@ pub fn program(name: &str) -> Result<PathBuf> {
 /// When the path of this program is unknown.
 pub fn program_directory() -> Result<PathBuf> {
     match std::env::var_os("DTKV_BIN_DIR") {
-        Some(directory) => Ok(PathBuf::from(directory)),
+        // Tests run programs from other working directories.
+        Some(directory) => std::path::absolute(directory).context("DTKV_BIN_DIR is not a path"),
         None => build_directory(),
     }
 }

@@ -44,11 +44,21 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Creates the files of a node and starts it.
+    /// Creates the files of a node and starts it. Calls [`host::needs`].
     ///
     /// # Errors
     /// When its files or its process cannot be created.
     pub fn start(id: u64, ports: Ports, directory: PathBuf, options: &ClusterOptions) -> Result<NodeProcess> {
+        host::needs("a separate node");
+        NodeProcess::launch(id, ports, directory, options)
+    }
+
+    pub(super) fn launch(
+        id: u64,
+        ports: Ports,
+        directory: PathBuf,
+        options: &ClusterOptions,
+    ) -> Result<NodeProcess> {
         std::fs::create_dir_all(&directory).with_context(|| format!("make {}", directory.display()))?;
         let mut node = NodeProcess::new(id, ports, directory);
         node.program.clone_from(&options.program);

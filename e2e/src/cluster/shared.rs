@@ -23,7 +23,17 @@ struct Description {
     nodes: Vec<(u64, Ports, PathBuf)>,
 }
 
+/// The settings of the shared cluster. None of them may change what other tests observe.
+fn options(groups: u32) -> ClusterOptions {
+    ClusterOptions::new(NODES, groups).with("access.browser_hosts", r#"["kv.example"]"#)
+}
+
 impl Cluster {
+    /// Starts the cluster that tests share.
+    pub(crate) async fn start_shared() -> Result<Cluster> {
+        Cluster::launch("shared", options(1)).await
+    }
+
     /// Creates groups for this test on the shared cluster that `DTKV_TEST_STORE` describes. If the variable is not set,
     /// starts a cluster for this test. The test must not start, stop or configure nodes.
     ///
@@ -31,8 +41,8 @@ impl Cluster {
     /// When the cluster cannot be reached or started.
     pub async fn share(name: &str, groups: u32) -> Result<Cluster> {
         let Some(file) = std::env::var_os(SHARED) else {
-            let why = format!("{SHARED} is not set");
-            return Cluster::start(name, &why, ClusterOptions::new(NODES, groups)).await;
+            eprintln!("{name}: starting a separate cluster because {SHARED} is not set");
+            return Cluster::launch(name, options(groups)).await;
         };
         let text = std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
         let Description { cluster_id, credentials, nodes } = serde_json::from_str(&text)?;
@@ -45,7 +55,7 @@ impl Cluster {
         let first = FIRST_GROUP + std::process::id() * GROUPS_MAX;
         let cluster = Cluster {
             name: name.to_owned(),
-            options: ClusterOptions::new(NODES, groups),
+            options: options(groups),
             nodes,
             client,
             cluster_id,
@@ -70,6 +80,16 @@ impl Cluster {
     /// The first group of this test.
     pub fn group(&self) -> u32 {
         self.groups[0]
+    }
+
+    /// The id after the groups of this test, which no other test uses.
+    ///
+    /// # Panics
+    /// When the test already uses all ids that it has on the shared cluster.
+    pub fn spare_group(&self) -> u32 {
+        let count = self.groups.len() as u32;
+        assert!(count < GROUPS_MAX, "a test has only {GROUPS_MAX} group ids; use fewer groups");
+        self.group() + count
     }
 
     /// Writes a description of this cluster that [`Cluster::share`] reads in other programs.

@@ -1,6 +1,7 @@
 //! Changes the wall clocks of nodes, as if an administrator had set the time of a machine. Nodes run with libfaketime,
 //! which leaves their monotonic clocks alone.
 
+use super::host;
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -39,8 +40,9 @@ impl WallClock {
     }
 }
 
-/// Path of libfaketime, if it is installed.
+/// Path of libfaketime, if it is installed. Calls [`host::needs`].
 pub fn library() -> Option<PathBuf> {
+    host::needs("libfaketime");
     let names = |directory: PathBuf| directory.join("faketime/libfaketime.so.1");
     let below = std::fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
     below.chain(["/usr/lib", "/usr/lib64"].map(PathBuf::from)).map(names).find(|path| path.is_file())

@@ -1,6 +1,6 @@
 //! Starts a cluster that many tests share. Run by `dtkv-run-tests`, or by hand while you work on a test.
 
-use crate::cluster::{Cluster, ClusterOptions, SHARED, host};
+use crate::cluster::{Cluster, SHARED, host};
 use crate::kubernetes::{Kubernetes, PREPARED};
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
@@ -47,8 +47,7 @@ async fn serve(variable: &str, value: &Path) -> Result<()> {
 }
 
 async fn store() -> Result<()> {
-    let why = "other tests share it";
-    let cluster = Cluster::start("shared", why, ClusterOptions::new(3, 1)).await?;
+    let cluster = Cluster::start_shared().await?;
     let file = tempfile::NamedTempFile::new()?;
     cluster.describe(file.path())?;
     serve(SHARED, file.path()).await?;

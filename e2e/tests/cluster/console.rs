@@ -5,7 +5,7 @@ use super::http::proxy::Nginx;
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::admin::{ClusterInit, NewKeyspace};
 use dtkv_credentials::Files;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
@@ -114,6 +114,7 @@ fn carts() -> NewKeyspace {
 }
 
 async fn run_on_shared_cluster(name: &str) -> Result<()> {
+    host::needs("Chromium");
     let cluster = Cluster::share(&format!("console-{name}"), 1).await?;
     let follower = cluster.follower(cluster.group()).await?;
     run(script(name, "http", &cluster, follower), cluster).await

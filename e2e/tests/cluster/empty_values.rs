@@ -9,7 +9,7 @@ use dtkv_client::v1::{Code, CompareAndSetRequest};
 use dtkv_client::{Change, Group};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::PATIENCE;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::Cluster;
 use tokio::time::timeout;
 
 async fn are_empty(group: &Group, keys: &[&str]) -> Result<()> {
@@ -61,25 +61,31 @@ async fn http_and_grpc_store_them_only_on_request() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> Result<()> {
-    let cluster = Cluster::start("empty-backup", "the test adds groups", ClusterOptions::new(1, 1)).await?;
-    let (client, shell) = (cluster.client(), Shell::new(&cluster)?);
+    let cluster = Cluster::share("empty-backup", 1).await?;
+    let client = cluster.client();
+    let original = client.group(cluster.group()).with_timeout(PATIENCE);
+    let keyspace = format!("empty-{}", std::process::id());
+    let mut shell = Shell::new(&cluster)?;
+    shell.set("GROUP", cluster.group().to_string());
+    shell.set("COPY", cluster.spare_group().to_string());
+    shell.set("KEYSPACE", &keyspace);
     for command in [
-        "dtkv put -g 1 a ''",
-        "dtkv put -g 1 temporary '' --ttl 1h",
-        "dtkv cas -g 1 b --absent --set ''",
-        r#"echo "put c ''" | dtkv batch -g 1"#,
-        r#"echo "then put d ''" | dtkv txn -g 1"#,
+        "dtkv put -g $GROUP a ''",
+        "dtkv put -g $GROUP temporary '' --ttl 1h",
+        "dtkv cas -g $GROUP b --absent --set ''",
+        r#"echo "put c ''" | dtkv batch -g $GROUP"#,
+        r#"echo "then put d ''" | dtkv txn -g $GROUP"#,
     ] {
         shell.fails(command, 1, "INVALID_VALUE").await?;
         shell.run(&format!("{command} --allow-empty")).await?;
     }
 
-    client
-        .admin()
-        .keyspace_create(&NewKeyspace::new("wide").partition_depth(2).shards(2).replicas(1))
-        .await?;
-    client.group(1).mkdir("dir").await?;
-    for group in [client.group(1), client.keyspace("wide")].map(Group::with_empty_values) {
+    client.admin().keyspace_create(&NewKeyspace::new(&keyspace).partition_depth(2).shards(2)).await?;
+    original.mkdir("dir").await?;
+    // A watch may begin on a follower, and report what that has not applied yet.
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
+    let wide = client.keyspace(&keyspace).with_timeout(PATIENCE);
+    for group in [original.clone(), wide].map(Group::with_empty_values) {
         let (mut full, mut bare) =
             (group.watch_events("dir").start(), group.watch_events("dir").keys_only().start());
         full.begun().await?;
@@ -94,9 +100,11 @@ async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> R
         are_empty(&group, &["dir.e", "dir.f"]).await?;
     }
 
-    shell.run("dtkv backup create b; dtkv backup restore b/latest -g 1 --as 2").await?;
-    are_empty(&client.group(2), &["a", "b", "c", "d", "temporary"]).await?;
-    shell.run("dtkv backup put-back b/latest -g 1 --prefix dir --to back").await?;
-    are_empty(&client.group(1), &["back.e", "back.f"]).await?;
+    shell.run("dtkv backup create k -K $KEYSPACE; dtkv backup create b -g $GROUP").await?;
+    shell.run("dtkv backup restore b/*/* -g $GROUP --as $COPY").await?;
+    are_empty(&client.group(cluster.spare_group()), &["a", "b", "c", "d", "temporary"]).await?;
+    shell.run("dtkv backup put-back b/*/* -g $GROUP --prefix dir --to back").await?;
+    are_empty(&original, &["back.e", "back.f"]).await?;
+    client.admin().keyspace_destroy(&keyspace).await?;
     cluster.finish()
 }

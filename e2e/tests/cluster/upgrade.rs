@@ -10,9 +10,10 @@ use dtkv_client::v1::{GetRequest, Integrity, OwnerLabel};
 use dtkv_client::{Client, Compare, ListOptions, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, host};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use flate2::read::GzDecoder;
+use futures::{StreamExt, TryStreamExt, stream};
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -36,61 +37,63 @@ const FORMATS: [&[u8]; 8] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_every_format_opens_whole_and_moves_on_to_the_newest() -> Result<()> {
-    for format in FORMATS {
-        let directory = tempfile::tempdir()?;
-        tar::Archive::new(GzDecoder::new(format)).unpack(directory.path())?;
-        let data = directory.path().join("data");
-        let ports = free_ports(3)?;
-        let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
-        let access = directory.path().join("access.toml");
-        let allow = [("anyone", "", "read write"), ("anyone", "", "read")];
-        std::fs::write(&access, rules("enforce", &allow, &[]) + "keyspaces = ['*']")?;
-        let options = ClusterOptions::new(1, 2).with("access.file", format!("{access:?}"));
-        // The second start reads what the first one has written in the newest format.
-        for start in ["first", "second"] {
-            let mut node = NodeProcess::start(1, ports, directory.path().to_owned(), &options)?;
-            let client = Client::builder().connect_lazily([node.client_address()])?;
-            let ready = client.admin().wait_ready(&[1, 2], Duration::from_secs(30), |_, _| {}).await;
-            ready.with_context(|| node.log())?;
-            is_whole(&client).await?;
-            if FORMATS[6..].contains(&format) {
-                has_keyspaces(&client).await?;
-            }
-            for key in ["empty.stored", "empty.logged"] {
-                let found = client.group(2).get(key).await?.and_then(|node| node.value);
-                promise!(found == (format == FORMATS[7]).then(Default::default), "{key}: {found:?}");
-            }
-            let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
-            promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
-            let top = client.group(1).list("", ListOptions::default()).await?.nodes;
-            let labels = Vec::from_iter(client.group(1).owner_labels(&top).await?.into_iter().flatten());
-            let expected = vec![
-                OwnerLabel::new("web-1", "", "host-a");
-                if FORMATS[5..].contains(&format) { 2 } else { 0 }
-            ];
-            promise!(labels == expected, "other labels: {labels:?}");
-            // Loopback keeps the right that it had before 0.21.0.
-            client.admin().node(1).set_draining(false).await?;
-            ensure!(node.log().contains("any process on this machine can destroy groups"));
-            let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
-            ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
-            client.group(2).put("since", start).await?;
-            wait_until("the comparison after an upgrade", Duration::from_secs(60), async || {
-                let status = client.admin().group_status(1, false).await?;
-                Ok(if status.integrity() == Integrity::Sound { Ok(()) } else { Err(status) })
-            })
-            .await?;
-            // The state of a group is in a table file of its new place after its next checkpoint.
-            wait_until("the newest format", Duration::from_secs(60), async || {
-                let format = std::fs::read_to_string(data.join("FORMAT"))?;
-                let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
-                let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
-                let has_tables = files.map(|file| file.path()).any(is_table);
-                Ok(if format == "dtkv data format 8\n" && has_tables { Ok(()) } else { Err(format) })
-            })
-            .await?;
-            node.terminate(Duration::from_secs(15)).await?;
+    host::needs("separate nodes");
+    // The nodes mostly wait for their comparisons and checkpoints.
+    stream::iter(FORMATS).map(Ok).try_for_each_concurrent(4, opens_whole_and_moves_on).await
+}
+
+async fn opens_whole_and_moves_on(format: &[u8]) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    tar::Archive::new(GzDecoder::new(format)).unpack(directory.path())?;
+    let data = directory.path().join("data");
+    let ports = free_ports(3)?;
+    let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
+    let access = directory.path().join("access.toml");
+    let allow = [("anyone", "", "read write"), ("anyone", "", "read")];
+    std::fs::write(&access, rules("enforce", &allow, &[]) + "keyspaces = ['*']")?;
+    let options = ClusterOptions::new(1, 2).with("access.file", format!("{access:?}"));
+    // The second start reads what the first one has written in the newest format.
+    for start in ["first", "second"] {
+        let mut node = NodeProcess::start(1, ports, directory.path().to_owned(), &options)?;
+        let client = Client::builder().connect_lazily([node.client_address()])?;
+        let ready = client.admin().wait_ready(&[1, 2], Duration::from_secs(30), |_, _| {}).await;
+        ready.with_context(|| node.log())?;
+        is_whole(&client).await?;
+        if FORMATS[6..].contains(&format) {
+            has_keyspaces(&client).await?;
         }
+        for key in ["empty.stored", "empty.logged"] {
+            let found = client.group(2).get(key).await?.and_then(|node| node.value);
+            promise!(found == (format == FORMATS[7]).then(Default::default), "{key}: {found:?}");
+        }
+        let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
+        promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
+        let top = client.group(1).list("", ListOptions::default()).await?.nodes;
+        let labels = Vec::from_iter(client.group(1).owner_labels(&top).await?.into_iter().flatten());
+        let expected =
+            vec![OwnerLabel::new("web-1", "", "host-a"); if FORMATS[5..].contains(&format) { 2 } else { 0 }];
+        promise!(labels == expected, "other labels: {labels:?}");
+        // Loopback keeps the right that it had before 0.21.0.
+        client.admin().node(1).set_draining(false).await?;
+        ensure!(node.log().contains("any process on this machine can destroy groups"));
+        let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
+        ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
+        client.group(2).put("since", start).await?;
+        wait_until("the comparison after an upgrade", Duration::from_secs(60), async || {
+            let status = client.admin().group_status(1, false).await?;
+            Ok(if status.integrity() == Integrity::Sound { Ok(()) } else { Err(status) })
+        })
+        .await?;
+        // The state of a group is in a table file of its new place after its next checkpoint.
+        wait_until("the newest format", Duration::from_secs(60), async || {
+            let format = std::fs::read_to_string(data.join("FORMAT"))?;
+            let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
+            let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
+            let has_tables = files.map(|file| file.path()).any(is_table);
+            Ok(if format == "dtkv data format 8\n" && has_tables { Ok(()) } else { Err(format) })
+        })
+        .await?;
+        node.terminate(Duration::from_secs(15)).await?;
     }
     Ok(())
 }
@@ -183,6 +186,7 @@ async fn stores_empty_values_once_all_can(cluster: &Cluster, group_id: u32) -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() -> Result<()> {
+    host::needs("a separate cluster and an earlier release");
     let Some(earlier) = earlier("dtkv-node") else {
         // Unlike `println!`, this is not captured by the test harness.
         writeln!(std::io::stderr(), "skipped: upgrade: {EARLIER} is not set")?;

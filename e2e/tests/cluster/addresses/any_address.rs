@@ -11,6 +11,7 @@ use tokio::process::Command;
 
 #[tokio::test]
 async fn a_node_that_listens_on_all_ipv6_addresses_is_reached_by_both_families() -> Result<()> {
+    host::needs("a separate node");
     if let Err(error) = TcpListener::bind("[::1]:0") {
         println!("skipped: this machine has no IPv6: {error}");
         return Ok(());

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::ListOptions;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use futures::TryStreamExt;
 use serde_json::{Value, json};
@@ -85,6 +85,7 @@ async fn a_backup_has_all_earlier_writes_through_lost_nodes_and_is_never_complet
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_needs_the_right_to_read_all_keys_and_is_in_the_audit_and_the_status() -> Result<()> {
+    host::needs("a separate cluster");
     let audit = tempfile::NamedTempFile::new()?;
     let options = ClusterOptions::new(1, 5).with_rules().with("audit.file", format!("{:?}", audit.path()));
     let mut cluster =

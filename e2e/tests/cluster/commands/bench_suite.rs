@@ -30,6 +30,7 @@ fn ensure_nothing_is_left(directory: &Path) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn suite_compares_two_programs_and_leaves_nothing() -> Result<()> {
+    host::needs("separate nodes and optimized programs");
     let directory = tempfile::tempdir()?;
     let node = host::program("dtkv-node")?.display().to_string();
     let options = "--only put 1-group --rounds 2 -d 300ms -w 100ms -q -o json";
@@ -57,6 +58,7 @@ async fn suite_compares_two_programs_and_leaves_nothing() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_suite_leaves_nothing() -> Result<()> {
+    host::needs("separate nodes and optimized programs");
     let directory = tempfile::tempdir()?;
     let node = host::program("dtkv-node")?;
     let mut command = tokio::process::Command::new(host::program("dtkv")?);

@@ -75,6 +75,7 @@ impl User {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_nothing_to_tls_and_rights() -> Result<()> {
+    host::needs("a separate cluster");
     let ports = free_ports(6)?;
     let user = User::new(&[ports[1], ports[4]])?;
     let ca = user.done("", "cert ca ca").await?;
@@ -130,6 +131,7 @@ async fn from_nothing_to_tls_and_rights() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_to_try_out_prints_its_credentials() -> Result<()> {
+    host::needs("a separate cluster");
     let ports = free_ports(8)?;
     let first =
         ports.windows(3).find(|ports| ports[0] + 2 == ports[2]).context("no three ports in a row")?[0];

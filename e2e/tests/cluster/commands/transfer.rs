@@ -2,12 +2,12 @@
 
 use crate::cluster::backups::command::Shell;
 use anyhow::Result;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::Cluster;
 
 const SCRIPT: &str = r#"
 set -x -o pipefail
 export DTKV_TIMEOUT=30s
-dtkv keyspace create wide --shards 4 --partition-depth 2 --replicas 1
+dtkv keyspace create $KEYSPACE --shards 4 --partition-depth 2
 {
   seq 1500 | sed 's/.*/p&.v=&/'
   seq 300 | sed "s/.*/deep$(printf '.d%.0s' {1..200}).k&=/"
@@ -16,14 +16,14 @@ dtkv keyspace create wide --shards 4 --partition-depth 2 --replicas 1
 } >first.properties
 echo '{"a": 1, "value": {"b": 2}, "empty": {}}' >second.json
 
-dtkv -g 1 import first.properties --under app
-printf '\xff\0' | dtkv -g 1 put app.binary -
-dtkv -g 1 mkdir app.nothing
-dtkv -g 1 export --format jsonl | tee all.jsonl | dtkv -K wide import - --if-absent
-dtkv -K wide export --format jsonl | cmp - all.jsonl
+dtkv -g $GROUP import first.properties --under app
+printf '\xff\0' | dtkv -g $GROUP put app.binary -
+dtkv -g $GROUP mkdir app.nothing
+dtkv -g $GROUP export --format jsonl | tee all.jsonl | dtkv -K $KEYSPACE import - --if-absent
+dtkv -K $KEYSPACE export --format jsonl | cmp - all.jsonl
 
 export DTKV_OWNER=me
-for store in '-g 1' '-K wide'; do
+for store in "-g $GROUP" "-K $KEYSPACE"; do
   dtkv $store mkdir app.p1.session --ttl 1h
   dtkv $store put app.p1.session.user alice
   dtkv $store lock app.p2.lock -- dtkv $store import second.json --under app --prune --yes
@@ -34,9 +34,13 @@ done
 
 #[tokio::test]
 async fn trees_move_between_groups_and_keyspaces_and_prune_spares_what_expires() -> Result<()> {
-    let cluster = Cluster::start("transfer", "the test adds groups", ClusterOptions::new(1, 1)).await?;
-    let shell = Shell::new(&cluster)?;
+    let cluster = Cluster::share("transfer", 1).await?;
+    let keyspace = format!("transfer-{}", std::process::id());
+    let mut shell = Shell::new(&cluster)?;
+    shell.set("GROUP", cluster.group().to_string());
+    shell.set("KEYSPACE", &keyspace);
     shell.run(SCRIPT).await?;
-    shell.fails("dtkv -K wide import second.json", 2, "line 1: a is above the partitions").await?;
+    shell.fails("dtkv -K $KEYSPACE import second.json", 2, "line 1: a is above the partitions").await?;
+    cluster.client().admin().keyspace_destroy(&keyspace).await?;
     cluster.finish()
 }

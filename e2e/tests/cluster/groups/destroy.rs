@@ -75,26 +75,30 @@ async fn a_node_that_missed_the_end_of_a_group_does_not_disturb_its_successor() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_are_not_destroyed_or_created_by_mistake() -> Result<()> {
-    let cluster =
-        Cluster::start("destroy-refused", "the test counts the groups", ClusterOptions::new(3, 1)).await?;
-    cluster.client().group(1).put("key", "value").await?;
+    let cluster = Cluster::share("destroy-refused", 1).await?;
+    let group = cluster.group();
+    let new = cluster.spare_group();
+    cluster.client().group(group).put("key", "value").await?;
     let precondition = |result: Result<bool, dtkv_client::Error>| {
         let error = result.err().context("the call succeeded")?;
         ensure!(matches!(error.reason(), Reason::Precondition | Reason::InvalidArgument), "{error:?}");
         anyhow::Ok(())
     };
     let node = cluster.admin(1);
-    precondition(node.destroy_group(1, "another-cluster").await).context("another cluster's id")?;
-    precondition(node.destroy_group(1, "").await).context("no cluster id")?;
-    precondition(node.destroy_replica(1, 0).await).context("a replica that is still a member")?;
+    precondition(node.destroy_group(group, "another-cluster").await).context("another cluster's id")?;
+    precondition(node.destroy_group(group, "").await).context("no cluster id")?;
+    precondition(node.destroy_replica(group, 0).await).context("a replica that is still a member")?;
     let id = cluster.cluster_id();
-    precondition(node.bootstrap("another-cluster", 9, vec![1], "layout", None).await).context("bootstrap")?;
-    precondition(node.bootstrap(id, 1, vec![1], "another layout", None).await).context("other members")?;
-    precondition(node.bootstrap(id, 9, vec![2, 3], "layout", None).await)
+    precondition(node.bootstrap("another-cluster", new, vec![1], "layout", None).await)
+        .context("bootstrap")?;
+    precondition(node.bootstrap(id, group, vec![1], "another layout", None).await)
+        .context("other members")?;
+    precondition(node.bootstrap(id, new, vec![2, 3], "layout", None).await)
         .context("a group without the node")?;
-    precondition(node.bootstrap(id, 9, vec![], "layout", None).await).context("a group without members")?;
-    ensure!(cluster.client().group(1).get("key").await?.is_some());
-    ensure!(cluster.client().admin().groups().await?.groups.len() == 1, "a group was created");
+    precondition(node.bootstrap(id, new, vec![], "layout", None).await).context("a group without members")?;
+    ensure!(cluster.client().group(group).get("key").await?.is_some());
+    let groups = cluster.client().admin().groups().await?.groups;
+    ensure!(groups.iter().all(|it| it.group_id != new), "a group was created");
     cluster.finish()
 }
 

@@ -1,15 +1,19 @@
 //! TLS, rights, and pages of other sites.
 
 use super::curl::Curl;
+use crate::cluster::plain_client::put;
 use crate::cluster::security::callers::{bearer, rules};
 use anyhow::{Result, ensure};
+use dtkv_client::v1::PutRequest;
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, http_get};
+use prost::Message;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Result<()> {
+    host::needs("a separate cluster");
     let audit = tempfile::NamedTempFile::new()?;
     let options = ClusterOptions { tls: "required", ..ClusterOptions::new(3, 1).with_rules() };
     let cluster = Cluster::start(
@@ -80,14 +84,25 @@ async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Resu
     cluster.finish()
 }
 
+/// The body of a call: a flag for compression, the length, and the message.
+fn grpc_message(request: &PutRequest) -> Vec<u8> {
+    let message = request.encode_to_vec();
+    let length = (message.len() as u32).to_be_bytes();
+    [&[0][..], &length, &message].concat()
+}
+
 #[tokio::test]
 async fn a_foreign_page_cannot_write_by_any_name_or_protocol() -> Result<()> {
-    let options = ClusterOptions::new(1, 1).with("access.browser_hosts", r#"["kv.example"]"#);
-    let cluster = Cluster::start("http-origins", "it has a name for browsers", options).await?;
-    // A gRPC message that puts k = v into g1. A page may send it with the content type of a form.
-    let grpc = r"--data-binary @<(printf '\0\0\0\0\10\10\1\22\1k\32\1v')";
-    let tls = Curl::with_tls(&cluster, 1).await?;
-    for curl in [&Curl::new(&cluster, 1).await?, &tls] {
+    // Its nodes have kv.example in access.browser_hosts.
+    let cluster = Cluster::share("http-origins", 1).await?;
+    // A page may send a gRPC message with the content type of a form.
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, grpc_message(&PutRequest { group_id: cluster.group(), ..put("k") }))?;
+    let grpc = format!("--data-binary @{:?}", file.path());
+    let grpc = grpc.as_str();
+    let leader = cluster.leader(cluster.group()).await?;
+    let tls = Curl::with_tls(&cluster, leader).await?;
+    for curl in [&Curl::new(&cluster, leader).await?, &tls] {
         for page in [
             "-H 'Origin: http://foreign.example'",
             "-H 'Origin: null'",

@@ -53,6 +53,7 @@ impl Nginx {
 
 #[tokio::test]
 async fn requests_and_a_generated_client_work_below_a_path() -> Result<()> {
+    host::needs("nginx and the clients for Python");
     let cluster = Cluster::share("http-python", 1).await?;
     let ca = cluster.credentials().context("no CA")?.join("ca.crt").display().to_string();
     let with_tls = |block: &str, tls: &str| {

@@ -2,7 +2,7 @@
 
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::cluster::Cluster;
+use dtkv_e2e::cluster::{Cluster, host};
 
 /// A shell with a new keyspace of four shards in `DTKV_KEYSPACE`.
 async fn shell(cluster: &Cluster, depth: u32) -> Result<(String, Shell)> {
@@ -68,6 +68,7 @@ async fn commands_span_shards_or_explain_partitions() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn benchmarks_spread_their_keys_and_compare_with_groups() -> Result<()> {
+    host::needs("optimized programs");
     let cluster = Cluster::share("keyspace-bench", 1).await?;
     let (name, shell) = shell(&cluster, 1).await?;
     for api in ["async", "unary"] {

@@ -4,7 +4,7 @@ use super::scenario::{self, TREE, wait_stored};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::{ListOptions, Node};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::Cluster;
+use dtkv_e2e::cluster::{Cluster, host};
 use dtkv_e2e::languages::counting::{counted, watched};
 use dtkv_e2e::languages::{Language, PATIENCE, Process, bundles, projects};
 use futures::future::try_join_all;
@@ -71,6 +71,7 @@ async fn fail(language: Language, address: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_count_watch_lock_and_register() -> Result<()> {
+    host::needs("the libraries for Go, Python and Java");
     let cluster = Cluster::share("languages-examples", 1).await?;
     let (address, group) = (cluster.node(1).client_address(), cluster.group().to_string());
     let environment = [("DTKV_ADDRESS", address.as_str()), ("DTKV_GROUP", &group)];

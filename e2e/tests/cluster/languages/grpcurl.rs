@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::Cluster;
+use dtkv_e2e::cluster::{Cluster, host};
 use dtkv_e2e::languages::{PATIENCE, Process, grpcurl};
 use serde_json::{Deserializer, Value, json};
 
@@ -35,6 +35,7 @@ async fn call(cluster: &Cluster, node: u64, method: &str, request: Value) -> Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_answers_writes_reads_and_pages() -> Result<()> {
+    host::needs("grpcurl");
     let cluster = Cluster::share("grpcurl-calls", 1).await?;
     for node in cluster.node_ids() {
         let put = call(&cluster, node, "Put", json!({ "key": KEY, "value": ONE })).await?;
@@ -50,6 +51,7 @@ async fn every_node_answers_writes_reads_and_pages() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn errors_show_their_details() -> Result<()> {
+    host::needs("grpcurl");
     let cluster = Cluster::share("grpcurl-errors", 1).await?;
     let fail = async |node, options: &[&str], request| {
         anyhow::Ok(start(&cluster, node, options, "Put", request)?.exit().await?.stderr)
@@ -78,6 +80,7 @@ async fn errors_show_their_details() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_deliver_plain_messages_and_resume_on_another_node() -> Result<()> {
+    host::needs("grpcurl");
     let cluster = Cluster::share("grpcurl-watches", 1).await?;
     let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
     let events = |cursor: &Value| json!({ "keys": [KEY], "cursor": cursor });

@@ -28,6 +28,7 @@ struct Cgroup {
 impl Cgroup {
     /// One for each node; None if this process may not create any.
     fn create_all(nodes: u64) -> Option<Vec<Cgroup>> {
+        host::needs("root, to create cgroups");
         let created = (0..nodes).map(|_| Cgroup::create()).collect::<Result<_>>();
         created.inspect_err(|error| drop(writeln!(std::io::stderr(), "skipped: cgroup: {error:#}"))).ok()
     }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason::Forbidden;
 use dtkv_client::{Compare, Relation, RemoveOptions, TxnOp};
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -25,6 +25,7 @@ async fn start(file: &Path) -> Result<(Cluster, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_changes_and_writes_are_found_by_identity() -> Result<()> {
+    host::needs("a separate cluster");
     let file = tempfile::NamedTempFile::new()?;
     let (mut cluster, text) = start(file.path()).await?;
     let app = client(&cluster, "app").await?;
@@ -61,6 +62,7 @@ async fn refusals_changes_and_writes_are_found_by_identity() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_under_the_audit_stops_no_write() -> Result<()> {
+    host::needs("a separate cluster");
     // Through a link, so that the node has only a name of the test's own to rename.
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("audit.log");
@@ -84,6 +86,7 @@ async fn a_full_disk_under_the_audit_stops_no_write() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_line_has_the_kind_and_the_outcome_of_its_own_operation() -> Result<()> {
+    host::needs("a separate cluster");
     let file = tempfile::NamedTempFile::new()?;
     let (mut cluster, text) = start(file.path()).await?;
     cluster.set_rules(&text.replace(r#"["write"]"#, r#"["read", "write"]"#)).await?;
