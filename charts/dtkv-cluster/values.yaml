@@ -12,20 +12,20 @@ name: ""
 labels: {}
 annotations: {}
 
-# The specification of the DtKvCluster. `kubectl explain dtkv.spec` describes all fields and their defaults: 3 nodes, 16
-# groups of 3 replicas, volumes of 10Gi.
+# The specification of the DtKvCluster. `kubectl explain dtkv.spec` describes all fields and their defaults: 3 nodes, 3
+# replicas, volumes of 10Gi, and 16 numbered groups.
 #
 # If nodes is not set here, upgrades keep the number from `kubectl scale dtkv NAME --replicas=5`.
+#   keyspaces:                           # the namespaces that may have DtKvKeyspace objects, and their totals
+#     - {namespace: shop, quota: 20Gi, shards: 32}
 #   nodes: 5
-#   groups: {count: 64, replicas: 3}     # count can grow, never shrink
+#   groups: {count: 1, replicas: 3}      # numbered groups can grow, never shrink; replicas also applies to keyspaces
 #   storage: {size: 100Gi}               # can grow, never shrink
 #   leaders:                             # priorities from 0 to 100; the default is 1
 #     zonePriorities: {zone-a: 2}        # leaders in this zone
 #     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead
 #   tls: {mode: Required}                # clients must use TLS
 #   access: {mode: Enforce}              # and may do only what DtKvKeyspace and DtKvAccess objects allow
-#   keyspaces:                           # the namespaces that may have DtKvKeyspace objects, and their totals
-#     - {namespace: shop, quota: 20Gi, shards: 32}
 #   bootstrap:                           # only at the installation: begin with the data of a backup
 #     backup: {from: {url: "s3://bucket/orders", credentialsSecretName: bucket}, id: latest}
 spec:

@@ -1,5 +1,5 @@
-//! Runs the commands in the tour of the command line, the page about HTTP and the first steps of the README, and checks
-//! their output.
+//! Runs the commands in the tour of the command line, the pages about numbered groups and HTTP, and the first steps of
+//! the README, and checks their output.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program, run_program_with};
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 const README: &str = include_str!("../../../../README.md");
 const TOUR: &str = include_str!("../../../../client/docs/command-line.md");
+const GROUPS: &str = include_str!("../../../../client/docs/groups.md");
 const HTTP: &str = include_str!("../../../../client/docs/http.md");
 const WITHIN: Duration = Duration::from_secs(120);
 /// Prompt before each command on the page.
@@ -59,7 +60,7 @@ async fn the_tour_prints_what_it_says() -> Result<()> {
     let options = ClusterOptions::new(3, 8).in_plaintext();
     let cluster = Cluster::start("tour", "the tour starts with a new cluster", options).await?;
     cluster.dtkv(&["keyspace", "create", "config"]).await?.success()?;
-    prints_what_it_says(TOUR, &cluster).await?;
+    prints_what_it_says(&[TOUR, GROUPS].concat(), &cluster).await?;
     cluster.finish()
 }
 
