@@ -31,12 +31,16 @@ fn example(name: &str) -> Value {
     examples().into_iter().find(|(found, _)| found == name).expect("example").1
 }
 
-/// The examples of every release: objects that users have.
+/// The examples of every release: objects that users have. The folder of a release has only those that were new in it, or
+/// had changed in more than the version.
 #[test]
 fn objects_of_earlier_releases_are_accepted() {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     for release in std::fs::read_dir(released).expect("directory") {
-        accept(objects(&release.expect("entry").path()));
+        let release = release.expect("entry");
+        let version = release.file_name().to_string_lossy().into_owned();
+        let with_version = |(name, object)| (format!("{version}/{name}"), object);
+        accept(objects(&release.path()).into_iter().map(with_version).collect());
     }
 }
 

@@ -1,8 +1,0 @@
-# Every connection is encrypted, and clients may do only what DtKvAccess objects allow, like that in access.yaml.
-apiVersion: dtkv.dev/v1alpha1
-kind: DtKvCluster
-metadata: {name: orders}
-spec:
-  version: 0.20.0
-  tls: {mode: Required}
-  access: {mode: Enforce}
