@@ -8,12 +8,26 @@ use std::path::Path;
 
 const CHARTS: [&str; 2] = ["dtkv-cluster", "dtkv-operator"];
 
-/// Without the definitions, which have files and a test of their own.
-fn without_definitions(rendered: &str) -> String {
+/// The templates that end with a copy of a file, each with the line at which the copy begins.
+const COPIES: [(&str, &str); 2] =
+    [("templates/dashboard.yaml", "\ndata:\n"), ("templates/prometheusrule.yaml", "\nspec:\n")];
+
+/// Without the definitions, the dashboard and the alerts, which have files and tests of their own.
+fn without_copies(rendered: &str) -> String {
     let documents =
         rendered.split("---\n").filter(|document| !document.contains("kind: CustomResourceDefinition"));
-    let documents: Vec<&str> = documents.filter(|document| !document.trim().is_empty()).collect();
+    let documents: Vec<&str> =
+        documents.filter(|document| !document.trim().is_empty()).map(before_copy).collect();
     format!("---\n{}", documents.join("---\n"))
+}
+
+fn before_copy(document: &str) -> &str {
+    let source = document.lines().next().unwrap_or_default();
+    let copy = COPIES.iter().find(|(template, _)| source.ends_with(template));
+    match copy.and_then(|(_, line)| document.find(line)) {
+        Some(newline) => &document[..=newline],
+        None => document,
+    }
 }
 
 #[test]
@@ -23,7 +37,7 @@ fn what_is_rendered_is_as_it_was() {
         for values in value_files(name) {
             let rendered =
                 template(name, &values).unwrap_or_else(|why| panic!("{}: {why}", values.display()));
-            let rendered = without_definitions(&rendered);
+            let rendered = without_copies(&rendered);
             let golden = chart(name).join("tests/golden").join(values.file_name().expect("a file"));
             if std::env::var_os("DTKV_UPDATE_GOLDEN").is_some() {
                 std::fs::write(&golden, &rendered).expect("is written");

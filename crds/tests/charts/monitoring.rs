@@ -57,6 +57,22 @@ fn prometheus_understands_every_query_of_the_dashboard() {
 }
 
 #[test]
+fn the_chart_renders_the_dashboard_and_the_alerts_from_their_files() {
+    let directory = chart("dtkv-operator");
+    let read = |file: &str| std::fs::read_to_string(directory.join(file)).expect("file");
+    let values = directory.join("tests/values/everything.yaml");
+    let all = objects(&template("dtkv-operator", &values).expect("is rendered"));
+
+    let alerts: Value = serde_saphyr::from_str(&read("files/alerts.yaml")).expect("YAML");
+    assert_eq!(of_kind(&all, "PrometheusRule")[0]["spec"], alerts);
+
+    let dashboard: Value = serde_json::from_str(&read("files/dashboards/dtkv.json")).expect("JSON");
+    let config_maps = of_kind(&all, "ConfigMap");
+    let rendered = config_maps.iter().find_map(|map| map["data"]["dtkv.json"].as_str()).expect("a dashboard");
+    assert_eq!(serde_json::from_str::<Value>(rendered).expect("JSON"), dashboard);
+}
+
+#[test]
 fn metrics_are_collected_from_the_pods_that_there_are() {
     let values = chart("dtkv-operator").join("tests/values/everything.yaml");
     let all = objects(&template("dtkv-operator", &values).expect("is rendered"));
