@@ -27,7 +27,7 @@ use crate::group::leader::contact::Contact;
 use crate::group::leader::election::Search;
 use crate::group::leader::heartbeat::Heartbeat;
 use crate::group::leader::leader_view::LeaderView;
-use crate::group::leader::peer_liveness::{PeerLiveness, Unfed};
+use crate::group::leader::peer_liveness::{NoEntries, PeerLiveness};
 use crate::group::leader::progress::Progress;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::leader::vote_hold::VoteHold;
@@ -426,7 +426,7 @@ impl Group {
             && !self.has_gone_back()
             && self.is_recovered()
             && self.0.contact.is_recent(self.0.options.silence_max())
-            && self.unfed().is_none()
+            && self.no_entries().is_none()
             && self.commit_wait() <= self.0.options.silence_max()
             // An idle leader could not even note that it has been replaced.
             && (self.0.log.engine().disk_holds_writes_for() <= self.0.options.silence_max() || !self.is_leader())
@@ -442,10 +442,11 @@ impl Group {
             self.0.contact.age() > patience
                 && self.member_nodes().is_empty()
                 && !self.has_gone_back()
-                && self.unfed().is_none()
+                && self.no_entries().is_none()
                 && !planted::has(Mistake::EmptyReplicaAwaited)
         };
-        self.fatal_error().is_none() && (self.unfed() == Some(Unfed::LeftOut) || is_alone() || is_unused())
+        self.fatal_error().is_none()
+            && (self.no_entries() == Some(NoEntries::LeftOut) || is_alone() || is_unused())
     }
 
     /// Drops history for watches and cached log that exceed their limits. To be called for parked replicas as well.

@@ -2,7 +2,7 @@
 
 use crate::group::Group;
 use crate::group::consensus::types::TypeConfig;
-use crate::group::leader::peer_liveness::Unfed;
+use crate::group::leader::peer_liveness::NoEntries;
 use dtkv_contract::v1::{self, Consistency, Role};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -113,7 +113,7 @@ impl Group {
             integrity_detail,
             compared_index,
             pinned_ms: millis(self.pinned_for()),
-            starved: self.unfed() == Some(Unfed::Starved),
+            starved: self.no_entries() == Some(NoEntries::Starved),
             unloaded_bytes: self.unloaded_bytes().filter(|_| runs).unwrap_or(0),
         }
     }

@@ -1,8 +1,8 @@
 //! Checks regularly that the leaders on this node commit, and remembers what roll calls need to know of it.
 
 use crate::group::Group;
-use crate::group::leader::peer_liveness::Unfed;
-use crate::group::leader::progress::STALLS_OF_DISTRUST;
+use crate::group::leader::peer_liveness::NoEntries;
+use crate::group::leader::progress::COOLDOWN_STALLS;
 use crate::store::Store;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -12,7 +12,7 @@ use std::time::Instant;
 /// The results of the last check.
 #[derive(Debug, Default)]
 pub(super) struct Reviews {
-    pub unfed: FxHashMap<(NodeId, GroupId), Unfed>,
+    pub no_entries: FxHashMap<(NodeId, GroupId), NoEntries>,
     resigned_at: Option<Instant>,
 }
 
@@ -28,14 +28,15 @@ impl Store {
             // A parked group has nothing to commit, so only broken links concern it.
             led.filter(|group| is_any_cut || !group.is_parked()).cloned().collect()
         };
-        let (mut unfed, mut has_resigned) = (FxHashMap::default(), false);
+        let mut no_entries = FxHashMap::default();
+        let mut has_resigned = false;
         for group in due {
             let review = group.review_progress(now, resumed);
             has_resigned |= review.has_resigned;
-            unfed.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
+            no_entries.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
         }
         let mut reviews = self.0.progress.lock();
-        reviews.unfed = unfed;
+        reviews.no_entries = no_entries;
         if has_resigned {
             reviews.resigned_at = Some(now);
         }
@@ -43,8 +44,8 @@ impl Store {
 
     /// Whether a leader on this node has resigned recently.
     pub(super) fn has_resigned_recently(&self) -> bool {
-        let distrust = self.0.options.group.stall_max() * STALLS_OF_DISTRUST;
-        self.0.progress.lock().resigned_at.is_some_and(|at| at.elapsed() < distrust)
+        let cooldown = self.0.options.group.stall_max() * COOLDOWN_STALLS;
+        self.0.progress.lock().resigned_at.is_some_and(|at| at.elapsed() < cooldown)
     }
 
     /// Whether the disk has not responded for a while. Leaders hear of it well before they would resign.

@@ -8,7 +8,7 @@
 //! members do not follow it.
 
 use crate::group::leader::election::ASK_TIMEOUT;
-use crate::group::leader::peer_liveness::{PeerView, Unfed};
+use crate::group::leader::peer_liveness::{NoEntries, PeerView};
 use crate::store::{Inner, Store};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
@@ -163,8 +163,8 @@ impl Store {
         // A new connection takes two round trips.
         let quick_max = ASK_TIMEOUT.min(self.0.transport.options().connect_timeout / 2);
         self.0.peers.note_pace(node, sent.elapsed() > quick_max);
-        let starved = reply.starved.iter().map(|id| (GroupId(*id), Unfed::Starved));
-        let left_out = reply.left_out.iter().map(|id| (GroupId(*id), Unfed::LeftOut));
+        let starved = reply.starved.iter().map(|id| (GroupId(*id), NoEntries::Starved));
+        let left_out = reply.left_out.iter().map(|id| (GroupId(*id), NoEntries::LeftOut));
         let view = PeerView {
             unfed: starved.chain(left_out).collect(),
             reached: reply.reached.iter().copied().map(NodeId).collect(),
@@ -208,11 +208,11 @@ impl Store {
         let mut reply =
             pb::RollCallReply { reached, slow, asker_is_mute, cannot_forward, ..Default::default() };
         for (id, asked_term) in roll.groups.iter().zip(&roll.terms) {
-            let unfed = match roles.led.get(&GroupId(*id)).filter(|(term, _)| term == asked_term) {
+            let no_entries = match roles.led.get(&GroupId(*id)).filter(|(term, _)| term == asked_term) {
                 Some((_, members)) => match members.get(&from) {
-                    Some(_) if !asker_is_mute => reviews.unfed.get(&(from, GroupId(*id))).copied(),
-                    Some(true) => Some(Unfed::Starved),
-                    Some(false) | None => Some(Unfed::LeftOut),
+                    Some(_) if !asker_is_mute => reviews.no_entries.get(&(from, GroupId(*id))).copied(),
+                    Some(true) => Some(NoEntries::Starved),
+                    Some(false) | None => Some(NoEntries::LeftOut),
                 },
                 None if planted::has(Mistake::EveryLeaderConfirmed) => None,
                 None => {
@@ -220,9 +220,9 @@ impl Store {
                     None
                 }
             };
-            match unfed {
-                Some(Unfed::Starved) => reply.starved.push(*id),
-                Some(Unfed::LeftOut) => reply.left_out.push(*id),
+            match no_entries {
+                Some(NoEntries::Starved) => reply.starved.push(*id),
+                Some(NoEntries::LeftOut) => reply.left_out.push(*id),
                 None => {}
             }
         }

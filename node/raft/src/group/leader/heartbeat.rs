@@ -9,24 +9,35 @@ use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
 /// How long a follower may take to hear what is committed. Normally, the next append request tells it.
-const TOLD_WITHIN: Duration = Duration::from_secs(1);
+const COMMIT_SENT_WITHIN: Duration = Duration::from_secs(1);
 
-/// When the leader last checked whether a heartbeat is needed, and since when a follower has missed something.
+/// What a leader remembers between its checks whether a heartbeat is needed.
 #[derive(Debug, Default)]
-pub struct Heartbeat(Mutex<(Option<Instant>, Option<Instant>)>);
+pub struct Heartbeat(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    checked_at: Option<Instant>,
+    /// Since when a follower has not known the commit index.
+    commit_unsent_since: Option<Instant>,
+}
 
 impl Group {
     /// Sends a heartbeat if a follower has missed that something was committed, or starts elections without heartbeats.
     pub(in crate::group) fn send_heartbeat_if_needed(&self, now: Instant) {
         let interval = Duration::from_millis(self.0.options.heartbeat_interval_ms);
         let mut state = self.0.heartbeat.0.lock();
-        let (checked, untold) = &mut *state;
-        if !self.is_leader() || checked.is_some_and(|last| now < last + interval) {
+        if !self.is_leader() || state.checked_at.is_some_and(|last| now < last + interval) {
             return;
         }
-        *checked = Some(now);
-        *untold = (!self.0.contact.has_told_all()).then_some(untold.unwrap_or(now));
-        if self.has_earlier_members() || untold.is_some_and(|since| now >= since + TOLD_WITHIN) {
+        state.checked_at = Some(now);
+        if self.0.contact.has_told_all() {
+            state.commit_unsent_since = None;
+        } else {
+            state.commit_unsent_since.get_or_insert(now);
+        }
+        let is_overdue = state.commit_unsent_since.is_some_and(|since| now >= since + COMMIT_SENT_WITHIN);
+        if self.has_earlier_members() || is_overdue {
             let raft = self.raft();
             let trigger = raft.trigger();
             // If openraft is too busy to take it, the next one comes soon.

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 /// Measures how long a value has stood still although it should move.
-#[derive(Debug)]
-pub struct Standstill<T>(pub Option<(T, Instant)>);
+#[derive(Debug, Default)]
+pub struct Standstill<T>(Option<(T, Instant)>);
 
 impl<T: PartialEq> Standstill<T> {
     /// `value` is None while it need not move.
@@ -18,6 +18,22 @@ impl<T: PartialEq> Standstill<T> {
     /// How long it has stood still by then.
     pub fn until(&self, now: Instant) -> Duration {
         self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(*since))
+    }
+}
+
+/// Measures how long a condition has held without a break.
+#[derive(Debug, Default)]
+pub struct Streak(Standstill<()>);
+
+impl Streak {
+    /// Zero at the first check at which it holds.
+    pub fn measure(&mut self, holds: bool, now: Instant) -> Duration {
+        self.0.measure(holds.then_some(()), now)
+    }
+
+    /// Starts again at the next check.
+    pub fn reset(&mut self) {
+        *self = Streak::default();
     }
 }
 

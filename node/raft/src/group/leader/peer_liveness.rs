@@ -23,18 +23,22 @@ const SLOW_AFTER: u64 = 5;
 
 /// Why a follower gets no entries from its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfed {
+pub enum NoEntries {
     /// It is a voter, and they do not reach it.
     Starved,
     /// It needs a snapshot, is a learner, or is no member any more.
     LeftOut,
 }
 
+/// The name of [`NoEntries`] up to 0.24.0.
+#[doc(hidden)]
+pub use NoEntries as Unfed;
+
 /// The last answer of a node to a roll call.
 #[derive(Debug, Default)]
 pub struct PeerView {
     /// The groups that it leads, and in which the replica on this node gets no entries.
-    pub unfed: FxHashMap<GroupId, Unfed>,
+    pub unfed: FxHashMap<GroupId, NoEntries>,
     /// The nodes that it reaches.
     pub reached: Vec<NodeId>,
     /// Those of them that answer it slowly, or to which it cannot forward calls.
@@ -245,7 +249,7 @@ impl PeerLiveness {
     }
 
     /// Why the replica on this node gets no entries from that leader; None if it does.
-    pub fn unfed(&self, leader: NodeId, group: GroupId) -> Option<Unfed> {
+    pub fn unfed(&self, leader: NodeId, group: GroupId) -> Option<NoEntries> {
         self.all.read().get(&leader)?.view.lock().unfed.get(&group).copied()
     }
 

@@ -107,7 +107,8 @@ impl Source for Group {
 
     fn lag(&self) -> Duration {
         // That the leader's node answers says nothing about a replica that gets no entries from it.
-        let lag = if self.unfed().is_some() { self.0.contact.data_age() } else { self.0.contact.silence() };
+        let lag =
+            if self.no_entries().is_some() { self.0.contact.data_age() } else { self.0.contact.silence() };
         lag.unwrap_or(Duration::MAX)
     }
 

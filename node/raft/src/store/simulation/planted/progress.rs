@@ -3,7 +3,7 @@
 use super::super::cluster::GROUP;
 use super::super::network::{Fate, Flow};
 use super::{Cluster, Play, Setup, finds, finds_with};
-use crate::group::leader::progress::STALLS_OF_DISTRUST;
+use crate::group::leader::progress::COOLDOWN_STALLS;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, failure::Reason};
@@ -289,7 +289,7 @@ fn a_resignation_for_another_cause_does_not_keep_a_slow_leader() {
         cluster.lead(1).await;
         cluster.network.set_all(1, &cluster.ids(), Flow::Far);
         // Half of the time for which a resignation in vain is remembered.
-        let limit = patient_setup().group.stall_max() * STALLS_OF_DISTRUST / 2;
+        let limit = patient_setup().group.stall_max() * COOLDOWN_STALLS / 2;
         timeout(limit, cluster.leader_among(&[2, 3])).await.expect("n1 has resigned");
     });
     assert_eq!(violations, Vec::<String>::new());

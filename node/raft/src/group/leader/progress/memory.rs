@@ -1,0 +1,69 @@
+//! What a leader remembers from one check to the next, and when it forgets that.
+
+use super::observation::Observation;
+use crate::group::leader::pace::{CommitTime, Standstill, Streak};
+use dtkv_node_base::ids::NodeId;
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// The state of the check.
+#[derive(Debug)]
+pub struct Memory {
+    pub term: u64,
+    pub checked_at: Instant,
+    /// The index that a quorum has, and the applied index, while the leader has work.
+    pub stall: Standstill<(u64, u64)>,
+    pub commit_time: CommitTime,
+    /// The last check at which no other leader could have done better.
+    pub no_better_leader_at: Instant,
+    /// A majority seems unable to call the leader.
+    pub majority_cannot_call: Streak,
+    /// The leader hears voters although no quorum answers in time.
+    pub heard_without_quorum: Streak,
+    /// The roll calls of a majority do not arrive.
+    pub roll_calls_missing: Streak,
+    /// The index of each follower, while it is behind.
+    pub followers: BTreeMap<NodeId, Standstill<u64>>,
+    /// The last resignation because a majority could not call the leader. Only this outlasts a term or a pause.
+    pub resigned_as_unreachable: Option<Resignation>,
+}
+
+/// When a leader resigned.
+#[derive(Clone, Copy, Debug)]
+pub struct Resignation {
+    pub term: u64,
+    pub at: Instant,
+}
+
+impl Memory {
+    /// The memory with which a check begins: the earlier one, without what no longer holds.
+    pub fn carried_over(earlier: Option<Memory>, seen: &Observation) -> Memory {
+        let Some(mut memory) = earlier else { return Memory::new(seen, None) };
+        if memory.term != seen.term || memory.checked_at < seen.resumed {
+            return Memory::new(seen, memory.resigned_as_unreachable);
+        }
+        // Parked groups are checked only while something is wrong, so all may have been well in between.
+        if seen.now > memory.checked_at + seen.stall_max {
+            memory.majority_cannot_call.reset();
+            memory.heard_without_quorum.reset();
+            memory.commit_time = CommitTime::default();
+        }
+        memory.checked_at = seen.now;
+        memory
+    }
+
+    fn new(seen: &Observation, resigned_as_unreachable: Option<Resignation>) -> Memory {
+        Memory {
+            term: seen.term,
+            checked_at: seen.now,
+            stall: Standstill::default(),
+            commit_time: CommitTime::default(),
+            no_better_leader_at: seen.resumed,
+            majority_cannot_call: Streak::default(),
+            heard_without_quorum: Streak::default(),
+            roll_calls_missing: Streak::default(),
+            followers: BTreeMap::new(),
+            resigned_as_unreachable,
+        }
+    }
+}
