@@ -1,7 +1,13 @@
-//! Proves that a property test finds a planted mistake.
+//! Helps tests prove that they find a planted mistake.
 
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseResult, TestError, TestRng, TestRunner};
+
+/// Whether slow tests also run with their planted mistakes, which tests the test and not the product. `e2e/test --all`
+/// asks for that by setting `DTKV_TEST_PLANTED`.
+pub fn are_wanted() -> bool {
+    std::env::var_os("DTKV_TEST_PLANTED").is_some()
+}
 
 /// Asserts that a property holds, and that it fails while the result of `plant` lives.
 pub fn assert_found<S: Strategy, Planted>(

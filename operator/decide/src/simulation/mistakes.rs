@@ -7,15 +7,15 @@ use crate::planted::{Mistake, plant};
 use crate::policy::{Policy, ZoneRule};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-fn finds(zones: usize, seed: u64, mistake: Mistake, policy: Policy, events: &[Event]) -> String {
-    let all: Vec<Event> = [Event::Wait(30)].iter().chain(events).cloned().collect();
-    run(policy.clone(), zones, seed, &all);
+/// Asserts that a history fails with the mistake, and with a message that contains `how`.
+pub(super) fn assert_fails(mistake: Mistake, how: &str, history: impl FnOnce()) {
     plant(Some(mistake));
-    let outcome = catch_unwind(AssertUnwindSafe(|| run(policy, zones, seed, &all)));
+    let outcome = catch_unwind(AssertUnwindSafe(history));
     plant(None);
     let panic = outcome.expect_err("it was not found");
-    let text = panic.downcast_ref::<String>().cloned();
-    text.unwrap_or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()).unwrap_or_default())
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let found = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+    assert!(found.contains(how), "found otherwise: {found}");
 }
 
 fn assert_finds(mistake: Mistake, policy: Policy, events: &[Event], how: &str) {
@@ -23,8 +23,12 @@ fn assert_finds(mistake: Mistake, policy: Policy, events: &[Event], how: &str) {
 }
 
 fn assert_finds_in(zones: usize, seed: u64, mistake: Mistake, policy: Policy, events: &[Event], how: &str) {
-    let found = finds(zones, seed, mistake, policy, events);
-    assert!(found.contains(how), "found otherwise: {found}");
+    let all: Vec<Event> = [Event::Wait(30)].iter().chain(events).cloned().collect();
+    run(policy.clone(), zones, seed, &all);
+    // A mistake that never lets the cluster rest takes thousands of reconciles.
+    if dtkv_checker::planted::are_wanted() {
+        assert_fails(mistake, how, || run(policy, zones, seed, &all));
+    }
 }
 
 #[test]
@@ -50,23 +54,13 @@ fn finds_groups_that_are_laid_out_anew() {
 
 #[test]
 fn finds_an_operator_that_is_not_in_charge() {
-    let found = {
-        plant(Some(Mistake::EpochIgnored));
-        let outcome = catch_unwind(|| {
-            let mut world = super::world::World::new(policy(3, 4, 3), 0, 7);
-            let mut operator = Operator::new();
-            live_through(
-                &mut world,
-                &mut operator,
-                &[Event::Wait(30), Event::OperatorDies(0), Event::Wait(1)],
-            );
-            operator.epoch = 0;
-            live_through(&mut world, &mut operator, &[Event::Nodes(4), Event::Wait(5)]);
-        });
-        plant(None);
-        outcome.expect_err("it was not found")
-    };
-    assert!(found.downcast_ref::<String>().is_some_and(|text| text.contains("I13")));
+    assert_fails(Mistake::EpochIgnored, "I13", || {
+        let mut world = super::world::World::new(policy(3, 4, 3), 0, 7);
+        let mut operator = Operator::new();
+        live_through(&mut world, &mut operator, &[Event::Wait(30), Event::OperatorDies(0), Event::Wait(1)]);
+        operator.epoch = 0;
+        live_through(&mut world, &mut operator, &[Event::Nodes(4), Event::Wait(5)]);
+    });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Proves that the simulation finds mistakes. Every mistake of [`dtkv_node_base::planted`] has a script that provokes
-//! it: with the mistake there must be a violation, and none without it.
+//! it: with the mistake there must be a violation, and none without it. The run with the mistake needs
+//! `DTKV_TEST_PLANTED`, which `e2e/test --all` sets.
 
 mod busy_disks;
 mod disks;
@@ -114,7 +115,7 @@ fn play<F: Future<Output = ()>>(
     violations
 }
 
-/// Checks that the script finds the mistake, and finds nothing without it.
+/// Checks that the script finds nothing without the mistake and, if planted mistakes are wanted, that it finds the mistake.
 fn finds<F: Future<Output = ()>>(mistake: Mistake, script: impl Fn(Play) -> F) {
     finds_with(&Setup::script(), mistake, script);
 }
@@ -122,6 +123,9 @@ fn finds<F: Future<Output = ()>>(mistake: Mistake, script: impl Fn(Play) -> F) {
 fn finds_with<F: Future<Output = ()>>(setup: &Setup, mistake: Mistake, script: impl Fn(Play) -> F) {
     let right = play(setup, None, &script);
     assert!(right.is_empty(), "nothing was planted, and this was found: {right:#?}");
+    if !dtkv_checker::planted::are_wanted() {
+        return;
+    }
     let mut tries = (1..=TRIES).map(|number| (number, play(setup, Some(mistake), &script)));
     let found = tries.find(|(_, found)| !found.is_empty());
     let (number, found) = found.unwrap_or_else(|| panic!("{mistake:?} was not found"));
@@ -514,7 +518,7 @@ fn a_replica_that_starts_again_too_early_is_found() {
             cluster.put_somewhere("another key", b"1").await;
             cluster.wait_equal(&[1, 2, 3]).await;
         };
-        if tokio::time::timeout(Duration::from_secs(40), goes_on).await.is_err() {
+        if tokio::time::timeout(play.patience(), goes_on).await.is_err() {
             play.violation("a replica has stopped applying entries");
         }
     });

@@ -5,6 +5,7 @@ use crate::observed::{NodeId, Reach};
 use crate::planted::{Mistake, plant};
 use crate::policy::{Policy, ReplaceRule};
 use crate::recovery::{Phase, Recovery};
+use crate::simulation::mistakes::assert_fails;
 use crate::simulation::*;
 
 /// A cluster that has lost these volumes, with a recovery that names them.
@@ -135,10 +136,13 @@ fn finds_a_survivor_with_a_shorter_log() {
 }
 
 #[test]
-#[should_panic(expected = "no rest")]
 fn finds_an_old_generation_that_is_kept() {
-    plant(Some(Mistake::GenerationKept));
-    an_approved_recovery_revives_exactly_the_groups_without_a_quorum();
+    if !dtkv_checker::planted::are_wanted() {
+        println!("skipped: it only proves that a planted mistake is found; set DTKV_TEST_PLANTED to run it");
+        return;
+    }
+    let history = an_approved_recovery_revives_exactly_the_groups_without_a_quorum;
+    assert_fails(Mistake::GenerationKept, "no rest", history);
 }
 
 #[test]
