@@ -80,7 +80,8 @@ struct Run {
 
 impl Run {
     fn new(memory_bytes_max: usize) -> Run {
-        let dir = tempfile::tempdir().unwrap();
+        // In memory if possible. Every start of the engine syncs many files, which proves nothing without a crash.
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let mut run = Run { dir, memory_bytes_max, store: None, model: Model::default() };
         run.reopen();
         run
