@@ -158,6 +158,8 @@ fn controller_manager() -> Vec<String> {
         // Nodes renew their `Lease` every 4 s, see the kubelet's configuration.
         "--node-monitor-grace-period=20s",
         "--node-monitor-period=2s",
+        // A claim that could not be bound at the first attempt waits for the next period.
+        "--pvclaimbinder-sync-period=2s",
     ]));
     arguments.push(format!("--root-ca-file={INSIDE}/pki/ca.crt"));
     arguments.push(format!("--service-account-private-key-file={INSIDE}/pki/service-accounts.key"));
@@ -182,6 +184,8 @@ fn kubelet(node: u32, settings: &Settings) -> Vec<String> {
         ),
         format!("--root-dir={home}/kubelet"),
         format!("--cert-dir={home}/pki"),
+        // No test reads the statistics of containers.
+        "--housekeeping-interval=1m".to_owned(),
     ]
 }
 

@@ -97,7 +97,8 @@ fn cni(node: u32) -> String {
 fn kubelet(node: u32, cgroup: &str) -> String {
     let home = format!("{INSIDE}/n{node}");
     let pki = format!("{INSIDE}/pki");
-    // Kubernetes notices a disconnected node after about 20 s, see also the controller manager.
+    // Kubernetes notices a disconnected node after about 20 s, see also the controller manager. A changed Secret
+    // or ConfigMap reaches a pod with its next sync.
     format!(
         r#"apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -119,7 +120,7 @@ clusterDNS: [{CONTROL_PLANE}]
 resolvConf: {INSIDE}/empty
 nodeLeaseDurationSeconds: 16
 nodeStatusUpdateFrequency: 4s
-syncFrequency: 10s
+syncFrequency: 3s
 evictionHard: {{memory.available: "100Mi", nodefs.available: "1%", imagefs.available: "1%", nodefs.inodesFree: "1%"}}
 imageGCHighThresholdPercent: 100
 volumePluginDir: {home}/plugins

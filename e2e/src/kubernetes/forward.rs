@@ -26,6 +26,7 @@ pub fn to_tcp(listener: UnixListener, target: (&'static str, u16)) {
             tokio::spawn(async move {
                 // If the API server is down, the caller's connection is closed.
                 if let Ok(mut outer) = TcpStream::connect(target).await {
+                    send_at_once(&outer);
                     let _ = tokio::io::copy_bidirectional(&mut inner, &mut outer).await;
                 }
             });
@@ -50,8 +51,15 @@ pub async fn to_unix(listener: TcpListener, name: &'static str) -> Result<()> {
         let (mut outer, _) = listener.accept().await?;
         tokio::spawn(async move {
             if let Ok(mut inner) = UnixStream::connect(name).await {
+                send_at_once(&outer);
                 let _ = tokio::io::copy_bidirectional(&mut outer, &mut inner).await;
             }
         });
     }
+}
+
+/// With Nagle's algorithm, the second part of a message waits for the delayed acknowledgement of the first.
+fn send_at_once(stream: &TcpStream) {
+    // Fails only if the connection is closed.
+    let _ = stream.set_nodelay(true);
 }

@@ -6,11 +6,13 @@ use super::tools;
 use crate::cluster::host;
 use crate::image::{Kind, Recipe};
 use anyhow::{Context, Result};
+use futures::future::try_join_all;
 use tokio::sync::{Mutex, OnceCell};
 
 /// Environment variable with the registry and path of the images, for an existing cluster.
 pub const REPOSITORY: &str = "DTKV_IMAGE_REPOSITORY";
 
+const TAG: &str = env!("CARGO_PKG_VERSION");
 const KINDS: [Kind; 4] = [Kind::Node, Kind::Operator, Kind::Sample, Kind::Busybox];
 
 /// The images and definitions that a cluster already has.
@@ -33,10 +35,10 @@ impl Kubernetes {
     /// # Errors
     /// When a program has not been built, or the cluster rejects a definition.
     pub async fn prepare(&self) -> Result<()> {
-        for kind in KINDS {
-            self.image(kind).await?;
-        }
-        self.definitions().await
+        let mut loaded = self.prepared.images.lock().await;
+        tokio::try_join!(try_join_all(KINDS.map(|kind| self.load_image(kind))), self.definitions())?;
+        loaded.extend(KINDS);
+        Ok(())
     }
 
     /// Installs the custom resource definitions on the first call.
@@ -67,28 +69,34 @@ impl Kubernetes {
     /// # Errors
     /// When a program has not been built.
     pub async fn image(&self, kind: Kind) -> Result<String> {
-        let tag = env!("CARGO_PKG_VERSION").to_owned();
         if self.state().is_err() {
             let repository = std::env::var(REPOSITORY);
             let repository =
                 repository.with_context(|| format!("{REPOSITORY} must name the repository of the images"))?;
-            return Ok(format!("{repository}/{}:{tag}", kind.name()));
+            return Ok(format!("{repository}/{}:{TAG}", kind.name()));
         }
-        let recipe = Recipe {
-            bin_dir: host::program_directory()?,
-            out: host::scratch_directory()?.join("images"),
-            repository: "localhost/dtkv".to_owned(),
-            tag,
-            revision: None,
-            pause: tools::cached("pause"),
-        };
         let mut loaded = self.prepared.images.lock().await;
-        if loaded.contains(&kind) {
-            return Ok(recipe.reference(kind));
+        if !loaded.contains(&kind) {
+            self.load_image(kind).await?;
+            loaded.push(kind);
         }
-        let written = tokio::task::spawn_blocking(move || recipe.write(kind)).await??;
-        self.load_images(&[written.path]).await?;
-        loaded.push(kind);
-        Ok(written.reference)
+        Ok(recipe()?.reference(kind))
     }
+
+    async fn load_image(&self, kind: Kind) -> Result<()> {
+        let recipe = recipe()?;
+        let written = tokio::task::spawn_blocking(move || recipe.write(kind)).await??;
+        self.load_images(&[written.path]).await
+    }
+}
+
+fn recipe() -> Result<Recipe> {
+    Ok(Recipe {
+        bin_dir: host::program_directory()?,
+        out: host::scratch_directory()?.join("images"),
+        repository: "localhost/dtkv".to_owned(),
+        tag: TAG.to_owned(),
+        revision: None,
+        pause: tools::cached("pause"),
+    })
 }

@@ -4,15 +4,17 @@
 use super::layout::State;
 use super::ready::client_config;
 use anyhow::{Context, Result};
+use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::{Patch, PatchParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
+use std::pin::pin;
 use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs forever, and retries when the API server does not respond.
+/// Runs forever, and starts a new watch when one ends or fails.
 pub async fn run(state: State) {
     loop {
         if let Err(error) = serve(&state).await {
@@ -25,14 +27,16 @@ pub async fn run(state: State) {
 async fn serve(state: &State) -> Result<()> {
     let client = Client::try_from(client_config(&state.kubeconfig()).await?).context("client")?;
     let claims: Api<PersistentVolumeClaim> = Api::all(client.clone());
-    loop {
-        for claim in claims.list(&ListParams::default()).await? {
-            if let Some(size) = new_size(&claim) {
-                resize(&client, &claim, &size).await.with_context(|| claim.name_any())?;
-            }
+    // From version 0, a watch begins with all existing claims.
+    let mut events = pin!(claims.watch(&WatchParams::default(), "0").await?);
+    while let Some(event) = events.try_next().await? {
+        if let WatchEvent::Added(claim) | WatchEvent::Modified(claim) = event
+            && let Some(size) = new_size(&claim)
+        {
+            resize(&client, &claim, &size).await.with_context(|| claim.name_any())?;
         }
-        tokio::time::sleep(PAUSE).await;
     }
+    Ok(())
 }
 
 /// The size that a bound claim requests, if it differs from the current one. The API server prevents shrinking.

@@ -17,6 +17,8 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(100);
 /// Pause before a component is restarted.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The components collect garbage a third as often as by default, and their heaps grow twice as large.
+const GOGC: &str = "300";
 
 /// Runs until standard input is closed, because the guard has exited or stops the cluster.
 ///
@@ -103,6 +105,7 @@ fn run_once(state: &State, settings: &Settings, component: Component) -> Result<
     command.extend(component.command(settings));
     let mut process = Command::new(&command[0]);
     process.args(&command[1..]).env("PATH", &settings.path).env("HOME", "/tmp").current_dir("/");
+    process.env("GOGC", GOGC);
     process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child = process.spawn().with_context(|| format!("start {}", command[0]))?;
     state.write(&format!("pids/{component}"), child.id().to_string())?;
