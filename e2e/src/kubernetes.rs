@@ -36,6 +36,7 @@ mod resizer;
 mod shared;
 mod supervisor;
 pub mod tools;
+mod watch;
 
 pub use bucket::Bucket;
 pub use component::Component;

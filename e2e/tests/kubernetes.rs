@@ -13,7 +13,6 @@ mod kubernetes {
         mod tear_down;
     }
     mod cluster;
-    mod impatient;
     mod languages;
     mod operator_day_two;
     mod operator_disasters;

@@ -1,7 +1,8 @@
 //! Waits for a condition, never for a time that should be enough.
 //!
-//! Tests that return errors call [`wait_until`]. Tests that panic call [`eventually`], or [`eventually_blocking`] if they
-//! have no runtime. All of them use tokio's clock, so they also work when it is paused.
+//! Tests that return errors call [`wait_until`] or [`poll_slowly`]. Tests that panic call [`eventually`], or
+//! [`eventually_blocking`] if they have no runtime. All of them use tokio's clock, so they also work when it is
+//! paused.
 
 use anyhow::{Result, bail};
 use std::fmt::Debug;
@@ -65,6 +66,28 @@ impl<T, Found: Debug> Observation for Result<T, Found> {
 pub async fn wait_until<O: Observation>(
     what: &str,
     within: Duration,
+    check: impl AsyncFnMut() -> Result<O>,
+) -> Result<O::Value> {
+    repeat(what, within, Duration::from_millis(50), check).await
+}
+
+/// Like [`wait_until`], for an expensive check, such as one that runs `kubectl` or downloads a log. The pause grows from
+/// 250 ms to 1 s, so it may miss a brief state.
+///
+/// # Errors
+/// When the condition does not hold within `within`.
+pub async fn poll_slowly<O: Observation>(
+    what: &str,
+    within: Duration,
+    check: impl AsyncFnMut() -> Result<O>,
+) -> Result<O::Value> {
+    repeat(what, within, Duration::from_millis(250), check).await
+}
+
+async fn repeat<O: Observation>(
+    what: &str,
+    within: Duration,
+    first_pause: Duration,
     mut check: impl AsyncFnMut() -> Result<O>,
 ) -> Result<O::Value> {
     let timer = Timer::start(what, within);
@@ -73,9 +96,7 @@ pub async fn wait_until<O: Observation>(
             Ok(value) => return Ok(value),
             Err(last) => {
                 let pause = timer.began.elapsed() / 50;
-                timer
-                    .pause(pause.clamp(Duration::from_millis(50), Duration::from_millis(200)), &last)
-                    .await?;
+                timer.pause(pause.clamp(first_pause, 4 * first_pause), &last).await?;
             }
         }
     }

@@ -2,7 +2,7 @@
 //! service that writes.
 
 use super::namespace::{Namespace, is_pod_ready};
-use crate::checker::wait::wait_until;
+use crate::checker::wait::poll_slowly;
 use crate::image::Kind;
 use crate::sample::{Record, now_ms};
 use anyhow::{Context, Result, ensure};
@@ -21,6 +21,20 @@ pub const LONG: Duration = Duration::from_secs(300);
 
 /// Name of the operator's Helm release in a test's namespace.
 pub const RELEASE: &str = "dtkv-operator";
+
+/// Shortens the operator's grace periods of up to a minute. It still observes each situation more than once.
+pub const GRACE_LIMIT: &str = "--grace-limit=5";
+
+/// Settings of the nodes that shorten waits.
+const SETTINGS: [(&str, &str); 3] = [
+    // When all pods are deleted at once, the last leader looks for a successor for this long: by default a minute.
+    ("node.handover_timeout_ms", "3000"),
+    ("tls.reload_interval_ms", "1000"),
+    ("access.reload_interval_ms", "1000"),
+];
+
+/// Pause between two writes to a group, in ms. More writes would take processor time from the operator and Kubernetes.
+const WRITER_PAUSE_MS: &str = "100";
 
 /// Names of the custom resource definitions.
 pub const DEFINITIONS: [&str; 8] = [
@@ -53,14 +67,15 @@ pub struct Managed {
 }
 
 impl Managed {
-    /// Installs the operator with its chart and additional arguments for `helm install`. The custom resource
-    /// definitions are installed once for all tests.
+    /// Installs one operator pod with [`GRACE_LIMIT`]. The arguments for `helm install` may override both, with
+    /// `replicaCount` and `extraArgs`. The custom resource definitions are installed once for all tests.
     ///
     /// # Errors
     /// When an installation fails.
     pub async fn install(namespace: Namespace, name: &str, arguments: &[&str]) -> Result<Managed> {
         let managed = Managed::without_operator(namespace, name).await?;
-        let mut all = vec!["--set", "crds.install=false"];
+        let defaults = format!("crds.install=false,replicaCount=1,extraArgs={{{GRACE_LIMIT}}}");
+        let mut all = vec!["--set", &defaults];
         all.extend(arguments);
         managed.helm("install", &all).await?;
         Ok(managed)
@@ -109,6 +124,13 @@ impl Managed {
         spec.image = Some(self.image.clone());
         spec.storage.size.0 = "1Gi".to_owned();
         spec.upgrade.min_ready_seconds = 1;
+        spec.settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let node = json!({
+            "name": names::CONTAINER_NODE,
+            "startupProbe": { "periodSeconds": 1 },
+            "readinessProbe": { "periodSeconds": 1, "failureThreshold": 3 },
+        });
+        spec.pod_template.spec = json!({ "containers": [node] }).as_object().cloned();
         spec
     }
 
@@ -209,7 +231,8 @@ impl Managed {
     /// When it does not start, or no writes are acknowledged.
     pub async fn start_writer_with(&self, credentials: &[Value]) -> Result<()> {
         let groups = self.object().await?.spec.groups.count.to_string();
-        self.start_sample(self.writer, &["write", "--groups", &groups], credentials).await?;
+        let command = ["write", "--groups", &groups, "--pause-ms", WRITER_PAUSE_MS];
+        self.start_sample(self.writer, &command, credentials).await?;
         self.more_writes(5).await
     }
 
@@ -284,7 +307,7 @@ impl Managed {
             let more = self.record().await?.writes_since(&before, groups);
             Ok((more >= count).then_some(()))
         };
-        wait_until(&format!("each group acknowledges {count} more writes"), LONG, ask).await
+        poll_slowly(&format!("each group acknowledges {count} more writes"), LONG, ask).await
     }
 
     /// Runs a step while the writer is active, and prints its duration and the longest stall.
@@ -343,7 +366,7 @@ impl Managed {
         self.namespace.api::<DtKvCluster>().delete(&self.name, &DeleteParams::default()).await?;
         self.namespace.wait_gone::<DtKvCluster>(&self.name, LONG).await?;
         let ask = async || Ok(self.pods().await?.is_empty().then_some(()));
-        wait_until("the pods of the deleted cluster are gone", LONG, ask).await
+        poll_slowly("the pods of the deleted cluster are gone", LONG, ask).await
     }
 
     /// The pods of the operator.
@@ -382,7 +405,7 @@ impl Managed {
         };
         self.namespace.wait_for(RELEASE, LONG, scaled).await?;
         let ask = async || Ok((self.operators().await?.len() == replicas as usize).then_some(()));
-        wait_until(&format!("the operator has {replicas} pods"), LONG, ask).await
+        poll_slowly(&format!("the operator has {replicas} pods"), LONG, ask).await
     }
 
     /// Restores the state before the first installation: no operator and no custom resource definitions. Deletes all

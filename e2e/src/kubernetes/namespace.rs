@@ -1,8 +1,7 @@
 //! A Kubernetes namespace for one test.
 
 use super::shared::Kubernetes;
-use super::tools;
-use crate::checker::wait::wait_until;
+use super::{tools, watch};
 use crate::cluster::Output;
 use anyhow::{Context, Result};
 use k8s_openapi::NamespaceResourceScope;
@@ -139,17 +138,8 @@ impl Namespace {
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
         K::DynamicType: Default,
     {
-        let kind = K::kind(&K::DynamicType::default()).into_owned();
-        let mut last = "does not exist".to_owned();
-        let api = self.api::<K>();
-        let what = format!("{kind} {name} satisfies the condition");
-        let waited = wait_until(&what, within, async || {
-            let Some(object) = api.get_opt(name).await? else { return Ok(None) };
-            last = format!("was last seen as {object:?}");
-            Ok(wanted(&object).then_some(object))
-        });
-        let result = waited.await;
-        result.with_context(|| format!("{kind} {name} {last}"))
+        let object = self.watch(name, within, &|state: Option<&K>| state.is_some_and(&wanted)).await?;
+        object.context("the object is missing")
     }
 
     /// Waits until an object no longer exists.
@@ -161,9 +151,23 @@ impl Namespace {
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
         K::DynamicType: Default,
     {
+        self.watch(name, within, &|state: Option<&K>| state.is_none()).await.map(drop)
+    }
+
+    async fn watch<K>(
+        &self,
+        name: &str,
+        within: Duration,
+        wanted: &dyn Fn(Option<&K>) -> bool,
+    ) -> Result<Option<K>>
+    where
+        K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
+        K::DynamicType: Default,
+    {
         let api = self.api::<K>();
-        let ask = async || Ok(api.get_opt(name).await?.is_none().then_some(()));
-        wait_until(&format!("{name} is gone"), within, ask).await
+        // The future holds several objects, and unoptimized callers reserve stack for each of their waits.
+        let state = Box::pin(watch::until(&api, name, within, wanted)).await;
+        state.with_context(|| format!("wait for {} {name}", K::kind(&K::DynamicType::default())))
     }
 
     /// Waits until a pod is ready.
@@ -250,6 +254,10 @@ impl Namespace {
         self.is_finished = true;
         let all: Api<NamespaceObject> = Api::all(self.client.clone());
         all.delete(&self.name, &DeleteParams::default()).await.context("delete the namespace")?;
+        // Kubernetes begins to empty the namespace after 5 s, and a node may take another minute to stop. The next tests
+        // need the processor.
+        let soon = DeleteParams::default().grace_period(1);
+        let _ = self.api::<Pod>().delete_collection(&soon, &ListParams::default()).await;
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER, SERVICES, restarts, web};
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
@@ -53,7 +53,7 @@ async fn pods_reach_each_other_by_name_across_nodes_and_on_one() -> Result<()> {
             // another pod.
             for _ in 0..4 {
                 let fetch = async || Ok(Some(namespace.exec(from, &["wget", "-q", "-O", "-", to]).await?));
-                let content = wait_until(&format!("{from} reaches {to}"), LONG, fetch).await?;
+                let content = poll_slowly(&format!("{from} reaches {to}"), LONG, fetch).await?;
                 ensure!(content.contains("nonroot"), "{content}");
             }
         }

@@ -3,7 +3,7 @@
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::names;
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Namespace, is_pod_ready};
@@ -74,7 +74,7 @@ async fn progress(namespace: &Namespace, language: Language) -> Result<()> {
         // Errors of the examples end the wait at once; those of the API server do not.
         Ok(is_reached().map(|it| it.then_some(())).transpose())
     };
-    wait_until("more writes and their events", LONG, ask).await.flatten().context(language)
+    poll_slowly("more writes and their events", LONG, ask).await.flatten().context(language)
 }
 
 /// Waits until each language holds its lock and is registered.
@@ -88,7 +88,7 @@ async fn wait_owned(managed: &Managed) -> Result<()> {
         }
         Ok(Some(()))
     };
-    wait_until("all locks and registrations exist", LONG, ask).await
+    poll_slowly("all locks and registrations exist", LONG, ask).await
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvRebalance, NodeState, RebalanceMode, RebalancePhase, condition, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::{poll_slowly, wait_until};
 use dtkv_e2e::cluster::{Output, host};
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
@@ -68,10 +68,12 @@ async fn nothing_happens_while_paused(managed: &Managed) -> Result<()> {
         status.observed_generation == object.metadata.generation && is_frozen
     };
     managed.wait(LONG, is_paused).await?;
-    tokio::time::sleep(A_WHILE).await;
+    let a_while = tokio::time::sleep(A_WHILE);
+    managed.more_writes(20).await?;
+    a_while.await;
     ensure!(managed.ids().await? == [1, 2, 3, 4], "a paused cluster got nodes {:?}", managed.ids().await?);
     ensure!(managed.pods().await?.len() == 4, "a paused cluster got another pod");
-    managed.more_writes(20).await
+    Ok(())
 }
 
 async fn volumes_grow(managed: &Managed) -> Result<()> {
@@ -82,7 +84,7 @@ async fn volumes_grow(managed: &Managed) -> Result<()> {
         let has_grown = |(asked, has): &(String, String)| asked == "2Gi" && has == "2Gi";
         Ok((sizes.len() == 5 && sizes.iter().all(has_grown)).then_some(()))
     };
-    wait_until("5 volumes have the new size", LONG, ask).await?;
+    poll_slowly("5 volumes have the new size", LONG, ask).await?;
     managed.wait_settled().await?;
     ensure!(uids(managed).await? == before, "a pod was recreated to resize its volume");
     Ok(())

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, External, ExternalType, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::{poll_slowly, wait_until};
 use dtkv_e2e::cluster::host;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
@@ -42,8 +42,7 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     if Kubernetes::skips("it runs a program on a node").await? {
         return Ok(());
     }
-    let one = ["--set", "replicaCount=1"];
-    let managed = Managed::install(Namespace::create("external").await?, "store", &one).await?;
+    let managed = Managed::install(Namespace::create("external").await?, "store", &[]).await?;
     let mut spec = managed.spec(3, GROUPS);
     spec.external = Some(External::new(ExternalType::NodePort));
     managed.create(spec).await?;
@@ -72,7 +71,7 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     for address in &addresses {
         let get =
             async || outside(cluster, address, &["--credentials", &credentials, "get", "outside"]).map(Some);
-        wait_until("a client outside connects with TLS", LONG, get).await?;
+        poll_slowly("a client outside connects with TLS", LONG, get).await?;
     }
 
     managed.edit(|spec| spec.external = None).await?;

@@ -1,9 +1,8 @@
 //! Faults that the operator repairs while a service writes.
 
-use super::impatient;
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_another_ready};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace, is_pod_ready};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -26,9 +25,10 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
     if Kubernetes::skips("it kills a process").await? {
         return Ok(());
     }
-    let managed = Managed::install(Namespace::create("faults").await?, "store", impatient::VALUES).await?;
+    let managed = Managed::install(Namespace::create("faults").await?, "store", &[]).await?;
     let mut spec = managed.spec(4, 8);
     spec.recovery.replace_lost_nodes = dtkv_crds::ReplaceLostNodes::WhenVolumeLost;
+    spec.rebalance.max_concurrent_moves_per_node = 2;
     managed.create(spec).await?;
     managed.wait_settled().await?;
     managed.start_writer().await?;
@@ -59,7 +59,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
         managed.namespace.api::<PersistentVolumeClaim>().delete(&claim, &DeleteParams::default()).await?;
         delete_now(&managed, &managed.pod(3)).await?;
         let ask = async || Ok((managed.ids().await? == [1, 2, 4, 5]).then_some(()));
-        wait_until("node 5 has taken the place of node 3", LONG, ask).await?;
+        poll_slowly("node 5 has taken the place of node 3", LONG, ask).await?;
         managed.wait_settled().await
     };
     managed.under_writer("a volume lost, its node replaced", lose).await?;
@@ -80,7 +80,7 @@ async fn none_is_granted(managed: &Managed, ids: &[u64]) -> Result<()> {
 
 async fn granted(managed: &Managed, id: u64) -> Result<()> {
     let ask = async || Ok(managed.evict(id).await?.then_some(()));
-    wait_until(&format!("the eviction of node {id} is granted"), LONG, ask).await
+    poll_slowly(&format!("the eviction of node {id} is granted"), LONG, ask).await
 }
 
 #[tokio::test]
@@ -157,7 +157,9 @@ async fn groups_without_quorum_are_reported_and_freeze_the_operator_while_the_re
     if Kubernetes::skips("it pauses processes").await? {
         return Ok(());
     }
-    let managed = Managed::install(Namespace::create("quorum").await?, "store", &[]).await?;
+    // This operator has the real grace periods.
+    let managed = Managed::without_operator(Namespace::create("quorum").await?, "store").await?;
+    managed.helm("install", &["--set", "crds.install=false,replicaCount=1"]).await?;
     managed.create(managed.spec(5, 6)).await?;
     managed.wait_settled().await?;
     managed.start_writer().await?;
@@ -178,8 +180,9 @@ async fn groups_without_quorum_are_reported_and_freeze_the_operator_while_the_re
         names_all && status.operation.is_some_and(|operation| operation.kind == "Frozen")
     };
     managed.wait(LONG, is_frozen).await?;
+    let several_reconciles = tokio::time::sleep(Duration::from_secs(10));
     managed.more_writes_in(&rest, 50).await?;
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    several_reconciles.await;
     ensure!(managed.ids().await? == before, "nodes were created while groups had no quorum");
     ensure!(is_frozen(&managed.object().await?), "{:?}", managed.object().await?.status);
     ensure!(managed.namespace.events().await?.contains("QuorumLost"), "there is no event QuorumLost");

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvClusterSpec, DtKvNode, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, RELEASE, has_condition};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
@@ -128,7 +128,7 @@ async fn earlier_versions_are_put_right(managed: &Managed) -> Result<()> {
         managed.namespace.pod_log(&operators.first().context("an operator")?.name_any(), false).await
     };
     let is_logged = async || Ok(log().await?.contains(words).then_some(()));
-    wait_until("the log names the missing permission", LONG, is_logged).await?;
+    poll_slowly("the log names the missing permission", LONG, is_logged).await?;
     // Completing this takes several reconciles.
     managed.edit(|spec| spec.groups.count += 1).await?;
     let settled = managed.wait_settled().await?;
@@ -195,8 +195,7 @@ async fn typos_in_the_template_restart_nothing(managed: &Managed) -> Result<()> 
 
 #[tokio::test]
 async fn labels_are_restored_and_running_objects_are_updated_without_a_restart() -> Result<()> {
-    let one = ["--set", "replicaCount=1"];
-    let managed = Managed::install(Namespace::create("labels").await?, "store", &one).await?;
+    let managed = Managed::install(Namespace::create("labels").await?, "store", &[]).await?;
     // Users as OpenShift assigns them: nodes run as any.
     let users = json!({"runAsUser": 1_000_650_000, "runAsGroup": 0, "fsGroup": 1_000_650_000});
     let mut spec = managed.spec(3, 2);

@@ -1,12 +1,12 @@
 //! The operator crashes at every step, two operators run at once, and a cluster is deleted and created again.
 
-use super::impatient;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_crds::{DtKvCluster, Retention, names};
-use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_settled};
+use dtkv_e2e::checker::wait::poll_slowly;
+use dtkv_e2e::kubernetes::managed::{GRACE_LIMIT, LONG, Managed, is_settled};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace, tools};
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use rustix::process::{Pid, Signal, kill_process};
@@ -73,7 +73,7 @@ impl Process {
         let namespace = managed.namespace.name();
         command
             .args(["run", "--namespace", namespace, "--lease-namespace", namespace])
-            .args(["--lease-name", lease, "--http", "127.0.0.1:0", impatient::OPTION])
+            .args(["--lease-name", lease, "--http", "127.0.0.1:0", GRACE_LIMIT])
             .env("KUBECONFIG", cluster.inside_kubeconfig()?)
             .env("POD_NAME", name.to_lowercase())
             .env("DTKV_OPERATOR_DIE_AT", die_at)
@@ -120,8 +120,10 @@ async fn dies_at(managed: &Managed, lease: &str, boundary: &str) -> Result<bool>
         }
     };
     // Delete the `Lease`, so that the next operator does not have to wait until it expires.
-    managed.namespace.kubectl(&["delete", "lease", lease, "--ignore-not-found"]).await?;
-    Ok(died)
+    match managed.namespace.api::<Lease>().delete(lease, &DeleteParams::default()).await {
+        Err(kube::Error::Api(refusal)) if refusal.code == 404 => Ok(died),
+        result => result.map(|_| died).context("delete the Lease"),
+    }
 }
 
 /// The boundaries of a step at which an operator can crash.
@@ -164,8 +166,17 @@ async fn replace_first(managed: &Managed, steps: &[&str], deaths: &mut BTreeSet<
     Ok(())
 }
 
+/// Checks that an operator has died at every boundary of these steps.
+fn check_deaths(steps: &[&str], deaths: &BTreeSet<String>) -> Result<()> {
+    println!("the operator died {} times: {deaths:?}", deaths.len());
+    let all = steps.iter().flat_map(|step| boundaries(step));
+    let missed: Vec<String> = all.filter(|boundary| !deaths.contains(boundary)).collect();
+    ensure!(missed.is_empty(), "no operator died at {missed:?}");
+    Ok(())
+}
+
 #[tokio::test]
-async fn an_operator_that_crashes_before_and_after_every_step_still_completes() -> Result<()> {
+async fn an_operator_that_crashes_at_every_step_still_creates_and_updates_a_cluster() -> Result<()> {
     if Kubernetes::skips("it runs operators outside the cluster").await? {
         return Ok(());
     }
@@ -178,6 +189,22 @@ async fn an_operator_that_crashes_before_and_after_every_step_still_completes() 
     run_dying(&managed, ROLLING, &mut deaths).await?;
     managed.edit(|spec| spec.storage.size.0 = "2Gi".to_owned()).await?;
     run_dying(&managed, GROWING, &mut deaths).await?;
+    check_deaths(&[MAKING, ROLLING, GROWING].concat(), &deaths)?;
+    managed.more_writes(5).await?;
+    managed.verify().await?;
+    managed.namespace.finish().await
+}
+
+#[tokio::test]
+async fn an_operator_that_crashes_at_every_step_still_removes_nodes_and_adopts_volumes() -> Result<()> {
+    if Kubernetes::skips("it runs operators outside the cluster").await? {
+        return Ok(());
+    }
+    let managed = Managed::without_operator(Namespace::create("removing").await?, "store").await?;
+    managed.create(managed.spec(3, 3)).await?;
+    let mut deaths = BTreeSet::new();
+    run_dying(&managed, &[], &mut deaths).await?;
+    managed.start_writer().await?;
     replace_first(&managed, RETIRING, &mut deaths).await?;
     managed.edit(|spec| spec.storage.when_scaled = Retention::Delete).await?;
     replace_first(&managed, SHRINKING, &mut deaths).await?;
@@ -186,11 +213,7 @@ async fn an_operator_that_crashes_before_and_after_every_step_still_completes() 
     managed.create(spec).await?;
     run_dying(&managed, FINDING, &mut deaths).await?;
     ensure!(managed.ids().await? == ids, "{ids:?} became {:?}", managed.ids().await?);
-    println!("the operator died {} times: {deaths:?}", deaths.len());
-    let all = [MAKING, ROLLING, GROWING, RETIRING, SHRINKING, FINDING].concat();
-    let missed: Vec<String> =
-        all.iter().flat_map(|step| boundaries(step)).filter(|boundary| !deaths.contains(boundary)).collect();
-    ensure!(missed.is_empty(), "no operator died at {missed:?}");
+    check_deaths(&[RETIRING, SHRINKING, FINDING].concat(), &deaths)?;
     managed.more_writes(5).await?;
     managed.verify().await?;
     managed.namespace.finish().await
@@ -318,6 +341,6 @@ async fn a_cluster_that_is_deleted_and_made_again_finds_its_volumes() -> Result<
         let claims = managed.namespace.list::<PersistentVolumeClaim>(&label).await?;
         Ok(claims.is_empty().then_some(()))
     };
-    wait_until("the volumes are gone", LONG, ask).await?;
+    poll_slowly("the volumes are gone", LONG, ask).await?;
     managed.namespace.finish().await
 }

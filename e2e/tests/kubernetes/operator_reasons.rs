@@ -1,6 +1,5 @@
 //! The explanations in the status while a cluster cannot start, and Helm's waiting until it serves.
 
-use super::impatient;
 use anyhow::{Result, ensure};
 use dtkv_crds::{DtKvCluster, DtKvNode, condition};
 use dtkv_e2e::kubernetes::Namespace;
@@ -47,7 +46,7 @@ async fn is_reported(managed: &Managed, reason: &str, words: &str) -> Result<()>
 
 #[tokio::test]
 async fn a_cluster_reports_why_it_does_not_start_and_helm_waits_until_it_serves() -> Result<()> {
-    let managed = Managed::install(Namespace::create("reasons").await?, "store", impatient::VALUES).await?;
+    let managed = Managed::install(Namespace::create("reasons").await?, "store", &[]).await?;
     let class = format!("fixed-{}", managed.namespace.name());
     managed.namespace.apply(&fixed_class(&class)).await?;
     let storage = format!("spec.storage.storageClassName={class},spec.storage.size=1Gi");

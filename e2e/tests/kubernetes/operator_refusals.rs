@@ -2,10 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::definitions;
-use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::Output;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, workspace};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, GetParams, GroupVersionKind, PostParams};
+use kube::core::{Request, Status};
+use kube::{Client, Resource};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -95,22 +97,23 @@ struct Case {
 
 impl Case {
     /// Describes the difference between the expected and the actual result, if there is one.
-    fn fault(&self, output: &Output) -> Option<String> {
-        let is_accepted = output.code == Some(0);
-        let fault = match &self.refused {
-            None if is_accepted => return None,
-            None => "refused".to_owned(),
-            Some(words) if is_accepted => format!("accepted, not refused with {words:?}"),
-            Some(words) if is_refusal(output) && output.stderr.contains(words) => return None,
-            Some(words) => format!("refused, but not with {words:?}"),
+    fn fault(&self, refusal: Option<&Status>) -> Option<String> {
+        let fault = match (&self.refused, refusal) {
+            (None, None) => return None,
+            (None, Some(status)) => format!("refused: {}", status.message),
+            (Some(words), None) => format!("accepted, not refused with {words:?}"),
+            (Some(words), Some(status)) if is_invalid(status) && status.message.contains(words) => {
+                return None;
+            }
+            (Some(words), Some(status)) => format!("refused, but not with {words:?}: {}", status.message),
         };
-        Some(format!("{}: {fault}: {}", self.name, output.stderr.trim()))
+        Some(format!("{}: {fault}", self.name))
     }
 }
 
 /// Whether the API server rejected the object because of its content.
-fn is_refusal(output: &Output) -> bool {
-    ["is invalid", "strict decoding error"].iter().any(|words| output.stderr.contains(words))
+fn is_invalid(status: &Status) -> bool {
+    ["is invalid", "strict decoding error"].iter().any(|words| status.message.contains(words))
 }
 
 fn patched(base: &Value, patch: &Value) -> Value {
@@ -140,56 +143,114 @@ impl Cases {
 
     /// Runs all cases and returns the differences. Cases with the same old object share it, because they use dry runs.
     async fn judge(&self, managed: &Managed) -> Result<Vec<String>> {
+        let objects = Objects::like(&self.base, &managed.namespace)?;
         let mut wrong = Vec::new();
         let mut left: Vec<&Case> = self.cases.iter().collect();
         while let Some(old) = left.first().map(|case| case.old.clone()) {
             let (alike, others) = left.into_iter().partition(|case| case.old == old);
             left = others;
-            wrong.extend(self.judge_alike(managed, old.as_ref(), alike).await?);
+            wrong.extend(self.judge_alike(&objects, old.as_ref(), alike).await?);
         }
         Ok(wrong)
     }
 
     async fn judge_alike(
         &self,
-        managed: &Managed,
+        objects: &Objects,
         old: Option<&Value>,
         alike: Vec<&Case>,
     ) -> Result<Vec<String>> {
         let written = old.map_or_else(|| self.base.clone(), |old| patched(&self.base, old));
         if old.is_some() {
-            store(managed, &written).await.with_context(|| written.to_string())?;
+            objects.store(&written).await.with_context(|| written.to_string())?;
         }
         let mut wrong = Vec::new();
         for case in alike {
             let new = patched(&written, &case.new);
-            let command: &[&str] = match case.new.get("status") {
-                _ if old.is_none() => &["create"],
-                None => &["replace"],
-                Some(_) => &["replace", "--subresource=status"],
+            let write = match case.new.get("status") {
+                _ if old.is_none() => Write::Create,
+                None => Write::Replace,
+                Some(_) => Write::ReplaceStatus,
             };
-            let output = kubectl(managed, command, &["--dry-run=server"], &new).await?;
-            wrong.extend(case.fault(&output));
+            let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+            let refusal = objects.write(write, &dry_run, new).await?;
+            wrong.extend(case.fault(refusal.as_ref()));
         }
         if old.is_some() {
-            kubectl(managed, &["delete"], &[], &written).await?.success()?;
+            objects.delete(&written).await?;
         }
         Ok(wrong)
     }
 }
 
-async fn kubectl(managed: &Managed, verb: &[&str], more: &[&str], object: &Value) -> Result<Output> {
-    let arguments = [verb, more, &["-f", "-"]].concat();
-    managed.namespace.run("kubectl", &arguments, &object.to_string()).await
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Write {
+    Create,
+    Replace,
+    ReplaceStatus,
 }
 
-/// Creates an object and then sets its status, because the API server ignores the status of new objects.
-async fn store(managed: &Managed, object: &Value) -> Result<()> {
-    kubectl(managed, &["create"], &[], object).await?.success()?;
-    if object.get("status").is_some() {
-        kubectl(managed, &["replace", "--subresource=status"], &[], object).await?.success()?;
+/// The objects of one kind. It sends the requests of `kubectl`, which would take far longer to start for each case.
+struct Objects {
+    client: Client,
+    requests: Request,
+}
+
+impl Objects {
+    fn like(object: &Value, namespace: &Namespace) -> Result<Objects> {
+        let kind = object["kind"].as_str().context("a kind")?;
+        let resource =
+            ApiResource::from_gvk(&GroupVersionKind::gvk(dtkv_crds::GROUP, dtkv_crds::VERSION, kind));
+        let path = DynamicObject::url_path(&resource, Some(namespace.name()));
+        Ok(Objects { client: namespace.client(), requests: Request::new(path) })
     }
-    Ok(())
+
+    /// Returns the refusal of the API server, if there is one.
+    async fn write(
+        &self,
+        write: Write,
+        parameters: &PostParams,
+        mut object: Value,
+    ) -> Result<Option<Status>> {
+        let name = name_of(&object)?;
+        if write != Write::Create {
+            let stored: Value = self.client.request(self.requests.get(&name, &GetParams::default())?).await?;
+            object["metadata"]["resourceVersion"] = stored["metadata"]["resourceVersion"].clone();
+        }
+        let body = serde_json::to_vec(&object)?;
+        let mut request = match write {
+            Write::Create => self.requests.create(parameters, body)?,
+            Write::Replace => self.requests.replace(&name, parameters, body)?,
+            Write::ReplaceStatus => self.requests.replace_subresource("status", &name, parameters, body)?,
+        };
+        // Otherwise the API server drops unknown fields. `PostParams` lacks this option.
+        *request.uri_mut() = format!("{}&fieldValidation=Strict", request.uri()).parse()?;
+        match self.client.request_text(request).await {
+            Ok(_) => Ok(None),
+            Err(kube::Error::Api(status)) => Ok(Some(*status)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Creates an object and then sets its status, because the API server ignores the status of new objects.
+    async fn store(&self, object: &Value) -> Result<()> {
+        let status = object.get("status").map(|_| Write::ReplaceStatus);
+        for write in [Write::Create].into_iter().chain(status) {
+            let refusal = self.write(write, &PostParams::default(), object.clone()).await?;
+            ensure!(refusal.is_none(), "{refusal:?}");
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, object: &Value) -> Result<()> {
+        let request = self.requests.delete(&name_of(object)?, &DeleteParams::default())?;
+        self.client.request_text(request).await?;
+        Ok(())
+    }
+}
+
+fn name_of(object: &Value) -> Result<String> {
+    object["metadata"]["name"].as_str().map(str::to_owned).context("a name")
 }
 
 #[tokio::test]
@@ -255,7 +316,7 @@ async fn kubectl_explains_the_fields_in_words() -> Result<()> {
     for (resource, path, sentence) in EXPLAINED {
         let field = [&[*resource], *path].concat().join(".");
         let explain = async || managed.namespace.kubectl(&["explain", &field]).await.map(Some);
-        let said = plain(&wait_until("the API server has published the schema", LONG, explain).await?);
+        let said = plain(&poll_slowly("the API server has published the schema", LONG, explain).await?);
         let texts = descriptions(resource, path)?;
         ensure!(texts.len() > 2 && said.contains(sentence), "{field}: {said}");
         for text in texts {

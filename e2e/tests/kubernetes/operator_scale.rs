@@ -1,10 +1,9 @@
 //! Creates a cluster, and changes its size while a service writes.
 
-use super::impatient;
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvNode, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::{poll_slowly, wait_until};
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_settled};
@@ -82,7 +81,7 @@ async fn plain_grpc(managed: &Managed) -> Result<Plain> {
     };
     let then = last().await.unwrap_or_default().rounds;
     let ask = async || Ok(Some(last().await?).filter(|plain| plain.rounds >= then + 2));
-    wait_until("all groups answer plain gRPC", LONG, ask).await
+    poll_slowly("all groups answer plain gRPC", LONG, ask).await
 }
 
 /// Deletes a pod that leads groups. The new pod has another address.
@@ -108,9 +107,13 @@ async fn plain_grpc_outlives_a_leader(managed: &Managed) -> Result<()> {
 async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grows_and_shrinks() -> Result<()>
 {
     let namespace = Namespace::create("scale").await?;
-    let managed = Managed::install(namespace, "store", impatient::VALUES).await?;
+    let managed = Managed::install(namespace, "store", &[]).await?;
+    let mut spec = managed.spec(3, 16);
+    // A node has eight replicas or more, so a drain still takes several rounds.
+    spec.rebalance.max_concurrent_moves = 6;
+    spec.rebalance.max_concurrent_moves_per_node = 3;
     let began = Instant::now();
-    managed.create(managed.spec(3, 16)).await?;
+    managed.create(spec).await?;
     managed.wait(LONG, |object| has_condition(object, "Available", "True")).await?;
     let took = began.elapsed();
     println!("three nodes and 16 groups, from nothing to Available: {:.1} s", took.as_secs_f64());

@@ -3,7 +3,7 @@
 use super::workload::SMALL;
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::cluster::host;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed};
@@ -12,6 +12,16 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tokio::process::Command;
+
+/// With the operator's default timeout, the last node of an uninstalled cluster can take a minute to stop.
+const VALUES: &[&str] = &[
+    "--set",
+    SMALL,
+    "--set",
+    "spec.nodes=4",
+    "--set-string",
+    r"spec.settings.node\.handover_timeout_ms=3000",
+];
 
 /// Runs `kubectl dtkv` and returns its JSON output.
 async fn dtkv(managed: &Managed, arguments: &[&str]) -> Result<Value> {
@@ -46,13 +56,13 @@ async fn a_retired_volume_is_deleted(managed: &Managed) -> Result<()> {
     managed.namespace.kubectl(&["scale", "dtkv", managed.name(), "--replicas=3"]).await?;
     managed.wait_settled().await?;
     let ask = async || Ok(Some(listed(managed, "Retired").await?).filter(|retired| !retired.is_empty()));
-    let retired = wait_until("a retired volume", LONG, ask).await?;
+    let retired = poll_slowly("a retired volume", LONG, ask).await?;
     let names: Vec<&str> = retired.iter().map(String::as_str).collect();
     ensure!(names.len() == 1, "{names:?}");
     let deleted = dtkv(managed, &["volumes", "delete", names[0], "--yes"]).await?;
     ensure!(deleted == json!({ "deleted": names }), "{deleted}");
     let ask = async || Ok((!claims(managed).await?.contains(names[0])).then_some(()));
-    wait_until("the volume claim is gone", LONG, ask).await
+    poll_slowly("the volume claim is gone", LONG, ask).await
 }
 
 /// All pods are recreated with the same volumes.
@@ -71,7 +81,7 @@ async fn all_nodes_restart(managed: &Managed) -> Result<()> {
 #[tokio::test]
 async fn volumes_outlive_the_release_and_kubectl_dtkv_manages_them() -> Result<()> {
     let managed = Managed::install(Namespace::create("volumes").await?, "store", &[]).await?;
-    managed.helm_cluster("install", &["--set", SMALL, "--set", "spec.nodes=4"]).await?;
+    managed.helm_cluster("install", VALUES).await?;
     managed.wait_settled().await?;
     managed.start_writer().await?;
 
@@ -81,13 +91,13 @@ async fn volumes_outlive_the_release_and_kubectl_dtkv_manages_them() -> Result<(
     managed.namespace.helm(&uninstall).await?;
     managed.namespace.wait_gone::<DtKvCluster>(managed.name(), LONG).await?;
     let ask = async || Ok(managed.pods().await?.is_empty().then_some(()));
-    wait_until("the pods of the uninstalled cluster are gone", LONG, ask).await?;
+    poll_slowly("the pods of the uninstalled cluster are gone", LONG, ask).await?;
     ensure!(claims(&managed).await? == volumes, "{volumes:?} became {:?}", claims(&managed).await?);
     let left = listed(&managed, "ClusterDeleted").await?;
     ensure!(left == volumes, "{volumes:?} are left of the cluster, {left:?} are listed");
 
     // As the chart's notes say, a new release with the same name uses the old volumes.
-    managed.helm_cluster("install", &["--set", SMALL, "--set", "spec.nodes=4"]).await?;
+    managed.helm_cluster("install", VALUES).await?;
     managed.wait_settled().await?;
     managed.verify().await?;
     a_retired_volume_is_deleted(&managed).await?;

@@ -2,7 +2,7 @@
 
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::sample::Record;
@@ -86,7 +86,7 @@ async fn a_service_writes_by_name_while_the_store_is_killed_and_its_pod_is_recre
             let total = Record::parse(&namespace.pod_log("sample", false).await?)?.total();
             Ok(Some(total).filter(|&total| total > count))
         };
-        wait_until(&format!("more than {count} writes are acknowledged"), LONG, ask).await
+        poll_slowly(&format!("more than {count} writes are acknowledged"), LONG, ask).await
     };
     let first = more_than(20).await?;
     // Sending a signal without Kubernetes requires access to the machine.

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::DtKvCluster;
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::{poll_slowly, wait_until};
 use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use kube::api::PostParams;
@@ -48,7 +48,7 @@ async fn clusters_are_reconciled_soon_after_definitions_or_permissions_are_resto
 
     managed.namespace.kubectl(&[&["delete", "crd"], &DEFINITIONS[..]].concat()).await?;
     let is_noticed = async || Ok(log().await?.contains("cannot read clusters").then_some(()));
-    wait_until("the operator misses the definitions", LONG, is_noticed).await?;
+    poll_slowly("the operator misses the definitions", LONG, is_noticed).await?;
     managed.helm("upgrade", &["--set", &watched]).await?;
     let api = managed.namespace.api::<DtKvCluster>();
     make(&managed, &api).await?;
@@ -60,10 +60,10 @@ async fn clusters_are_reconciled_soon_after_definitions_or_permissions_are_resto
     let api = Api::namespaced(managed.namespace.client(), &second);
     make(&managed, &api).await?;
     let is_noticed = async || Ok(log().await?.contains("is forbidden").then_some(()));
-    wait_until("the operator misses its role", LONG, is_noticed).await?;
+    poll_slowly("the operator misses its role", LONG, is_noticed).await?;
     managed.helm("upgrade", &["--set", &watched]).await?;
     is_reconciled(&managed, &api, "namespace created again").await?;
     ensure!(operator(&managed).await? == process, "the operator was restarted");
-    managed.namespace.kubectl(&["delete", "namespace", &second]).await?;
+    managed.namespace.kubectl(&["delete", "namespace", &second, "--wait=false"]).await?;
     managed.namespace.finish().await
 }

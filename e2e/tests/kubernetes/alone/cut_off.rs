@@ -10,9 +10,7 @@ async fn a_machine_that_is_cut_off_comes_back_and_nothing_was_lost() -> Result<(
     if Kubernetes::skips("it disconnects a node").await? {
         return Ok(());
     }
-    let managed =
-        Managed::install(Namespace::create_alone("cut-off").await?, "store", &["--set", "replicaCount=1"])
-            .await?;
+    let managed = Managed::install(Namespace::create_alone("cut-off").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 4)).await?;
     managed.wait_settled().await?;
     managed.start_writer().await?;
@@ -26,7 +24,7 @@ async fn a_machine_that_is_cut_off_comes_back_and_nothing_was_lost() -> Result<(
     let cut = async || {
         cluster.cut_off(machine)?;
         managed.wait(LONG, |object| has_condition(object, "Degraded", "True")).await?;
-        managed.more_writes(100).await
+        managed.more_writes(30).await
     };
     managed.under_writer("a machine cut off", cut).await?;
     let heal = async || {

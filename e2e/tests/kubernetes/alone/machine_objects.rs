@@ -69,7 +69,7 @@ async fn machines_are_neither_lost_with_their_objects_nor_known_by_their_names_a
         return Ok(());
     }
     let namespace = Namespace::create_alone("machine-objects").await?;
-    let managed = Managed::install(namespace, "store", &["--set", "replicaCount=1"]).await?;
+    let managed = Managed::install(namespace, "store", &[]).await?;
     let machines = MachineObjects::remember(managed.namespace.cluster()).await?;
     let names_of_machines = machines.names();
     let mut hostnames = Vec::new();

@@ -2,7 +2,7 @@
 
 use crate::kubernetes::workload::{restarts, web};
 use anyhow::{Result, ensure};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::{Component, Kubernetes, Namespace, is_node_ready};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -16,7 +16,7 @@ async fn wait_node(namespace: &Namespace, number: u32, ready: bool) -> Result<()
     let nodes = Api::<Node>::all(namespace.client());
     let name = format!("node-{number}");
     let ask = async || Ok((is_node_ready(&nodes.get(&name).await?) == ready).then_some(()));
-    wait_until(&format!("{name} is ready: {ready}"), LONG, ask).await
+    poll_slowly(&format!("{name} is ready: {ready}"), LONG, ask).await
 }
 
 #[tokio::test]
@@ -56,6 +56,6 @@ async fn the_api_server_goes_away_and_comes_back() -> Result<()> {
     ensure!(!matches!(away, Ok(Ok(_))), "the API server answers");
     cluster.enable(Component::ApiServer)?;
     let ask = async || Ok(Some(nodes.list(&ListParams::default()).await?));
-    wait_until("the API server answers again", LONG, ask).await?;
+    poll_slowly("the API server answers again", LONG, ask).await?;
     namespace.finish().await
 }

@@ -10,7 +10,7 @@ use dtkv_crds::{
     BackupPhase, DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, RestoreTestResult, names,
 };
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER};
 use dtkv_e2e::kubernetes::{Bucket, Kubernetes, Namespace};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -43,7 +43,7 @@ async fn token_above(managed: &Managed, least: u64) -> Result<u64> {
         let log = managed.namespace.pod_log(HOLDER, false).await?;
         Ok(log.lines().filter_map(|line| line.parse().ok()).max().filter(|token| *token > least))
     };
-    wait_until("the holder locks, writes and watches", LONG, newest).await
+    poll_slowly("the holder locks, writes and watches", LONG, newest).await
 }
 
 async fn the_first_backup_is_made_once_and_tested(managed: &Managed, bucket: &Bucket) -> Result<DtKvBackup> {
@@ -62,7 +62,7 @@ async fn the_first_backup_is_made_once_and_tested(managed: &Managed, bucket: &Bu
     );
     ensure!(is_in(bucket, first));
     let shows = async || Ok(plugin(managed, "status orders").await?.contains(" ago, restored "));
-    wait_until("the status shows backup and test", LONG, shows).await?;
+    poll_slowly("the status shows backup and test", LONG, shows).await?;
     refused(
         plugin(managed, "connect orders --secret orders-dtkv-backup -- dtkv put k v").await,
         "may not write",
@@ -93,10 +93,10 @@ async fn a_killed_pod_is_made_again(managed: &Managed, bucket: &Bucket, first: &
     let pods = async || {
         Ok(namespace.list::<Pod>("app.kubernetes.io/component=backup,dtkv.dev/cluster=orders").await?.pop())
     };
-    let pod = wait_until("the next planned backup has a pod", LONG, pods).await?;
+    let pod = poll_slowly("the next planned backup has a pod", LONG, pods).await?;
     edit_schedule(managed, json!({"suspended": true})).await?;
     let kill = async || namespace.signal_container(&pod.name_any(), "backup", "KILL").await.map(Some);
-    wait_until("its process is killed", LONG, kill).await?;
+    poll_slowly("its process is killed", LONG, kill).await?;
     bucket.set_frozen(false)?;
     let second = namespace.wait_for(&pod.owner_references()[0].name, LONG, DtKvBackup::has_ended).await?;
     ensure!(second.status.as_ref().is_some_and(|status| status.attempts == Some(2)), "{second:?}");
@@ -122,10 +122,10 @@ async fn everything_is_lost_and_restored(managed: &Managed, manual: &Manual<'_>)
     let acknowledged = namespace.pod_log(WRITER, false).await?;
     manual.run("kubectl dtkv backup create last --wait; kubectl dtkv backup ls").await?;
     manual.run("kubectl delete dtkvbs,dtkvb,dtkv,pvc --all --wait=false; kubectl delete secret bucket backup-key").await?;
-    // Otherwise the last node tries for a minute to hand its leaderships over.
+    // Otherwise the last node keeps trying to hand its leaderships over.
     manual.run("kubectl delete pods -l dtkv.dev/cluster=orders --grace-period=1 --ignore-not-found").await?;
     let [look, secrets, create, wait] = manual.steps("Recover after losing everything")?;
-    wait_until("nothing is left", LONG, async || Ok(manual.run(&look).await?.is_empty())).await?;
+    poll_slowly("nothing is left", LONG, async || Ok(manual.run(&look).await?.is_empty())).await?;
     let token = token_above(managed, 0).await?;
     manual.run(&[secrets, create, wait].concat()).await?;
     // An annotation makes the kubelet give them the new CA now, not within a minute.

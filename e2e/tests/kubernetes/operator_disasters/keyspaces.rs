@@ -9,7 +9,7 @@ use dtkv_crds::{
     names,
 };
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, workspace};
 use dtkv_e2e::kubernetes::{Bucket, Kubernetes, Namespace};
@@ -67,7 +67,7 @@ impl Teams {
         let apply = async || {
             namespace.run("kubectl", &["apply", "--as=team", "-f", "-"], &manifest).await?.success().map(Some)
         };
-        wait_until("the role is in force", LONG, apply).await.map(drop)
+        poll_slowly("the role is in force", LONG, apply).await.map(drop)
     }
 
     async fn data_outlives_its_namespace(&self) -> Result<()> {
@@ -77,8 +77,10 @@ impl Teams {
         namespace.kubectl(&["delete", "namespace", namespace.name()]).await?;
         let rules =
             async || self.store.namespace.kubectl(&["get", "configmap", "orders-access", "-o=yaml"]).await;
-        wait_until("its rights are withdrawn", LONG, async || Ok(!rules().await?.contains(namespace.name())))
-            .await?;
+        poll_slowly("its rights are withdrawn", LONG, async || {
+            Ok(!rules().await?.contains(namespace.name()))
+        })
+        .await?;
         namespace.kubectl(&["create", "namespace", namespace.name()]).await?;
         namespace.wait_for::<ServiceAccount>("default", LONG, |_| true).await?;
         self.apply(&self.bank, &[SERVICE]).await?;
@@ -130,7 +132,7 @@ impl Teams {
             .run("kubectl delete pods -l dtkv.dev/cluster=orders --grace-period=1 --ignore-not-found")
             .await?;
         let [look, ..] = manual.steps::<4>("Recover after losing everything")?;
-        wait_until("nothing is left", LONG, async || Ok(manual.run(&look).await?.is_empty())).await?;
+        poll_slowly("nothing is left", LONG, async || Ok(manual.run(&look).await?.is_empty())).await?;
         wait_reason(&self.shop, "NoCluster").await?;
 
         let mut spec = self.spec()?;
@@ -157,7 +159,7 @@ impl Teams {
             edit(&self.bank, json!({"quota": "1Ki"}), "QuotaExceeded").await?.status.unwrap_or_default();
         ensure!((status.shards, status.enforced) == (Some(2), Some(true)), "{status:?}");
         let put = async || refused(dtkv(&self.bank, WRITER, "put cart.alice.pen 1").await, "quota").map(Some);
-        wait_until("growth is refused", LONG, put).await?;
+        poll_slowly("growth is refused", LONG, put).await?;
         println!("{}", self.bank.namespace.kubectl(&["get", "dtkvk", "-o=wide"]).await?);
         edit(&self.bank, json!({"destroy": "carts"}), "Destroyed").await?;
         let left = dtkv(&self.store, "orders-1", "keyspace ls").await?;
@@ -186,7 +188,7 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
     let scale = shop.under_writer("scale to six nodes", async || {
         store.edit(|spec| spec.nodes = 6).await?;
         store.wait_settled().await?;
-        wait_until("even shards", LONG, async || teams.shards_are_even().await.map(Some)).await
+        poll_slowly("even shards", LONG, async || teams.shards_are_even().await.map(Some)).await
     });
     tokio::try_join!(Box::pin(scale), Box::pin(teams.data_outlives_its_namespace()))?;
     let bucket = Bucket::start(store.namespace.cluster())?;

@@ -111,7 +111,7 @@ async fn an_operator_without_secrets_reports_no_lost_quorum(managed: &Managed) -
 
 #[tokio::test]
 async fn the_ca_of_a_company_is_tried_before_it_is_trusted() -> Result<()> {
-    let values = ["--set", "replicaCount=1,extraArgs={--ca-overlap=0s}"];
+    let values = ["--set", "extraArgs={--ca-overlap=0s}"];
     let managed = Managed::install(Namespace::create("company").await?, "kv", &values).await?;
     let mut spec = managed.spec(3, 2);
     spec.tls = Some(Tls::new(TlsMode::Required));

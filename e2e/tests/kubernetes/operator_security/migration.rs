@@ -3,7 +3,7 @@
 use super::{SECURE, dtkv, plugin, refused, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Tls, TlsMode, condition, names};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, has_condition};
 use k8s_openapi::api::core::v1::Pod;
@@ -34,10 +34,11 @@ async fn second_roll(managed: &Managed, annotation: &str, reason: &str) -> Resul
 
 #[tokio::test]
 async fn a_cluster_goes_from_plaintext_to_required_and_back_while_it_is_written_to() -> Result<()> {
-    let one = ["--set", "replicaCount=1"];
-    let mut managed = Managed::install(Namespace::create("migration").await?, "store", &one).await?;
+    let mut managed = Managed::install(Namespace::create("migration").await?, "store", &[]).await?;
     let mut spec = managed.spec(3, 3);
     spec.tls = Some(Tls::new(TlsMode::Disabled));
+    // Each node restarts four times.
+    spec.upgrade.min_ready_seconds = 0;
     managed.create(spec).await?;
     wait_tls(&managed, "Disabled", "spec.tls.mode").await?;
     managed.start_writer().await?;
@@ -47,7 +48,7 @@ async fn a_cluster_goes_from_plaintext_to_required_and_back_while_it_is_written_
     managed.start_writer_with(&[trust(&managed)]).await?;
     second_roll(&managed, names::ANNOTATION_REFUSE_PLAINTEXT, "Encrypted").await?;
     refused(dtkv(&managed, WRITER, "ls").await, "TLS")?;
-    wait_until("a status without warnings", LONG, async || plugin(&managed, "status").await.map(Some))
+    poll_slowly("a status without warnings", LONG, async || plugin(&managed, "status").await.map(Some))
         .await?;
     ensure!(plugin(&managed, "connect -- dtkv ls").await?.contains("sample"));
 

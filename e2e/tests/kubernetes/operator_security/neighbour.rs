@@ -6,7 +6,7 @@ use dtkv_crds::condition::{self, ACCESS_READY};
 use dtkv_crds::names::{self, CA_BUNDLES};
 use dtkv_crds::{Access, AccessMode, DtKvAccess, Tls, TlsMode};
 use dtkv_credentials::{CA, TOKEN};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, has_condition};
 use dtkv_e2e::relay::Relay;
@@ -85,7 +85,7 @@ impl Both {
             .await?;
         // Otherwise the kubelet takes a minute to update the volume.
         self.shop.namespace.kubectl(&["annotate", "pod", WRITER, "refresh=now"]).await?;
-        wait_until("a new connection", LONG, async || dtkv(&self.shop, WRITER, "ls").await.map(|_| Some(())))
+        poll_slowly("a new connection", LONG, async || dtkv(&self.shop, WRITER, "ls").await.map(|_| Some(())))
             .await
     }
 
@@ -113,7 +113,7 @@ impl Both {
 
 #[tokio::test]
 async fn an_application_in_another_namespace_needs_one_object_and_stays_connected() -> Result<()> {
-    let values = ["--set", "replicaCount=1,extraArgs={--ca-overlap=0s}"];
+    let values = ["--set", "extraArgs={--ca-overlap=0s}"];
     let store = Managed::install(Namespace::create("neighbour").await?, "orders", &values).await?;
     let service = format!("orders.{}.svc", store.namespace.name());
     let shop = Managed::without_operator(store.namespace.neighbour("shop").await?, &service).await?;
@@ -127,7 +127,7 @@ async fn an_application_in_another_namespace_needs_one_object_and_stays_connecte
     both.shop.start_sample(WRITER, &["write", "--groups", "1"], &sources).await?;
     both.shop.more_writes(5).await?;
     // The plugin has no rule, so this works only if loopback may operate.
-    wait_until("a clean status", LONG, async || plugin(&both.store, "status").await.map(Some)).await?;
+    poll_slowly("a clean status", LONG, async || plugin(&both.store, "status").await.map(Some)).await?;
     both.a_mistake_locks_nobody_out_and_a_withdrawn_token_stays_so().await?;
 
     let console =
@@ -136,7 +136,7 @@ async fn an_application_in_another_namespace_needs_one_object_and_stays_connecte
     both.ca_and_tokens_outlive_the_cluster().await?;
     let ask =
         async || console.expect(200, "/v1/whoami", &["--oauth2-bearer", &console.token]).await.map(Some);
-    wait_until("the console trusts the new CA", LONG, ask).await?;
+    poll_slowly("the console trusts the new CA", LONG, ask).await?;
     console.interrupt().await?;
 
     both.shop.verify().await?;

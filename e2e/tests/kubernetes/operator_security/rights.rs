@@ -6,7 +6,7 @@ use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
-use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
 use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, workspace};
 use dtkv_e2e::relay::Relay;
@@ -49,7 +49,7 @@ async fn only_insiders_operate(managed: &Managed) -> Result<()> {
     refused(dtkv(managed, "orders-1", "node undrain 2").await, "operator epoch")?;
     // At least one of them does not lead yet.
     for line in ["transfer 1 orders-2", "transfer 1 orders-3"] {
-        wait_until(line, LONG, async || plugin(managed, line).await.map(Some)).await?;
+        poll_slowly(line, LONG, async || plugin(managed, line).await.map(Some)).await?;
     }
     Ok(())
 }
@@ -74,7 +74,7 @@ async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
     }
     refused(plugin(managed, "connect -- dtkv get order").await, "credentials")?;
     dtkv(managed, "orders-1", "get order").await?;
-    wait_until("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
+    poll_slowly("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
         .await
         .map(drop)
 }
@@ -130,7 +130,7 @@ async fn stop_for_years(managed: &Managed) -> Result<()> {
 
 #[tokio::test]
 async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificates() -> Result<()> {
-    let values = ["--set", "replicaCount=1,extraArgs={--ca-overlap=10s}"];
+    let values = ["--set", "extraArgs={--ca-overlap=5s}"];
     let mut managed = Managed::install(Namespace::create("rights").await?, "orders", &values).await?;
     readme::create_cluster(&managed).await?;
     wait_tls(&managed, "Encrypted", "mutual TLS").await?;
