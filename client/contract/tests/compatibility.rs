@@ -2,8 +2,7 @@
 //! the same number, name, type and label.
 //!
 //! After an addition, write the committed descriptor anew and commit it with the change:
-//! `DTKV_WRITE_DESCRIPTOR=1 cargo test --release --workspace --test compatibility`. Breaking changes
-//! are refused even then.
+//! `e2e/generate`. Breaking changes are refused even then.
 
 use prost::Message;
 use prost_types::{
@@ -111,8 +110,7 @@ fn contract_only_grows() {
     let missing = breaks(&new, &committed);
     assert!(
         missing.is_empty(),
-        "additions are not in the committed descriptor; run DTKV_WRITE_DESCRIPTOR=1 cargo test --release \
-         --workspace --test compatibility:\n{}",
+        "additions are not in the committed descriptor; run e2e/generate:\n{}",
         missing.join("\n")
     );
 }

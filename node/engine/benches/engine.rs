@@ -1,5 +1,5 @@
 //! Appends through the engine in a closed loop, with purges of the log:
-//! `cargo bench --profile release --workspace --bench engine [-- DIRECTORY [SECONDS]]`.
+//! `cargo bench -p dtkv-node-engine [-- DIRECTORY [SECONDS]]`.
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use dtkv_node_base::clock;

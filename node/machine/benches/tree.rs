@@ -1,5 +1,5 @@
 //! CPU time of the tree's operations, and of what a scope adds to them. One thread; includes decoding:
-//! `cargo bench --profile release --workspace --bench tree`.
+//! `cargo bench -p dtkv-node-machine`.
 
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
