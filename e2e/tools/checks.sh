@@ -40,11 +40,8 @@ check_pages() { RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --keep-g
 # The crates whose pages users read.
 check_library_pages() { check_pages --lib --package=dtkv-{client,contract,credentials,crds,health,text}; }
 
-# Runs this many seeds on the build with assertions. A seed ends within seconds, so it need not return freed memory.
-simulate() { MIMALLOC_PURGE_DELAY=-1 "$CARGO_TARGET_DIR/debug/dtkv-simulate" --seeds "0..$1" --load light; }
-
 # `when_idle` starts a new shell for them.
-export -f check_pages check_library_pages simulate
+export -f check_pages check_library_pages
 
 # With --workspace, a crate also gets the features that only other crates ask for. With `cargo test -p CRATE`, it does not.
 check_crates_alone() {

@@ -311,6 +311,8 @@ type IdentityResponse struct {
 	Backups *BackupHistory `protobuf:"bytes,25,opt,name=backups,proto3" json:"backups,omitempty"`
 	// The node knows that the cluster has a catalog of keyspaces.
 	KnowsCatalog bool `protobuf:"varint,26,opt,name=knows_catalog,json=knowsCatalog,proto3" json:"knows_catalog,omitempty"`
+	// The program is a debug build, which is much slower than a release. Older nodes do not report it.
+	Unoptimized bool `protobuf:"varint,27,opt,name=unoptimized,proto3" json:"unoptimized,omitempty"`
 	// Nodes before 0.11.0 send only `problems`.
 	Health        *NodeHealth `protobuf:"bytes,50,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -525,6 +527,13 @@ func (x *IdentityResponse) GetBackups() *BackupHistory {
 func (x *IdentityResponse) GetKnowsCatalog() bool {
 	if x != nil {
 		return x.KnowsCatalog
+	}
+	return false
+}
+
+func (x *IdentityResponse) GetUnoptimized() bool {
+	if x != nil {
+		return x.Unoptimized
 	}
 	return false
 }
@@ -5629,7 +5638,7 @@ var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
 const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13dtkv/v1/admin.proto\x12\adtkv.v1\x1a\x10dtkv/v1/kv.proto\"\x11\n" +
-	"\x0fIdentityRequest\"\xee\a\n" +
+	"\x0fIdentityRequest\"\x90\b\n" +
 	"\x10IdentityResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5661,7 +5670,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x10states_set_aside\x18\x17 \x01(\rR\x0estatesSetAside\x12+\n" +
 	"\x11resigned_recently\x18\x18 \x01(\bR\x10resignedRecently\x120\n" +
 	"\abackups\x18\x19 \x01(\v2\x16.dtkv.v1.BackupHistoryR\abackups\x12#\n" +
-	"\rknows_catalog\x18\x1a \x01(\bR\fknowsCatalog\x12+\n" +
+	"\rknows_catalog\x18\x1a \x01(\bR\fknowsCatalog\x12 \n" +
+	"\vunoptimized\x18\x1b \x01(\bR\vunoptimized\x12+\n" +
 	"\x06health\x182 \x01(\v2\x13.dtkv.v1.NodeHealthR\x06health\"\xdb\x02\n" +
 	"\n" +
 	"NodeHealth\x12\x1a\n" +

@@ -24,6 +24,8 @@ struct Totals {
     operations: u64,
     faults: usize,
     longest_wait: Ms,
+    /// The sum of the hashes of all traces, which does not depend on the order in which the seeds end.
+    hash: u64,
     reached: BTreeMap<String, u64>,
     failed: Vec<(Job, Report)>,
     printed_at: f64,
@@ -35,6 +37,7 @@ impl Totals {
         self.simulated += report.simulated;
         self.operations += report.operations;
         self.faults += report.faults.len();
+        self.hash = self.hash.wrapping_add(report.hash);
         self.longest_wait = self.longest_wait.max(report.longest_wait);
         report
             .reached
@@ -90,6 +93,7 @@ pub fn run(like: &Job, seeds: Range<u64>, time: Option<Duration>, keeps_going: b
     reach::all().for_each(|path| println!("{:>9}  {path}", count(path)));
     let missed: Vec<&str> = reach::all().filter(|path| count(path) == 0).collect();
     println!("the longest wait for a write although a majority could work: {}", show(totals.longest_wait));
+    println!("the sum of the hashes of all traces: {:016x}", totals.hash);
     totals.print(uptime() - began);
     if let Some((job, report)) = totals.failed.iter().min_by_key(|(job, _)| job.seed) {
         return if keeps_going { Ok(false) } else { shrink::explain(job, report, true).map(|()| false) };

@@ -138,7 +138,7 @@ fn finds_a_survivor_with_a_shorter_log() {
 #[test]
 fn finds_an_old_generation_that_is_kept() {
     if !dtkv_checker::planted::are_wanted() {
-        println!("skipped: it only proves that a planted mistake is found; set DTKV_TEST_PLANTED to run it");
+        println!("left out: it only proves that a planted mistake is found; set DTKV_TEST_PLANTED");
         return;
     }
     let history = an_approved_recovery_revives_exactly_the_groups_without_a_quorum;
