@@ -110,24 +110,6 @@ build_pause() {
   cp e2e/kubernetes/pause.c "$bin/pause.stamp"
 }
 
-# promtool checks the alerts of the chart. Extracted from the package, because installing it would start Prometheus.
-install_promtool() {
-  if [ -x "$bin/promtool" ] || command -v promtool >/dev/null; then
-    echo "promtool: installed"
-    return
-  fi
-  say "installing promtool"
-  local scratch result=0
-  scratch=$(mktemp -d)
-  (
-    cd "$scratch"
-    apt-get download -q prometheus || { as_root apt-get update -q && apt-get download -q prometheus; } || exit
-    dpkg-deb --fsys-tarfile ./prometheus_*.deb | tar -x ./usr/bin/promtool && install -m 755 usr/bin/promtool "$bin/promtool"
-  ) || result=$?
-  rm -rf "$scratch"
-  [ "$result" = 0 ] || echo "could not install promtool: the tests of the alerts will be skipped"
-}
-
 check() {
   local missing=() group
   if [ -z "${DTKV_BUILD_KUBERNETES:-}" ] && has_conda_packages "$packaged" "${packages[@]}"; then
@@ -168,6 +150,6 @@ fi
 # Sources and object files take several GiB and are no longer needed.
 [ "$built" = no ] || rm -rf "$cache/build"
 build_pause
-install_promtool
+bash e2e/tools/promtool.sh "$bin"
 ln -sfnr "$(dirname "$bin")" "$cache/current"
 say "Kubernetes is installed in $bin"
