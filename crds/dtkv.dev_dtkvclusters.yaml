@@ -1730,8 +1730,9 @@ spec:
                 type: object
               version:
                 description: >-
-                  DtKV version to run, like "0.1.0". Also the image tag, unless `image` has a tag
-                  or digest. A change restarts the nodes one at a time.
+                  DtKV version to run, as MAJOR.MINOR.PATCH; usually that of the operator. Also
+                  the image tag, unless `image` has a tag or digest. A change restarts the nodes one
+                  at a time.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
