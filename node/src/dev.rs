@@ -33,8 +33,8 @@ const DEFAULT_KEYSPACE: &str = "config";
 /// Options of `dtkv-node dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
-    /// Create this keyspace, as one tree, unless it exists; can be repeated [default: config, or none if --groups
-    /// is 1 or more]
+    /// Create this keyspace, as one tree, unless it exists; can be repeated [default: config, none if --groups is
+    /// 1 or more, or as in the directory]
     #[arg(long = "keyspace", value_name = "NAME")]
     keyspaces: Vec<String>,
     /// Number of nodes [default: 3, or as in the directory]
@@ -61,21 +61,30 @@ pub struct DevArgs {
 }
 
 impl DevArgs {
-    /// The keyspaces to create. A command that asks only for numbered groups gets none: benchmarks use that.
-    fn wanted_keyspaces(&self) -> Vec<String> {
+    /// The first keyspace of a new cluster. A command that asks only for numbered groups gets none: benchmarks use that.
+    fn first_keyspace(&self) -> Option<String> {
         let asks_for_groups = self.groups.is_some_and(|groups| groups > 0);
-        if self.keyspaces.is_empty() && !asks_for_groups {
-            return vec![DEFAULT_KEYSPACE.to_owned()];
+        let default = (!asks_for_groups).then(|| DEFAULT_KEYSPACE.to_owned());
+        self.keyspaces.first().cloned().or(default)
+    }
+
+    /// The keyspaces that must exist.
+    fn wanted_keyspaces(&self, shape: &Shape) -> Vec<String> {
+        if self.keyspaces.is_empty() {
+            Vec::from_iter(shape.keyspace.clone())
+        } else {
+            self.keyspaces.clone()
         }
-        self.keyspaces.clone()
     }
 }
 
-/// The size of the cluster in a directory. It cannot change later.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// How the cluster in a directory was created. It cannot change later.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Shape {
     nodes: u16,
     groups: u32,
+    /// The keyspace of commands that name none, so that a restart points to the data that is there.
+    keyspace: Option<String>,
 }
 
 /// Runs the cluster until SIGTERM or SIGINT.
@@ -85,14 +94,14 @@ struct Shape {
 pub fn run(args: DevArgs) -> Result<()> {
     telemetry::init_log(args.log.directives(), false)?;
     args.log.notice().iter().for_each(|notice| eprintln!("dtkv-node: {notice}"));
-    let keyspaces = args.wanted_keyspaces();
-    keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
+    args.keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
     let shape = shape(&args)?;
+    let keyspaces = args.wanted_keyspaces(&shape);
     let configs: Vec<Config> = (1..=shape.nodes).map(|id| config(&args, id)).collect::<Result<_>>()?;
     let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
     runtime(0)?.block_on(async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
-        println!("Starting {}; data in {}", describe(&keyspaces, shape), args.data.display());
+        println!("Starting {}; data in {}", describe(&keyspaces, &shape), args.data.display());
         if cfg!(debug_assertions) {
             println!(
                 "This build is not optimized; for speed, use e2e/up --optimized or cargo build --release"
@@ -116,7 +125,7 @@ pub fn run(args: DevArgs) -> Result<()> {
 }
 
 /// Like "the keyspace config and 8 numbered groups on 3 nodes".
-fn describe(keyspaces: &[String], shape: Shape) -> String {
+fn describe(keyspaces: &[String], shape: &Shape) -> String {
     let mut parts = Vec::new();
     match keyspaces {
         [] => {}
@@ -143,7 +152,11 @@ fn shape(args: &DevArgs) -> Result<Shape> {
             args.data.display(),
             foreign.join(", ")
         );
-        let shape = Shape { nodes: args.nodes.unwrap_or(3), groups: args.groups.unwrap_or(8) };
+        let shape = Shape {
+            nodes: args.nodes.unwrap_or(3),
+            groups: args.groups.unwrap_or(8),
+            keyspace: args.first_keyspace(),
+        };
         std::fs::write(&file, serde_json::to_string(&shape)?)
             .with_context(|| format!("cannot write {}", file.display()))?;
         return Ok(shape);
@@ -151,10 +164,9 @@ fn shape(args: &DevArgs) -> Result<Shape> {
     let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
     let held: Shape =
         serde_json::from_str(&text).with_context(|| format!("{} is damaged", file.display()))?;
-    let wanted =
-        Shape { nodes: args.nodes.unwrap_or(held.nodes), groups: args.groups.unwrap_or(held.groups) };
     ensure!(
-        wanted == held,
+        args.nodes.is_none_or(|nodes| nodes == held.nodes)
+            && args.groups.is_none_or(|groups| groups == held.groups),
         "{} contains a cluster of {} nodes and {} groups: omit --nodes and --groups to continue with it, or pass \
          another --data for a new cluster",
         args.data.display(),
@@ -334,8 +346,25 @@ mod tests {
             let directory = tempfile::tempdir().expect("a directory");
             let args = DevArgs { data: directory.path().to_owned(), ..parse(line) };
             let shape = shape(&args).expect("an empty directory");
-            assert_eq!(describe(&args.wanted_keyspaces(), shape), expected);
+            assert_eq!(describe(&args.wanted_keyspaces(&shape), &shape), expected);
         }
+    }
+
+    #[test]
+    fn a_restart_without_options_gets_no_other_keyspace() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let keyspaces = |name: &str, line: &str| {
+            let args = DevArgs { data: directory.path().join(name), ..parse(line) };
+            args.wanted_keyspaces(&shape(&args).expect("a shape"))
+        };
+        let cases: [(&str, &[&str]); 3] =
+            [("--nodes 1", &["config"]), ("--groups 2", &[]), ("--keyspace a", &["a"])];
+        for (line, expected) in cases {
+            assert_eq!(keyspaces(line, line), expected);
+            assert_eq!(keyspaces(line, ""), expected);
+        }
+        std::fs::write(directory.path().join(SHAPE_FILE), r#"{"nodes":3,"groups":8}"#).expect("written");
+        assert!(keyspaces("", "").is_empty(), "the directory of an earlier release");
     }
 
     #[test]

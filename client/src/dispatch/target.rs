@@ -163,7 +163,9 @@ impl Shared {
             return error;
         }
         if discovery.is_complete() && !self.router.knows_group(group) {
-            let message = format!("group {group} does not exist on any node; list the groups, or create it");
+            let message = format!(
+                "group {group} does not exist on any node; name a keyspace, list the groups, or create it"
+            );
             return Error::did_not_happen(Reason::GroupNotFound, message);
         }
         self.router.note_failure(group);
