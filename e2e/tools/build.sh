@@ -70,7 +70,7 @@ prepare() {
   check_rust
   choose_target
   take_turn
-  check_room "$1"
+  ! is_outermost || check_room "$1"
   mark_changed_files
   use_rocksdb "${@:2}"
 }

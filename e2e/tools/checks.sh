@@ -45,8 +45,9 @@ export -f check_pages check_library_pages
 
 # With --workspace, a crate also gets the features that only other crates ask for. With `cargo test -p CRATE`, it does not.
 check_crates_alone() {
-  local package
-  for package in $(cargo tree --workspace --locked --depth=0 --prefix=none | awk '{ print $1 }'); do
+  local packages package
+  packages=$(cargo tree --workspace --locked --depth=0 --prefix=none | awk '{ print $1 }') || return
+  for package in $packages; do
     cargo check --locked --all-targets --package "$package" || return
   done
 }
@@ -55,5 +56,5 @@ check_crates_alone() {
 check_tuned_node() {
   local programs=$CARGO_TARGET_DIR/tested
   bash e2e/measure/tune-node "$programs" &&
-    "$CARGO_TARGET_DIR/debug/dtkv-run-tests" --all --programs "$programs" -- "dtkv-e2e cluster::"
+    "$CARGO_TARGET_DIR/debug/dtkv-run-tests" --all --programs "$programs" --skipped "$DTKV_SKIPPED" -- "dtkv-e2e cluster::"
 }

@@ -3,7 +3,7 @@
 # Source this file; do not run it.
 
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+cd -P "$(dirname "${BASH_SOURCE[0]}")/../.."
 . e2e/tools/target.sh
 . e2e/tools/build.sh
 
@@ -13,6 +13,12 @@ stop() {
   shift
   for line in "$@"; do printf '  %s\n' "$line" >&2; done
   exit 1
+}
+
+# Reports a part of a check that cannot be done here. e2e/test names it in its last line.
+skip() {
+  echo "skipped: $1"
+  [ -z "${DTKV_SKIPPED:-}" ] || echo "$1" >>"$DTKV_SKIPPED"
 }
 
 # Whether a program listens on this port of loopback.

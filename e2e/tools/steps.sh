@@ -4,6 +4,7 @@
 # Steps also run in the background, so their results go to files, with one line for each.
 results=$(mktemp -d)
 touch "$results"/{steps,failed,skipped}
+export DTKV_SKIPPED=$results/skipped
 # The exit status of a step that cannot be done on this machine.
 not_done=77
 
@@ -19,14 +20,19 @@ step() {
   printf '%7d %7s  %s\n' "$seconds" "$budget" "$what$remark" >>"$results/steps"
   case $result in
     0) echo "$what: $seconds s$([ "$budget" = - ] || echo ", budget $budget s")" ;;
-    "$not_done") echo "$what" | tee -a "$results/skipped" | sed 's/^/skipped: /' ;;
+    "$not_done") skip "$what" ;;
     *) echo "$what" | tee -a "$results/failed" | sed 's/^/FAILED: /' ;;
   esac
 }
 
-# Runs a command on processor time that nothing else wants. Linux ranks sessions first, so it needs one of its own.
+# Runs a command or an exported function on processor time that nothing else wants. Linux ranks sessions first, so it
+# needs one of its own. All processes of that session end with the caller.
 when_idle() {
-  setsid --wait setpriv --pdeathsig TERM bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"' - "$@"
+  setsid --wait setpriv --pdeathsig TERM nice -n 19 bash -c '
+    echo 19 2>/dev/null >/proc/self/autogroup
+    trap "trap - TERM; kill 0" TERM
+    "$@" &
+    wait $!' - "$@"
 }
 
 in_one_line() { paste -sd';' "$1" | sed 's/;/; /g'; }

@@ -26,8 +26,11 @@ take_turn() {
   export DTKV_TURN_OF=$$
 }
 
+# Whether this script has taken the turn, and not one that has called it.
+is_outermost() { [ "${DTKV_TURN_OF:-}" = $$ ]; }
+
 end_turn() {
-  [ "${DTKV_TURN_OF:-}" = $$ ] || return 0
+  is_outermost || return 0
   flock --unlock 7
   flock --unlock 8
   exec 7>&- 8>&-
@@ -37,13 +40,16 @@ end_turn() {
 # Cargo compares the times of files, not their contents or clones. So it would take what another clone has built as
 # up to date. This gives the present time to every file whose path or contents differ from those of the last run.
 mark_changed_files() {
-  local known=$CARGO_TARGET_DIR/sources.sha256
+  local known=$CARGO_TARGET_DIR/sources.sha256 clone
+  clone=$(pwd -P)
   touch "$known"
-  find "$PWD" \( -name .git -o -name node_modules -o -path "$PWD/target" -o -samefile "$CARGO_TARGET_DIR" \
-    -o -samefile "$(tool_cache)" \) -prune -o -type f -print0 | xargs -0 sha256sum --zero | LC_ALL=C sort -z >"$known.new"
+  find "$clone" \( -name .git -o -name node_modules -o -path "$clone/target" -o -samefile "$CARGO_TARGET_DIR" \
+    -o -samefile "$(tool_cache)" \) -prune -o -type f -print0 | xargs -0 sha256sum --zero |
+    LC_ALL=C sort -z >"$known.new" || stop "cannot read all files in $clone" "see the messages above"
+  grep -qzF "  $clone/Cargo.toml" "$known.new" || stop "found no sources in $clone" "keep the cache outside the clone"
   # A line has 64 digits and two spaces before the path.
   LC_ALL=C comm -z -13 "$known" "$known.new" | cut -z -c 67- | xargs -0 --no-run-if-empty touch --no-create ||
-    stop "cannot set the times of the files in $PWD" "work in a clone that belongs to you"
+    stop "cannot set the times of the files in $clone" "work in a clone that belongs to you"
   mv "$known.new" "$known"
 }
 

@@ -118,12 +118,10 @@ async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspac
     };
     tests.retain(is_wanted);
     anyhow::ensure!(!tests.is_empty(), "no test has a name that contains one of {:?}", arguments.filters);
-    let logs = workspace.target.join("tmp/test-logs");
-    if logs.exists() {
-        std::fs::remove_dir_all(&logs).with_context(|| format!("remove {}", logs.display()))?;
-    }
+    // A long run starts this program several times, and needs the logs of all. `e2e/test` removes those of earlier runs.
+    let logs = workspace.target.join(format!("tmp/test-logs/{}", std::process::id()));
     std::fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
-    let times = logs.with_extension("times");
+    let times = workspace.target.join("tmp/test-logs.times");
     durations::sort(&mut tests, &times);
     let mut environment = seeds(arguments.seeds);
     let scope = if arguments.all { PLANT_MISTAKES } else { SHARED_CLUSTER_ONLY };

@@ -48,6 +48,9 @@ fn a_clone_never_runs_the_build_of_another() {
     assert_eq!(build_and_run(home, &first).0, "one");
     assert_eq!(build_and_run(home, &second).0, "two");
     assert_eq!(build_and_run(home, &first).0, "one");
+    let link = home.join("link");
+    std::os::unix::fs::symlink(&second, &link).expect("a link");
+    assert_eq!(build_and_run(home, &link).0, "two");
     write_clone(&first, "three");
     assert_eq!(build_and_run(home, &first), ("three".to_owned(), true), "an older file with new contents");
     assert_eq!(build_and_run(home, &first), ("three".to_owned(), false), "nothing has changed");
