@@ -1,6 +1,7 @@
 //! Remembers how long tests take, so that the longest ones start first and the run does not end with a single slow
 //! test.
 
+use super::attempt::TestResult;
 use super::program::Test;
 use super::report::Run;
 use anyhow::{Context, Result};
@@ -23,13 +24,13 @@ pub fn sort(tests: &mut [Test], file: &Path) {
     tests.sort_by_key(|test| std::cmp::Reverse(known.get(&test.full_name()).copied().unwrap_or(0)));
 }
 
-/// Saves the duration of the last attempt of each test, and keeps the durations of other tests.
+/// Saves the duration of the last attempt of each test that has run, and keeps the durations of other tests.
 ///
 /// # Errors
 /// When the file cannot be written.
 pub fn save(runs: &[Run], file: &Path) -> Result<()> {
     let mut known = read(file);
-    for run in runs {
+    for run in runs.iter().filter(|run| run.outcome() != TestResult::LeftOut) {
         let took = run.attempts.last().map_or(0, |attempt| attempt.took.as_millis());
         known.insert(run.test.full_name(), took);
     }
@@ -39,7 +40,7 @@ pub fn save(runs: &[Run], file: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::attempt::{Attempt, TestResult};
+    use super::super::attempt::Attempt;
     use super::super::kind::Kind;
     use super::super::program::Program;
     use super::*;
@@ -75,6 +76,9 @@ mod tests {
         assert_eq!(order(), ["new", "short", "long"], "no durations are known");
         save(&[run("short", 1), run("long", 1)], &file).expect("written");
         save(&[run("long", 9)], &file).expect("written");
+        let mut left_out = run("long", 0);
+        left_out.attempts[0].outcome = TestResult::LeftOut;
+        save(&[left_out], &file).expect("written");
         assert_eq!(order(), ["long", "short", "new"]);
         assert!(
             read(Path::new("/no/such/file")).values().all(|ms| *ms >= 30_000),

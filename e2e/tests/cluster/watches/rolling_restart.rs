@@ -23,6 +23,18 @@ async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {
     Ok(counts)
 }
 
+/// A watch avoids a replica that is not ready, and would then begin on another node than the one to which it returns.
+async fn wait_for_replicas(cluster: &Cluster, group: u32, index: u64) -> Result<()> {
+    for node in cluster.node_ids() {
+        wait_until(&format!("n{node} to serve g{group}"), PATIENCE, async || {
+            let status = cluster.status(node, group).await?;
+            Ok(status.ready && status.applied_index >= index)
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_return_after_a_rolling_restart_without_a_lost_or_repeated_event() -> Result<()> {
     let mut cluster =
@@ -31,7 +43,8 @@ async fn watches_return_after_a_rolling_restart_without_a_lost_or_repeated_event
     let one = cluster.new_client().await?;
     let mut many = Vec::new();
     for group in cluster.groups() {
-        cluster.client().group(group).mkdir("w").await?;
+        let made = cluster.client().group(group).mkdir("w").await?;
+        wait_for_replicas(&cluster, group, made.index).await?;
         many.extend((0..WATCHES).map(|key| one.group(group).watch(format!("w.other{key}"))));
     }
     let mut seen = Vec::new();
