@@ -22,8 +22,7 @@ fn program() -> &'static Path {
     FOUND.get_or_init(|| {
         find("helm").unwrap_or_else(|| {
             panic!(
-                "there is no Helm here, and the charts cannot be tested without: run e2e/kubernetes/install.sh, or \
-                 e2e/kubernetes/helm.sh DIRECTORY with a directory of PATH"
+                "the tests of the charts need Helm: add it to PATH, or run e2e/test crds, which installs it"
             )
         })
     })

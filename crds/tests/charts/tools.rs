@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-/// A program: in `PATH`, in the `bin` directory of `DTKV_KUBERNETES_CACHE`, or where
-/// `e2e/kubernetes/install.sh` puts it.
+/// Where `e2e/kubernetes/install.sh` and `e2e/test` put the programs, in the cache of tools.
+const INSTALLED: [&str; 3] = ["kubernetes/current/bin", "helm/bin", "promtool"];
+
+/// A program: in `PATH`, in the `bin` directory of `DTKV_KUBERNETES_CACHE`, or in the cache of tools.
 pub fn find(program: &str) -> Option<PathBuf> {
     directories().into_iter().map(|directory| directory.join(program)).find(|path| path.is_file())
 }
@@ -16,6 +18,8 @@ fn directories() -> Vec<PathBuf> {
     }
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cache")));
-    all.extend(cache.map(|cache| cache.join("dtkv/kubernetes/current/bin")));
+    if let Some(cache) = cache {
+        all.extend(INSTALLED.map(|directory| cache.join("dtkv").join(directory)));
+    }
     all
 }
