@@ -14,6 +14,8 @@ const NODES: u64 = 3;
 const GROUPS_MAX: u32 = 8;
 /// Above the ids of the initial groups.
 const FIRST_GROUP: u32 = 1_000;
+/// Each test takes one of this many ranges of ids.
+const ID_RANGES: u32 = 10_000_000;
 
 /// Addresses and files of a cluster that another program started.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,8 +53,8 @@ impl Cluster {
         let client = security::builder(credentials.as_deref())
             .connect(nodes.values().map(NodeProcess::client_address))
             .await?;
-        // Each test runs in a separate process, so process ids keep the groups of concurrent tests apart.
-        let first = FIRST_GROUP + std::process::id() * GROUPS_MAX;
+        // Not from the process id: those repeat within one run, and the groups of earlier tests remain.
+        let first = FIRST_GROUP + rand::random_range(0..ID_RANGES) * GROUPS_MAX;
         let cluster = Cluster {
             name: name.to_owned(),
             options: options(groups),
