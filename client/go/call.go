@@ -151,6 +151,10 @@ func stream[R any, P interface {
 		if err = s.RecvMsg(response); err != nil {
 			break
 		}
+		if !opened {
+			header, _ := s.Header() // It has come before the response.
+			ls.succeeded(l, header)
+		}
 		opened = true
 		silence.Stop() // A slow reader is not a dead stream.
 		if !handle(response) {

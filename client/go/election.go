@@ -21,16 +21,15 @@ type Leader struct {
 // Elect waits like [Store.Lock] until the caller leads, and publishes value, such as its address. The caller leads
 // while it holds the returned lock, and resigns by closing it. The key is a directory within one partition.
 func (s *Store) Elect(ctx context.Context, key string, value []byte, ttl time.Duration) (*Lock, error) {
-	var announced string
 	return s.lock(ctx, key+lockSuffix, ttl, true, func(ctx context.Context, l *Lock) error {
 		node := key + leaderInfix + strconv.FormatUint(l.token, 10)
-		if announced != "" && announced != node {
-			// The node of an expired grant would be renewed too, and the wrong count would look like a loss.
-			if _, err := l.owner.store.Remove(ctx, announced); err != nil {
+		if l.announced != "" && l.announced != node {
+			// The node of an expired grant must not show a leader.
+			if _, err := l.owner.store.Remove(ctx, l.announced); err != nil {
 				return err
 			}
 		}
-		announced = node
+		l.announced = node
 		_, err := l.owner.store.Guarded(l.Guard()).Put(ctx, node, value, TTL(ttl))
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,6 +22,7 @@ import (
 
 const (
 	clusterHeader    = "dtkv-cluster-id"
+	restoredHeader   = "dtkv-restored-from"
 	rereadInterval   = 10 * time.Second
 	responseBytesMax = 32 << 20
 	// Further watches get another connection, so that they never use up the streams that calls need.
@@ -152,12 +154,15 @@ func (ls *links) release(l *link, watches int) {
 	ls.closeIfUnused(l)
 }
 
-// succeeded notes an answer. Nodes of other clusters refuse the client from now on.
+// succeeded notes an answer. The client stays with the first cluster that answers, and moves on only to one that was
+// restored from it. Nodes of other clusters refuse it.
 func (ls *links) succeeded(l *link, header metadata.MD) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l.worked = time.Now()
-	ls.headers.Set(clusterHeader, header[clusterHeader]...)
+	if own := ls.headers[clusterHeader]; own == nil || slices.Equal(own, header[restoredHeader]) {
+		ls.headers.Set(clusterHeader, header[clusterHeader]...)
+	}
 }
 
 // failed gives later calls a new connection, unless this one has worked within the grace period.

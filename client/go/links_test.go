@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
@@ -58,4 +59,18 @@ func TestCacheAsksOtherNodesBeforeItGivesUpItsGroup(t *testing.T) {
 	<-cache.ctx.Done()
 	is(t, cache.Err(), errGroupNotFound)
 	equal(t, len(connections) > 1, true)
+}
+
+func TestClientFollowsEveryRestoreAndNeverGoesBack(t *testing.T) {
+	s, named := newScript(t), ""
+	for _, answering := range [][2]string{{"b", "first"}, {"c", "b"}, {"b", "first"}, {"first", ""}, {"c", "b"}} {
+		put := s.startPut(t.Context())
+		call := s.expect("Put", &pb.PutRequest{})
+		named += " " + metadata.ValueFromIncomingContext(call.Context(), clusterHeader)[0]
+		is(t, call.SetHeader(metadata.Pairs(clusterHeader, answering[0], restoredHeader, answering[1])), nil)
+		call.end <- call.SendMsg(&pb.WriteResponse{})
+		_, err := put()
+		is(t, err, nil)
+	}
+	equal(t, named, " first b c c c")
 }

@@ -20,9 +20,10 @@ type Guard struct {
 
 // Lock is one grant of a lock. The client renews it until it is closed or lost, and never acquires it again.
 type Lock struct {
-	owner owner
-	term  *term
-	token uint64
+	owner     owner
+	term      *term
+	token     uint64
+	announced string // The key of a temporary node that is renewed and dropped with the lock, if there is one.
 }
 
 // Lock waits in the queue of a lock until it holds it, also through outages. It creates missing parents. If the
@@ -38,17 +39,14 @@ func (s *Store) TryLock(ctx context.Context, key string, ttl time.Duration) (*Lo
 	return s.lock(ctx, key, ttl, false, nil)
 }
 
-// announcer writes one temporary node that is renewed and dropped with the lock.
+// announcer writes the announced node of a lock.
 type announcer func(context.Context, *Lock) error
 
 func (s *Store) lock(ctx context.Context, key string, ttl time.Duration, queue bool, announce announcer) (*Lock, error) {
-	l, nodes := &Lock{owner: owner{op: op{"lock", key}, ttl: ttl}}, uint32(1)
-	if announce != nil {
-		nodes++
-	}
+	l := &Lock{owner: owner{op: op{"lock", key}, ttl: ttl}}
 	acquire := func(ctx context.Context) error { return l.acquire(ctx, queue, announce) }
 	err := l.owner.start(ctx, s, acquire, func() {
-		l.term.renew(nodes)
+		l.term.renew(l.extend)
 		sleep(l.owner.ctx, ttl) // After a loss, the program may need the rest of the TTL to stop.
 	})
 	if err != nil {
@@ -94,6 +92,23 @@ func (l *Lock) acquire(ctx context.Context, queue bool, announce announcer) erro
 		}
 	}
 	return o.wrap(whyDone(ctx))
+}
+
+// extend renews this grant. It compares the token itself, because a guard would need the right to read.
+func (l *Lock) extend(ctx context.Context) error {
+	o, response := &l.owner, &pb.LockResponse{}
+	request := &pb.UpdateLeaseRequest{GroupId: o.store.group, Key: []byte(o.key), HoldMs: millis(o.ttl), Session: o.unnumbered()}
+	renewal := op{"renew", o.key}
+	if err := o.store.read(ctx, renewal, pb.Kv_UpdateLease_FullMethodName, request, response); err != nil {
+		return err
+	}
+	if response.FencingToken != l.token {
+		return renewal.error(ErrFenced, "the store has another grant")
+	}
+	if l.announced == "" {
+		return nil
+	}
+	return o.extendNode(ctx, l.announced)
 }
 
 // awaitGrant returns when it is time to ask again: the owner's entry has got a token, or its place needs renewing.

@@ -56,3 +56,29 @@ func TestLeaderRemovesItsValueOfAnEarlierGrant(t *testing.T) {
 	_, err := elect()
 	is(t, err, nil)
 }
+
+func TestRenewalNamesWhatItHoldsAndNoticesAnEarlierGrant(t *testing.T) {
+	s, lease, ttl := newScript(t), &pb.UpdateLeaseRequest{}, &pb.UpdateTtlRequest{}
+	elect := background(func() (*Lock, error) { return s.Elect(t.Context(), "a", []byte("1"), time.Hour) })
+	s.expect("TryLock", &pb.TryLockRequest{}).answer(&pb.LockResponse{FencingToken: 9})
+	s.expect("Put", &pb.PutRequest{}).answer(&pb.WriteResponse{})
+	lock, err := elect()
+	is(t, err, nil)
+	extend := func() (any, error) { return nil, lock.extend(t.Context()) }
+	extended := background(extend)
+	s.expect("UpdateLease", lease).answer(&pb.LockResponse{FencingToken: 9})
+	s.expect("UpdateTtl", ttl).answer(&pb.WriteResponse{})
+	equal(t, string(lease.Key)+" "+string(ttl.Key), "a.lock a.leader-9")
+	_, err = extended()
+	is(t, err, nil)
+	extended = background(extend)
+	s.expect("UpdateLease", lease).answer(&pb.LockResponse{FencingToken: 5})
+	_, err = extended()
+	is(t, err, ErrFenced)
+}
+
+func TestIDThatHasRenewedGetsNoLongerTTL(t *testing.T) {
+	spare := &session{renewedTTL: time.Minute}
+	equal(t, (&owner{ttl: time.Minute}).fits(spare), true)
+	equal(t, (&owner{ttl: time.Hour}).fits(spare), false)
+}

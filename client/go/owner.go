@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,12 +15,14 @@ const (
 	ttlMin = 100 * time.Millisecond
 	// Owners reuse their ids, because a group remembers each id for an hour.
 	sparesMax = 1024
+	// An id is used for this many registrations at most.
+	registrationsMax = 64
 	// A failed or canceled acquisition waits this long for its cleanup, which then continues in the background.
 	cleanupWait = time.Second
 )
 
 // owner is the client id behind one lock or registration. Each has its own, so goroutines exclude each other as
-// processes do, and renewing or dropping all that the id owns affects nothing else.
+// processes do, and dropping all that the id owns affects nothing else.
 type owner struct {
 	op
 	store   *Store
@@ -29,6 +32,8 @@ type owner struct {
 	dropped chan struct{}
 	dropErr error
 	mayOwn  bool // A write of the acquisition may have created a node.
+
+	isRegistration bool
 }
 
 // start runs acquire and returns its error. In the background, it then runs keep, and finally drops the owner.
@@ -37,11 +42,7 @@ func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Contex
 		return o.error("INVALID_TTL", fmt.Sprintf("the TTL is %v, it must be at least %v; 10s outlasts an election", o.ttl, ttlMin))
 	}
 	o.store, o.dropped = &Store{route: s.route, allowEmpty: s.allowEmpty}, make(chan struct{})
-	select {
-	case o.store.session = <-s.spares:
-	default:
-		o.store.session = newSession(s.client.ownerPrefix)
-	}
+	o.store.session = o.takeSession(s)
 	o.ctx, o.end = context.WithCancelCause(s.client.life)
 	ctx, cancel := until(ctx, o.ctx)
 	defer cancel()
@@ -74,6 +75,29 @@ func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Contex
 	return nil
 }
 
+// takeSession returns a spare id if the next one fits, and otherwise a new one.
+func (o *owner) takeSession(s *Store) (taken *session) {
+	select {
+	case taken = <-s.spares:
+	default:
+	}
+	if taken == nil || !o.fits(taken) {
+		taken = newSession(s.client.ownerPrefix)
+	}
+	if o.isRegistration {
+		taken.registered = append(taken.registered, o.key)
+	}
+	return taken
+}
+
+func (o *owner) fits(spare *session) bool {
+	if spare.renewedTTL != 0 && spare.renewedTTL < o.ttl {
+		return false // A late renewal of an earlier hold could shorten this one.
+	}
+	// After a restore, an earlier value of the same id at this key would pass for this one.
+	return !o.isRegistration || len(spare.registered) < registrationsMax && !slices.Contains(spare.registered, o.key)
+}
+
 // awaitCleanup returns the error of a failed acquisition. Its outcome is unknown while a node of it may be left.
 func (o *owner) awaitCleanup(err error) error {
 	select {
@@ -96,6 +120,15 @@ func (o *owner) shard() *Store {
 	view := *o.store
 	view.partition = o.key
 	return &view
+}
+
+// unnumbered returns the session for a renewal, which is harmless to repeat.
+func (o *owner) unnumbered() *pb.Session { return &pb.Session{ClientId: o.store.session.id[:]} }
+
+// extendNode starts the TTL of one temporary node again.
+func (o *owner) extendNode(ctx context.Context, key string) error {
+	request := &pb.UpdateTtlRequest{GroupId: o.store.group, Key: []byte(key), TtlMs: millis(o.ttl), Session: o.unnumbered()}
+	return o.store.read(ctx, op{"renew", key}, pb.Kv_UpdateTtl_FullMethodName, request, &pb.WriteResponse{})
 }
 
 // drop is a numbered write, so the store also refuses earlier requests that are still under way.
@@ -146,24 +179,22 @@ func (t *term) err() error {
 	return context.Cause(t.ctx)
 }
 
-// renew keeps this number of nodes alive, and returns when the term has ended.
-func (t *term) renew(nodes uint32) {
-	o, s := t.owner, t.owner.shard()
-	request := &pb.KeepAliveRequest{GroupId: s.group, Session: &pb.Session{ClientId: s.session.id[:]}}
-	for t.err() == nil && sleep(t.ctx, o.ttl/3-time.Since(*t.sent.Load())) {
+// renew calls extend at intervals, and returns when the term has ended. Extend names what it renews, because a restore
+// can bring back what the same id had before.
+func (t *term) renew(extend func(context.Context) error) {
+	for t.err() == nil && sleep(t.ctx, t.owner.ttl/3-time.Since(*t.sent.Load())) {
 		ctx, cancel := context.WithDeadline(t.ctx, t.deadline())
 		// The loss is reported in time even if the call hangs, for example in a logger.
 		stop := context.AfterFunc(ctx, func() { _ = t.err() })
-		sent, response := time.Now(), &pb.OwnedResponse{}
-		err := s.read(ctx, op{"renew", o.key}, pb.Kv_KeepAlive_FullMethodName, request, response)
+		t.owner.store.session.renewedTTL = t.owner.ttl
+		sent := time.Now()
+		err := extend(ctx)
 		stop()
 		cancel()
 		switch {
 		case t.err() != nil || isTransient(err):
 		case err != nil:
 			t.lose(err.Error())
-		case response.Count != nodes:
-			t.lose("it has expired or was removed")
 		default:
 			t.sent.Store(&sent)
 		}

@@ -29,7 +29,8 @@ type Registration struct {
 // timeout before it fails with [ErrNotOwner].
 func (s *Store) Register(ctx context.Context, key string, value []byte, ttl time.Duration) (*Registration, error) {
 	r := &Registration{
-		owner: owner{op: op{"register", key}, ttl: ttl}, value: bytes.Clone(value), guard: s.guard, replaced: make(chan struct{}),
+		owner: owner{op: op{"register", key}, ttl: ttl, isRegistration: true},
+		value: bytes.Clone(value), guard: s.guard, replaced: make(chan struct{}),
 	}
 	if err := r.owner.start(ctx, s, r.acquire, r.keep); err != nil {
 		return nil, err
@@ -80,7 +81,7 @@ func (r *Registration) put(ctx context.Context) error {
 func (r *Registration) keep() {
 	for o := &r.owner; o.ctx.Err() == nil; {
 		t, _ := r.current()
-		t.renew(1)
+		t.renew(func(ctx context.Context) error { return o.extendNode(ctx, o.key) })
 		for err := t.err(); err != nil && o.ctx.Err() == nil; {
 			o.store.client.config.Logger.Warn("dtkv: not registered, trying again", "error", err)
 			if err = r.acquire(o.ctx); err != nil && !isTransient(err) {

@@ -18,3 +18,21 @@ func TestRegistrationKeepsTheGuardOfItsStore(t *testing.T) {
 	_, err := register()
 	is(t, err, ErrFenced, ErrDidNotHappen)
 }
+
+func TestOwnerNeverRegistersKeyTwice(t *testing.T) {
+	s, ids := newScript(t), []string{}
+	for _, key := range []string{"a", "b", "a"} {
+		put := &pb.PutRequest{}
+		register := background(func() (*Registration, error) { return s.Register(t.Context(), key, []byte("1"), time.Hour) })
+		s.expect("Put", put).answer(&pb.WriteResponse{})
+		registration, err := register()
+		is(t, err, nil)
+		closed := background(func() (any, error) { return nil, registration.Close() })
+		s.expect("DropOwner", &pb.DropOwnerRequest{}).answer(&pb.OwnedResponse{})
+		_, err = closed()
+		is(t, err, nil)
+		ids = append(ids, string(put.Session.ClientId))
+	}
+	equal(t, ids[1], ids[0])
+	equal(t, ids[2] == ids[0], false)
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	mathrand "math/rand/v2"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,6 +19,10 @@ const window = 1024
 type session struct {
 	id    [16]byte
 	slots chan struct{} // Holds one element for each unacknowledged write.
+
+	// Only the owner that has the id uses these.
+	registered []string      // The keys at which it has had a registration.
+	renewedTTL time.Duration // The TTL of its last renewal, which is the shortest; 0 before the first.
 
 	mu             sync.Mutex
 	next           uint64

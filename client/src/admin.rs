@@ -10,10 +10,12 @@
 //! lists its own reasons.
 
 mod backup;
+mod beginning;
 mod grow;
 pub mod health;
 mod init;
 mod keyspaces;
+mod known;
 mod node;
 pub mod revival;
 mod round;
@@ -23,12 +25,16 @@ pub use backup::BackupStream;
 #[doc(inline)]
 pub use dtkv_health::{
     BackupsView, GroupInfo, GroupView, GroupsReport, KeyspaceView, NodeInfo, NodeView, ReplicaView,
-    ShardView, backup_history,
+    ShardView, backup_history, restore_state,
 };
+#[doc(hidden)]
+pub use dtkv_health::{can_hide, is_outdated_shard};
+pub use grow::Growth;
 pub use init::{ClusterInit, InitProgress, InitReport};
 #[doc(hidden)]
 pub use keyspaces::Catalog;
 pub use keyspaces::NewKeyspace;
+pub use known::Endangered;
 pub use node::{NodeAdmin, Target};
 
 use crate::channel::{Address, call_error};

@@ -3,6 +3,9 @@
 use crate::keyspace::catalog::LAYOUT_PREFIX;
 use std::collections::{BTreeMap, VecDeque};
 
+#[doc(hidden)]
+pub use dtkv_contract::first_index;
+
 /// The nodes of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPlacement {

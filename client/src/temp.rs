@@ -95,7 +95,7 @@ impl Group {
 
     /// Renews everything that this client owns in the group: the TTL of its temporary nodes, and the hold of its locks.
     /// [`Group::keep_alive_every`] does this periodically. In a keyspace it is a write to every shard; see
-    /// [`Group::in_partition`].
+    /// [`Group::in_partition`]. A lock from before a restore or revival is left out until it was renewed by name.
     ///
     /// # Errors
     /// Refused with `Forbidden` if the client may no longer write some of them, which then expire. See also

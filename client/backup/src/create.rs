@@ -1,20 +1,21 @@
 //! Takes a backup.
 
-mod select;
+pub(crate) mod compare;
+mod contents;
+pub(crate) mod select;
 
-use crate::catalog;
-use crate::manifest::{self, COMPLETE_FILE, FORMAT, FORMAT_GROUPS, Group, Keyspace, Manifest, Part};
-use crate::{
-    Backup, Error, GROUPS_AT_ONCE, Key, Location, PARTS_AT_ONCE, Progress, Result, blocking, part, sha256,
-};
+use crate::catalog::{self, Catalog};
+use crate::manifest::{self, COMPLETE_FILE, Group, Manifest, Part, generation_text};
+use crate::{Backup, Error, Key, Location, PARTS_AT_ONCE, Progress, Result, blocking, part, sha256};
 use bytes::Bytes;
-use dtkv_client::admin::{Admin, BackupStream, backup_history};
+use compare::Facts;
+use dtkv_client::admin::{Admin, BackupStream, NodeInfo, backup_history, restore_state};
 use dtkv_client::v1::backup_chunk::Part as Sent;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, GroupStatus, IdentityResponse, PeerProgress, RecordsSum};
 use dtkv_contract::records::Hasher;
 use futures::future::join_all;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,7 @@ pub use dtkv_node_base::config::ByteSize;
 /// At a lower rate, nodes would take the backup for dead.
 pub const RATE_MIN: u64 = 64 << 10;
 
-/// How often a group begins before the whole backup fails, and the pause in between.
+/// How often the copying of a group begins, and the pause in between.
 const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long to wait for nodes that are streaming other groups, each of which may take as long.
@@ -49,6 +50,8 @@ pub struct Options {
     pub keyspaces: BTreeSet<String>,
     /// The groups from 1 to this one must exist.
     pub expected_groups: u32,
+    /// Groups like `g7`, keyspaces and ids of backups. What the cluster has lost of them may be pruned.
+    pub accepted_losses: BTreeSet<String>,
     /// Bytes of records in a second; 0: as many as the nodes send.
     pub rate: u64,
     /// The key to encrypt with.
@@ -64,6 +67,8 @@ impl Options {
 struct Run<'a> {
     admin: &'a Admin,
     cluster_id: &'a str,
+    /// The nodes that have answered.
+    nodes: &'a [IdentityResponse],
     folder: Location,
     options: &'a Options,
     progress: &'a Progress,
@@ -71,10 +76,11 @@ struct Run<'a> {
     due: Mutex<Instant>,
 }
 
-/// Takes a backup that contains every write that was acknowledged before this call.
+/// Takes a backup that contains every write that was acknowledged before this call. One of the cluster is not whole if
+/// a keyspace cannot be copied, or the cluster has lost something that the previous one has.
 ///
 /// # Errors
-/// When a group or the storage fails. No part of a backup is ever marked complete.
+/// When a group or the storage fails. No part of a group or keyspace is ever marked complete.
 pub async fn create(
     admin: &Admin,
     root: &Location,
@@ -82,39 +88,43 @@ pub async fn create(
     progress: &Progress,
 ) -> Result<Backup> {
     let (began_at, admin) = (Timestamp::now(), &admin.clone().with_shards());
-    let nodes = admin.nodes().await?.into_iter().filter(|node| !node.tombstone);
-    // A node without a cluster may have lost its disk.
-    let (nodes, silent): (Vec<_>, Vec<_>) =
-        nodes.partition(|node| node.identity.as_ref().is_ok_and(|it| !it.cluster_id.is_empty()));
-    let silent_nodes: Vec<u64> = silent.iter().map(|node| node.address.node_id).collect();
-    let nodes: Vec<IdentityResponse> = nodes.into_iter().flat_map(|node| node.identity).collect();
+    let known = admin.nodes().await?;
+    let nodes: Vec<IdentityResponse> = known.iter().filter_map(member).cloned().collect();
     if nodes.is_empty() {
         return Err(Error::Refused("no node belongs to a cluster yet".into()));
     }
     if nodes.iter().all(|node| node.backups.is_none()) {
         return Err(Error::Refused("backups need nodes of release 0.20.0 or later; upgrade them".into()));
     }
-    let cluster_id = nodes.iter().map(|node| node.cluster_id.as_str()).max().unwrap_or_default();
-    let folder = catalog::new_folder(root, cluster_id, began_at);
-    let run =
-        Run { admin, cluster_id, folder: folder.clone(), options, progress, due: Mutex::new(Instant::now()) };
-    let contents = run.copy_all(silent_nodes.len()).await;
-    if contents.is_err() {
-        // If this fails too, pruning removes it.
-        let _ = folder.delete_folder().await;
+    if options.is_whole() {
+        crate::restore::check_finished(&nodes)?;
     }
-    let manifest = Manifest {
+    let cluster_id = nodes.iter().map(|node| node.cluster_id.as_str()).max().unwrap_or_default();
+    let (folder, history) = (catalog::new_folder(root, cluster_id, began_at), backup_history(&nodes));
+    let silent = known.iter().filter(|node| !node.tombstone && member(node).is_none());
+    let incarnation = |node| member(node).map(|it| it.incarnation.clone()).unwrap_or_default();
+    let restored_at = Timestamp::from_millisecond(history.restored_at_ms as i64).ok();
+    let mut manifest = Manifest {
         id: folder.name().to_owned(),
         cluster_id: cluster_id.to_owned(),
-        restored_from: Some(backup_history(&nodes).restored_from).filter(|id| !id.is_empty()),
+        restored_from: Some(history.restored_from).filter(|id| !id.is_empty()),
+        former_clusters: restore_state(&nodes).former_clusters,
+        restored_at: restored_at.filter(|_| history.restored_at_ms > 0),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         began_at,
-        ended_at: Timestamp::now(),
         key_id: options.key.as_ref().map(Key::id),
         whole: options.is_whole(),
-        silent_nodes,
-        ..contents?
+        silent_nodes: silent.map(|node| node.address.node_id).collect(),
+        nodes: known.iter().map(|node| (node.address.node_id, incarnation(node))).collect(),
+        ..Manifest::default()
     };
+    let due = Mutex::new(Instant::now());
+    let run = Run { admin, cluster_id, nodes: &nodes, folder: folder.clone(), options, progress, due };
+    if let Err(error) = run.fill(&mut manifest, history.newest_at_ms > 0).await {
+        // If this fails too, pruning removes it.
+        let _ = folder.delete_folder().await;
+        return Err(error);
+    }
     let backup = complete(&folder, &manifest, options.key.as_ref()).await?;
     if manifest.whole {
         let (id, at_ms) = (folder.name(), began_at.as_millisecond() as u64);
@@ -125,6 +135,11 @@ pub async fn create(
         .await;
     }
     Ok(backup)
+}
+
+/// None for a node that is removed or silent. One without a cluster may have lost its disk, and counts as silent.
+fn member(node: &NodeInfo) -> Option<&IdentityResponse> {
+    node.identity.as_ref().ok().filter(|it| !node.tombstone && !it.cluster_id.is_empty())
 }
 
 /// Checks that the storage has all parts, and marks the backup complete.
@@ -162,39 +177,23 @@ pub(crate) async fn write_part(file: Location, chunks: Vec<Bytes>, key: Option<K
 }
 
 impl Run<'_> {
-    /// Returns a manifest with only the contents.
-    async fn copy_all(&self, silent: usize) -> Result<Manifest> {
+    /// Copies the contents, and describes them in the manifest.
+    async fn fill(&self, manifest: &mut Manifest, was_backed_up: bool) -> Result<()> {
         self.folder.make_private().await?;
-        let (mut ids, listed) = if self.options.is_whole() {
-            self.select_all(silent).await?
-        } else {
-            self.select_named().await?
+        // First, so that no group of these backups can be newer than its copy.
+        let catalog = Catalog::read(&self.folder.parent()).await?;
+        let earlier =
+            Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == self.cluster_id));
+        let selection = match self.options.is_whole() {
+            true => self.select_all(manifest.silent_nodes.len(), &earlier).await?,
+            false => self.select_named().await?,
         };
-        ids.extend(listed.keyspaces.iter().flat_map(v1::Keyspace::group_ids));
-        self.progress.begin("copying", ids.len());
-        let copies = stream::iter(ids).map(|id| self.copy_with_retries(id)).buffer_unordered(GROUPS_AT_ONCE);
-        let mut groups: BTreeMap<u32, Group> = copies.map_ok(|group| (group.id, group)).try_collect().await?;
-        let mut keyspaces = Vec::new();
-        for entry in listed.keyspaces {
-            let shards = entry.group_ids().filter_map(|id| groups.remove(&id)).collect();
-            let v1::Keyspace { name, number, kind, partition_depth, quota_bytes, .. } = entry;
-            let keyspace = Keyspace { name, number, kind, partition_depth, quota_bytes, shards };
-            if !keyspace.is_whole() {
-                return Err(Error::Failed(format!(
-                    "the shards of {} do not match the catalog; try again",
-                    keyspace.name
-                )));
-            }
-            keyspaces.push(keyspace);
-        }
-        keyspaces.sort_by_key(|keyspace| keyspace.number);
-        Ok(Manifest {
-            format: if keyspaces.is_empty() { FORMAT_GROUPS } else { FORMAT },
-            groups: groups.into_values().collect(),
-            keyspaces,
-            last_keyspace_number: listed.last_number,
-            ..Manifest::default()
-        })
+        self.copy_all(&selection, manifest).await?;
+        manifest.ended_at = Timestamp::now();
+        let destroyed = self.destroyed(compare::vanished(manifest, &earlier)).await;
+        let facts = Facts { destroyed, accepted: self.options.accepted_losses.clone(), was_backed_up };
+        compare::compare(manifest, &earlier, &facts);
+        Ok(())
     }
 
     async fn copy_with_retries(&self, id: u32) -> Result<Group> {
@@ -226,13 +225,17 @@ impl Run<'_> {
             ReceiverStream::new(received).enumerate().map(write).buffered(PARTS_AT_ONCE).try_collect();
         let (RecordsSum { records, bytes, digest }, parts) =
             futures::try_join!(self.receive(stream, sender), parts)?;
+        let origin = leader.origin.unwrap_or_default();
         Ok(Group {
             id,
             shard: header.shard.map(Into::into),
-            generation: format!("{:016x}", header.generation),
+            generation: generation_text(header.generation),
+            restored_from: Some(origin.backup).filter(|backup| !backup.is_empty()),
+            revived_from: Some(origin.replaced_generation).filter(|it| *it != 0).map(generation_text),
             term: header.term,
             index: header.index,
-            voters: leader.voters.len() as u32,
+            // A restored or revived group may not have its voters yet.
+            voters: self.voters_asked_for(id).unwrap_or(origin.voters).max(leader.voters.len() as u32),
             data_format: header.data_format,
             memory_bytes: header.memory_bytes,
             records,
@@ -240,6 +243,12 @@ impl Run<'_> {
             digest,
             parts,
         })
+    }
+
+    fn voters_asked_for(&self, id: u32) -> Option<u32> {
+        let records = self.nodes.iter().flat_map(|node| &node.known_groups).filter(|it| it.group_id == id);
+        let (_, voters) = records.map(|record| (record.revision, record.voters)).max()?;
+        Some(voters).filter(|voters| *voters > 0)
     }
 
     /// Begins the stream of the first replica that can deliver all that the leader has committed.

@@ -7,6 +7,7 @@ pub mod catalog;
 pub mod create;
 mod error;
 mod key;
+pub mod keys;
 mod location;
 pub mod manifest;
 mod part;
@@ -40,3 +41,4 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 
 #[cfg(test)]
 mod tests;
+mod vacant;

@@ -1,6 +1,7 @@
 //! A file or folder in a directory or an object store.
 
 mod cloud;
+mod retry;
 
 pub use cloud::Access;
 
@@ -9,7 +10,8 @@ use crate::{Error, Result, blocking};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use retry::Patience;
 use std::fmt;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
@@ -21,6 +23,7 @@ const CAUSE_CHARS_MAX: usize = 700;
 #[derive(Clone)]
 pub struct Location {
     store: Arc<dyn ObjectStore>,
+    patience: Arc<Patience>,
     /// Like `s3://bucket`; empty for the file system.
     bucket: String,
     path: Path,
@@ -47,6 +50,7 @@ impl Location {
             let path = Path::from_absolute_path(path).map_err(|error| invalid(&error))?;
             return Ok(Location {
                 store: Arc::new(LocalFileSystem::new().with_fsync(true)),
+                patience: Arc::default(),
                 bucket: String::new(),
                 path,
             });
@@ -59,6 +63,7 @@ impl Location {
         let path = Path::parse(path).map_err(|error| invalid(&error))?;
         Ok(Location {
             store: cloud::open(&scheme, bucket, access)?,
+            patience: Arc::default(),
             bucket: format!("{scheme}://{bucket}"),
             path,
         })
@@ -68,6 +73,7 @@ impl Location {
     pub fn in_memory() -> Location {
         Location {
             store: Arc::new(object_store::memory::InMemory::new()),
+            patience: Arc::default(),
             bucket: "memory:/".into(),
             path: Path::default(),
         }
@@ -116,48 +122,44 @@ impl Location {
 
     /// Writes the whole file or nothing. It is durable on return.
     pub(crate) async fn write(&self, content: Vec<u8>) -> Result<()> {
-        self.store
-            .put(&self.path, content.into())
-            .await
-            .map(drop)
-            .map_err(|error| self.failed("write", error))
+        let content = PutPayload::from(content);
+        let written = self.patience.retry(|| self.store.put(&self.path, content.clone())).await;
+        written.map(drop).map_err(|error| self.failed("write", error))
     }
 
     /// None if there is no such file.
     pub(crate) async fn read(&self, bytes_max: usize) -> Result<Option<Vec<u8>>> {
-        let file = match self.store.get(&self.path).await {
-            Err(object_store::Error::NotFound { .. }) => return Ok(None),
-            file => file.map_err(|error| self.failed("read", error))?,
+        let read = || async {
+            let file = self.store.get(&self.path).await?;
+            let size = file.meta.size;
+            Ok(if size > bytes_max as u64 { Err(size) } else { Ok(file.bytes().await?) })
         };
-        if file.meta.size > bytes_max as u64 {
-            return Err(damaged(
-                self,
-                format!("it has {} bytes, but the limit is {bytes_max}", file.meta.size),
-            ));
+        match self.patience.retry(read).await {
+            Ok(Ok(content)) => Ok(Some(content.into())),
+            Ok(Err(size)) => Err(damaged(self, format!("it has {size} bytes, but the limit is {bytes_max}"))),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(self.failed("read", error)),
         }
-        Ok(Some(file.bytes().await.map_err(|error| self.failed("read", error))?.into()))
     }
 
     pub(crate) async fn folders(&self) -> Result<Vec<Location>> {
         if self.directory().is_some_and(|directory| !directory.is_dir()) {
             return Err(Error::Refused(format!("there is no directory {self}")));
         }
-        let listed = self
-            .store
-            .list_with_delimiter(Some(&self.path))
-            .await
-            .map_err(|error| self.failed("list", error))?;
+        let listed = self.patience.retry(|| self.store.list_with_delimiter(Some(&self.path))).await;
+        let listed = listed.map_err(|error| self.failed("list", error))?;
         Ok(listed.common_prefixes.into_iter().map(|path| self.at(path)).collect())
     }
 
     /// All files below it.
     pub(crate) async fn files(&self) -> Result<Vec<(Location, ObjectMeta)>> {
-        let files = self.store.list(Some(&self.path)).map_ok(|file| (self.at(file.location.clone()), file));
-        files.try_collect().await.map_err(|error| self.failed("list", error))
+        let listed = self.patience.retry(|| self.store.list(Some(&self.path)).try_collect()).await;
+        let files: Vec<ObjectMeta> = listed.map_err(|error| self.failed("list", error))?;
+        Ok(files.into_iter().map(|file| (self.at(file.location.clone()), file)).collect())
     }
 
     pub(crate) async fn delete_file(&self) -> Result<()> {
-        match self.store.delete(&self.path).await {
+        match self.patience.retry(|| self.store.delete(&self.path)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed("delete", error)),
         }
@@ -166,14 +168,21 @@ impl Location {
     pub(crate) async fn delete_folder(&self) -> Result<()> {
         // The store sees neither empty directories nor the files of interrupted writes.
         if let (Some(directory), this) = (self.directory(), self.clone()) {
-            return blocking(move || {
-                std::fs::remove_dir_all(directory).map_err(|error| this.failed("delete", error))
+            return blocking(move || match std::fs::remove_dir_all(directory) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    Err(this.failed("delete", error))
+                }
+                _ => Ok(()),
             })
             .await;
         }
-        let paths: Vec<_> = self.files().await?.into_iter().map(|(file, _)| Ok(file.path)).collect();
-        let deleted = self.store.delete_stream(stream::iter(paths).boxed());
-        deleted.map_ok(drop).try_collect().await.map_err(|error| self.failed("delete", error))
+        // A repetition lists again, because some stores refuse to delete what is gone.
+        let delete = || async {
+            let files: Vec<ObjectMeta> = self.store.list(Some(&self.path)).try_collect().await?;
+            let paths: Vec<_> = files.into_iter().map(|file| Ok(file.location)).collect();
+            self.store.delete_stream(stream::iter(paths).boxed()).map_ok(drop).try_collect::<()>().await
+        };
+        self.patience.retry(delete).await.map_err(|error| self.failed("delete", error))
     }
 
     fn failed(&self, verb: &str, error: impl std::error::Error) -> Error {

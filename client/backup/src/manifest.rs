@@ -5,6 +5,7 @@ use crate::{Key, sha256};
 use dtkv_client::v1;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The newest format of backups. It has keyspaces, which an earlier release would skip in a restore.
 pub const FORMAT: u32 = 2;
@@ -28,6 +29,9 @@ pub struct Manifest {
     pub cluster_id: String,
     /// The cluster which that one had replaced.
     pub restored_from: Option<String>,
+    /// All clusters that it had replaced, the newest first. Releases up to 0.24.0 name only that one.
+    #[serde(default)]
+    pub former_clusters: Vec<String>,
     /// The release that wrote it.
     pub version: String,
     /// It contains every write that was acknowledged before this time.
@@ -36,8 +40,28 @@ pub struct Manifest {
     pub ended_at: Timestamp,
     /// [`Key::id`] if it is encrypted.
     pub key_id: Option<String>,
-    /// Whether it has all groups and keyspaces of the cluster.
+    /// Whether it has all groups and keyspaces of the cluster, and the cluster has lost none of the previous whole backup.
     pub whole: bool,
+    /// Why a backup of the cluster is not whole.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+    /// The groups and keyspaces that were destroyed before it could copy them.
+    #[serde(default)]
+    pub destroyed: Vec<String>,
+    /// What earlier backups have, and was given up or replaced on purpose.
+    #[serde(default)]
+    pub ended: Vec<Ended>,
+    /// Backups with one cluster id have the same life only if each continues the ones before it. A cluster that was set
+    /// up again, a copy with the id, and disks that went back in time begin another. Empty up to release 0.24.0.
+    #[serde(default)]
+    pub life: String,
+    /// The incarnation of each node; empty for one that was silent or removed.
+    #[serde(default)]
+    pub nodes: BTreeMap<u64, String>,
+    /// The generation of the catalog of keyspaces, in a backup of the cluster.
+    pub catalog_generation: Option<String>,
+    /// When a backup was last restored in the cluster.
+    pub restored_at: Option<Timestamp>,
     /// The nodes that could not say which groups they have.
     #[serde(default)]
     pub silent_nodes: Vec<u64>,
@@ -49,6 +73,32 @@ pub struct Manifest {
     /// The highest number that a keyspace had had.
     #[serde(default)]
     pub last_keyspace_number: u32,
+}
+
+/// A group or keyspace that a backup of the cluster lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Missing {
+    /// Like `g7`, or the name of a keyspace.
+    pub name: String,
+    /// Whether it is a keyspace.
+    pub is_keyspace: bool,
+    /// Whether the cluster has lost it. Otherwise it could not be copied.
+    pub is_lost: bool,
+    /// For people.
+    pub why: String,
+}
+
+/// A generation of a group or shard whose last copy may be pruned.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Ended {
+    /// See [`Manifest::life`].
+    pub life: String,
+    /// Id of the group.
+    pub group: u32,
+    /// See [`Group::generation`].
+    pub generation: String,
+    /// It applies to the backups that began up to this time.
+    pub until: Timestamp,
 }
 
 /// An entry of the catalog, with all its shards.
@@ -91,6 +141,12 @@ pub struct Group {
     pub shard: Option<Shard>,
     /// As hex digits, because many readers of JSON round such numbers.
     pub generation: String,
+    /// What this generation was restored from: `CLUSTER_ID/ID/gN`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<String>,
+    /// The generation that it was revived from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revived_from: Option<String>,
     /// The term of the last entry that it contains.
     pub term: u64,
     /// The index of that entry.
@@ -123,6 +179,21 @@ pub struct Part {
 }
 
 impl Manifest {
+    /// Whether it was meant to have the whole cluster, and not only some groups or keyspaces.
+    pub fn is_of_cluster(&self) -> bool {
+        self.whole || !self.missing.is_empty()
+    }
+
+    /// Whether it has all numbered groups of the cluster.
+    pub fn has_all_groups(&self) -> bool {
+        self.is_of_cluster() && self.missing.iter().all(|missing| missing.is_keyspace)
+    }
+
+    /// The names of what is missing.
+    pub fn missing_names(&self) -> String {
+        some_of(self.missing.iter().map(|missing| &missing.name))
+    }
+
     /// The size of all parts.
     pub fn stored_bytes(&self) -> u64 {
         self.groups_and_shards().map(Group::stored_bytes).sum()
@@ -175,6 +246,19 @@ impl Group {
     pub(crate) fn sum(&self) -> v1::RecordsSum {
         v1::RecordsSum { records: self.records, bytes: self.bytes, digest: self.digest.clone() }
     }
+}
+
+/// A generation as manifests have it.
+pub(crate) fn generation_text(generation: u64) -> String {
+    format!("{generation:016x}")
+}
+
+/// Names for a message: the first ones, and the number of the others.
+pub fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
+    const SHOWN_MAX: usize = 8;
+    let others = names.len().saturating_sub(SHOWN_MAX);
+    let shown = Vec::from_iter(names.take(SHOWN_MAX).map(String::as_str)).join(", ");
+    if others == 0 { shown } else { format!("{shown} and {others} more") }
 }
 
 /// The content of [`COMPLETE_FILE`], which `sha256sum -c` accepts.

@@ -1,21 +1,19 @@
 //! Writes keys of a backup into a running group or keyspace, as any client would: watches see them, and rules apply.
 
-use crate::error::damaged;
-use crate::restore::check_format;
+mod forecast;
+
+use crate::keys::{Found, NodeRecord, Source, check_key, is_within};
 use crate::{Backup, Error, Progress, Result, manifest};
 use bytes::Bytes;
-use dtkv_client::v1::Code;
-use dtkv_client::{Group, MkdirOptions, PutOptions, explain};
-use dtkv_contract::keyspace::partition;
-use dtkv_contract::limits::check_key_or_root;
-use dtkv_contract::records;
-use dtkv_node_base::disk_format::{StateKey, state_key_of};
-use dtkv_node_machine::tree::NodeRecord;
-use futures::{StreamExt, TryStreamExt, stream};
+use dtkv_client::v1::{Code, Keyspace};
+use dtkv_client::{Group, MkdirOptions, PutOptions};
+use futures::{StreamExt, TryStreamExt, future};
 use std::collections::HashSet;
 
 /// The client packs the writes that are in flight into few log entries.
 const WRITES_AT_ONCE: usize = 512;
+/// It bounds the memory of the writes in flight.
+const BYTES_AT_ONCE: usize = 2 << 20;
 const NAMED_MAX: u64 = 100;
 
 /// Which keys to put back, and where.
@@ -31,13 +29,17 @@ pub struct Options {
     pub to: Vec<u8>,
     /// Whether values that exist are replaced.
     pub overwrite: bool,
+    /// Whether the target is only read, to say what would happen.
+    pub is_dry: bool,
 }
 
-/// What was put back.
+/// What was put back, or would be.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Number of values that were written.
     pub values: u64,
+    /// Number of those that have replaced another value.
+    pub replaced: u64,
     /// Number of directories, whether they existed or not.
     pub directories: u64,
     /// Number of temporary nodes and locks, which stay out.
@@ -48,9 +50,35 @@ pub struct Outcome {
     pub refused: u64,
     /// The first keys of both kinds.
     pub left: Vec<(Vec<u8>, Code)>,
+    /// The first values that were written, each with `Success` or `SuccessOverwrite`.
+    pub written: Vec<(Vec<u8>, Code)>,
 }
 
-/// Puts permanent keys back, after it has checked their group or keyspace. It is not atomic, and can be repeated.
+impl Outcome {
+    fn count(&mut self, key: Vec<u8>, is_value: bool, code: Code) {
+        if code == Code::Success && !is_value {
+            self.directories += 1;
+            return;
+        }
+        let (count, named) = match code {
+            Code::Success | Code::SuccessOverwrite => (&mut self.values, &mut self.written),
+            Code::CasMismatch => (&mut self.existing, &mut self.left),
+            _ => (&mut self.refused, &mut self.left),
+        };
+        *count += 1;
+        named.extend((*count <= NAMED_MAX).then_some((key, code)));
+        self.replaced += u64::from(code == Code::SuccessOverwrite);
+    }
+}
+
+/// Where the keys go.
+struct Target {
+    group: Group,
+    /// None for a numbered group.
+    keyspace: Option<Keyspace>,
+}
+
+/// Puts permanent keys back, after it has checked their group or shards. It is not atomic, and can be repeated.
 ///
 /// # Errors
 /// When the backup is damaged or lacks the prefix, or a write fails.
@@ -60,24 +88,18 @@ pub async fn put_back(
     options: &Options,
     progress: &Progress,
 ) -> Result<Outcome> {
-    for key in [&options.prefix, &options.to] {
-        check_key_or_root(key)
-            .map_err(|code| Error::Invalid(format!("{}: {}", key.escape_ascii(), explain(code))))?;
-    }
-    let (name, sources) = match &options.keyspace {
-        Some(name) => (format!("keyspace {name}"), backup.keyspace(name)?.shards.iter().collect()),
-        None => (format!("g{}", options.group), vec![backup.group(options.group)?]),
-    };
-    sources.iter().try_for_each(|source| check_format(source, &backup.manifest))?;
-    backup.verify(&sources, progress).await?;
-    progress.begin("writing", sources.len());
+    check_key(&options.to)?;
+    let source = options.keyspace.clone().map_or(Source::Group(options.group), Source::Keyspace);
+    let holders = backup.holders(&source, &options.prefix)?;
+    backup.verify(&holders, progress).await?;
+    progress.begin(if options.is_dry { "comparing" } else { "writing" }, holders.len());
     let (mut outcome, mut is_found) = (Outcome::default(), options.prefix.is_empty());
-    let target = &target.clone().with_empty_values();
-    for source in sources {
-        is_found |= copy(backup, source, target, options, progress, &mut outcome).await?;
+    let target = &Target { group: target.clone().with_empty_values(), keyspace: target.keyspace().await? };
+    for holder in holders {
+        is_found |= copy(backup, holder, target, options, progress, &mut outcome).await?;
         progress.add_group();
     }
-    let missing = || format!("{name} in the backup has no key {}", options.prefix.escape_ascii());
+    let missing = || format!("{source} in the backup has no key {}", options.prefix.escape_ascii());
     if is_found { Ok(outcome) } else { Err(Error::Refused(missing())) }
 }
 
@@ -85,73 +107,87 @@ pub async fn put_back(
 async fn copy(
     backup: &Backup,
     source: &manifest::Group,
-    target: &Group,
+    target: &Target,
     options: &Options,
     progress: &Progress,
     outcome: &mut Outcome,
 ) -> Result<bool> {
-    let (mut chunks, mut temporary_dirs, mut is_found) =
-        (backup.chunks(source)?, HashSet::<Bytes>::new(), false);
-    let depth = source.shard.as_ref().map_or(0, |shard| shard.partition_depth);
-    while let Some(chunk) = chunks.try_next().await? {
-        progress.add_bytes(chunk.len());
-        let mut writes = Vec::new();
-        for (key, record) in records::unpack(chunk).map_err(|error| damaged(&backup.location, error))? {
-            let Some(new_key) = moved(&key, options) else { continue };
-            let node = NodeRecord::decode(&record).map_err(|error| damaged(&backup.location, error))?;
-            let parent = &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)];
-            is_found = true;
-            // Every shard has such directories, and the keys below them bring them back.
-            if matches!(state_key_of(&key), Some(StateKey::Node(key)) if partition::of(key, depth).is_none())
-            {
-                continue;
-            }
-            if node.ttl.is_some() || node.lock || temporary_dirs.contains(parent) {
-                outcome.temporary += 1;
-                temporary_dirs.extend(node.value.is_none().then(|| Bytes::copy_from_slice(&key)));
-            } else if !new_key.is_empty() || node.value.is_some() {
-                writes.push(async move {
-                    (write(target, &new_key, &node, options).await, new_key, node.value.is_some())
-                });
-            }
+    let mut nodes = backup.nodes_along(source, &options.prefix)?;
+    let (mut temporary_dirs, mut is_found) = (HashSet::<Bytes>::new(), false);
+    let (mut writes, mut bytes) = (Vec::new(), 0);
+    while let Some(Found { key, node, is_implicit }) = nodes.try_next().await? {
+        let is_temporary = node.ttl.is_some() || node.lock || temporary_dirs.contains(parent(&key));
+        // Also above the prefix, because all that is in a temporary directory ends with it.
+        if is_temporary && node.value.is_none() {
+            temporary_dirs.insert(Bytes::copy_from_slice(&key));
         }
-        let mut writes = stream::iter(writes).buffered(WRITES_AT_ONCE);
-        while let Some((refusal, key, is_value)) = writes.next().await {
-            match refusal? {
-                None if is_value => outcome.values += 1,
-                None => outcome.directories += 1,
-                Some(code) => {
-                    let count =
-                        if code == Code::CasMismatch { &mut outcome.existing } else { &mut outcome.refused };
-                    *count += 1;
-                    outcome.left.extend((*count <= NAMED_MAX).then_some((key, code)));
-                }
-            }
+        let Some(new_key) = moved(&key, options) else { continue };
+        is_found = true;
+        outcome.temporary += u64::from(is_temporary);
+        // The keys below an implicit directory bring it back.
+        if is_temporary || is_implicit || new_key.is_empty() && node.value.is_none() {
+            continue;
+        }
+        let size = new_key.len() + node.encoded_len();
+        progress.add_bytes(size);
+        bytes += size;
+        writes.push((new_key, node));
+        if bytes >= BYTES_AT_ONCE {
+            write_all(std::mem::take(&mut writes), target, options, progress, outcome).await?;
+            bytes = 0;
         }
     }
+    write_all(writes, target, options, progress, outcome).await?;
     Ok(is_found)
 }
 
-/// The key that a record gets; None unless it is a tree node at or below the prefix.
+fn parent(key: &[u8]) -> &[u8] {
+    &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)]
+}
+
+/// The key that a node gets; None unless it is at or below the prefix.
 pub(crate) fn moved(key: &[u8], Options { prefix, to, .. }: &Options) -> Option<Vec<u8>> {
-    let Some(StateKey::Node(key)) = state_key_of(key) else { return None };
-    let rest = key.strip_prefix(&prefix[..])?;
-    let rest = if prefix.is_empty() || rest.is_empty() { rest } else { rest.strip_prefix(b".")? };
+    let rest = key.strip_prefix(&prefix[..]).filter(|_| is_within(key, prefix))?;
+    let rest = rest.strip_prefix(b".").unwrap_or(rest);
     Some(if to.is_empty() || rest.is_empty() { [to, rest].concat() } else { [to, rest].join(&b'.') })
 }
 
-/// Returns the code if something else is in the way.
-async fn write(target: &Group, key: &[u8], node: &NodeRecord, options: &Options) -> Result<Option<Code>> {
+async fn write_all(
+    writes: Vec<(Vec<u8>, NodeRecord)>,
+    target: &Target,
+    options: &Options,
+    progress: &Progress,
+    outcome: &mut Outcome,
+) -> Result<()> {
+    let write = |(key, node): (Vec<u8>, NodeRecord)| async move {
+        let code = write(target, &key, &node, options).await?;
+        if !options.is_dry && node.value.is_some() && matches!(code, Code::Success | Code::SuccessOverwrite) {
+            progress.note_change();
+        }
+        Ok::<_, Error>((key, node.value.is_some(), code))
+    };
+    let count = |(key, is_value, code)| {
+        outcome.count(key, is_value, code);
+        future::ok(())
+    };
+    futures::stream::iter(writes).map(write).buffered(WRITES_AT_ONCE).try_for_each(count).await
+}
+
+/// Returns `Success`, `SuccessOverwrite`, or the code of what is in the way.
+async fn write(target: &Target, key: &[u8], node: &NodeRecord, options: &Options) -> Result<Code> {
     let put = PutOptions { create_parents: true, expect_index: (!options.overwrite).then_some(0) };
     let written = match &node.value {
-        Some(value) => target.put_with(key, value, put).await.map(drop),
-        None => target.mkdir_with(key, MkdirOptions { create_parents: true }).await.map(drop),
-    };
-    match written {
-        Ok(()) => Ok(None),
-        Err(error) if matches!(error.code(), None | Some(Code::Forbidden | Code::SessionExpired)) => {
-            Err(error.context(key.escape_ascii()).into())
+        _ if options.is_dry => forecast::write(target, key, node.value.is_some(), options.overwrite).await,
+        Some(value) => {
+            let written = target.group.put_with(key, value, put).await;
+            written.map(|written| if written.created { Code::Success } else { Code::SuccessOverwrite })
         }
-        Err(error) => Ok(error.code()),
-    }
+        None => {
+            target.group.mkdir_with(key, MkdirOptions { create_parents: true }).await.map(|_| Code::Success)
+        }
+    };
+    written.or_else(|error| match error.code() {
+        None | Some(Code::Forbidden | Code::SessionExpired) => Err(error.context(key.escape_ascii()).into()),
+        Some(code) => Ok(code),
+    })
 }

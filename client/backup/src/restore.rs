@@ -2,18 +2,26 @@
 //! checked, and a run that was interrupted later can be repeated.
 
 mod keyspaces;
+mod new_id;
+mod record;
+mod rename;
+mod voters;
+
+pub(crate) use record::check_finished;
+pub use record::{Finish, Parts, Standing, finish};
+pub use voters::Voters;
 
 use crate::catalog::Catalog;
 use crate::manifest::{Group, Manifest};
 use crate::{Backup, Error, GROUPS_AT_ONCE, Location, Progress, Result};
-use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, NodeInfo, backup_history};
-use dtkv_client::keyspace::numbers_of;
+use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, NodeInfo, backup_history, restore_state};
+use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, IdentityResponse};
 use dtkv_client::{Client, text};
 use dtkv_node_base::disk_format::FORMAT_VERSION;
 use futures::{StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
+use rename::Rename;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -30,12 +38,16 @@ pub struct Options {
     pub groups: BTreeMap<u32, u32>,
     /// Names of keyspaces of the backup.
     pub keyspaces: BTreeSet<String>,
+    /// The name that the keyspace gets, if there is exactly one.
+    pub new_name: Option<String>,
     /// The nodes that get replicas. Empty: all that are not draining.
     pub nodes: BTreeSet<u64>,
     /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
     /// Voters of each group. None: as many as it had, if there are enough nodes.
     pub replicas: Option<usize>,
+    /// Whether each group gets only its first voter.
+    pub seeds_only: bool,
     /// Whether the original cluster goes on, and keeps its clients.
     pub is_copy: bool,
 }
@@ -44,6 +56,25 @@ impl Options {
     /// Whether it restores all that the backup has.
     pub fn is_whole(&self) -> bool {
         self.groups.is_empty() && self.keyspaces.is_empty()
+    }
+
+    fn name_for<'a>(&'a self, keyspace: &'a str) -> &'a str {
+        self.new_name.as_deref().unwrap_or(keyspace)
+    }
+
+    fn renames(&self) -> bool {
+        self.new_name.is_some() || self.groups.iter().any(|(from, id)| from != id)
+    }
+
+    /// An operator refuses changes of members by others, and adds the voters itself.
+    fn leaves_voters(&self, nodes: &[IdentityResponse]) -> bool {
+        self.seeds_only || nodes.iter().any(|node| node.operator_epoch > 0)
+    }
+
+    fn takers<'a>(&self, nodes: &'a [IdentityResponse]) -> Vec<&'a IdentityResponse> {
+        let is_wanted =
+            |node: &&IdentityResponse| self.nodes.is_empty() || self.nodes.contains(&node.node_id);
+        nodes.iter().filter(|node| !node.draining).filter(is_wanted).collect()
     }
 }
 
@@ -56,6 +87,14 @@ pub struct Outcome {
     pub shards: usize,
     /// Number of both that an earlier run had restored from this backup, whose data stays as it is.
     pub earlier: usize,
+    /// The voters of all of them.
+    pub voters: Vec<Voters>,
+    /// The nodes that could get replicas.
+    pub nodes: Vec<u64>,
+    /// Whether it has left the further voters to an operator.
+    pub leaves_voters: bool,
+    /// What is left to do.
+    pub standing: Standing,
 }
 
 /// What becomes of one group or shard.
@@ -66,6 +105,11 @@ struct Task<'a> {
     nodes: Vec<&'a IdentityResponse>,
     /// Whether an earlier run has created the group.
     exists: bool,
+    /// Number of voters that it has before this run.
+    voters: usize,
+    /// Number of voters that it should have.
+    wanted: usize,
+    rename: Option<Rename>,
 }
 
 fn name(manifest: &Manifest) -> String {
@@ -86,17 +130,32 @@ fn has_origin(group: &GroupInfo, origin: &str) -> bool {
 ///
 /// # Errors
 /// When no node answers.
-pub async fn begun_from(admin: &Admin, catalog: &Catalog) -> Result<Option<Location>> {
+pub async fn begun_from(admin: &Admin, catalog: &Catalog, options: &Options) -> Result<Option<Location>> {
     let (nodes, report) = (admin.nodes().await?, admin.clone().with_shards().groups().await?);
-    if backup_history(nodes.iter().flat_map(|node| &node.identity)).newest_at_ms > 0 {
+    let identities = || nodes.iter().flat_map(|node| &node.identity);
+    let unfinished = restore_state(identities()).unfinished.map(|restore| restore.backup);
+    // Otherwise a group may be from a restore that ended long ago.
+    let is_first_restore = options.is_whole() && backup_history(identities()).newest_at_ms == 0;
+    if unfinished.is_none() && !is_first_restore {
         return Ok(None);
     }
-    let entries = admin.keyspaces(false).await?.keyspaces;
-    let first = report.groups.iter().find(|group| group.is_numbered() || group.shard().is_some());
-    let found = catalog.backups.iter().find(|backup| {
-        first.is_some_and(|group| has_origin(group, &origin(&backup.manifest, group.group_id)))
-            || entries.iter().any(|entry| entry.backup == name(&backup.manifest))
+    // Other parts of the cluster may have come from other backups.
+    let is_named = |keyspace: &str| {
+        options.is_whole() || options.keyspaces.iter().any(|it| options.name_for(it) == keyspace)
+    };
+    let first = report.groups.iter().find(|group| match group.shard() {
+        Some(shard) => is_named(&shard.keyspace),
+        None => {
+            group.is_numbered()
+                && (options.is_whole() || options.groups.values().any(|id| *id == group.group_id))
+        }
     });
+    let origins = first.into_iter().flat_map(|group| &group.replicas).flat_map(|replica| &replica.origin);
+    let entries = admin.keyspaces(false).await?.keyspaces;
+    let mut begun: Vec<&str> = origins.filter_map(|origin| Some(origin.backup.rsplit_once('/')?.0)).collect();
+    begun.extend(entries.iter().filter(|entry| is_named(&entry.name)).map(|entry| entry.backup.as_str()));
+    begun.retain(|backup| is_first_restore || unfinished.as_deref() == Some(*backup));
+    let found = catalog.backups.iter().find(|backup| begun.contains(&name(&backup.manifest).as_str()));
     Ok(found.map(|backup| backup.location.clone()))
 }
 
@@ -113,6 +172,8 @@ pub async fn restore(
 ) -> Result<Outcome> {
     let admin = &admin.clone().with_shards().with_lost(options.lost.iter().copied());
     let (nodes, existing) = survey(admin, &options.lost).await?;
+    new_id::check(backup, options, &nodes, &existing).await?;
+    let are_new = record::are_new(&nodes, &existing);
     let keyspaces =
         keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
     let planned = plan(backup, options, &keyspaces, &nodes, &existing)?;
@@ -120,6 +181,7 @@ pub async fn restore(
     backup.verify(&sources, progress).await?;
     if nodes.iter().any(|node| node.cluster_id.is_empty()) {
         admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
+        progress.note_change();
     }
     // The check may have taken long.
     let (nodes, existing) = survey(admin, &options.lost).await?;
@@ -130,8 +192,11 @@ pub async fn restore(
     if !options.lost.is_empty() {
         // Otherwise they could come back, and serve the same groups.
         overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+        progress.note_change();
     }
-    keyspaces.begin(&overruling(admin, &nodes)).await?;
+    let begun = record::begun(&backup.manifest, options, &nodes, are_new, !sources.is_empty());
+    record::spread(admin, &nodes, &begun, progress).await?;
+    keyspaces.begin(&overruling(admin, &nodes), progress).await?;
     progress.begin("restoring", tasks.len());
     let seeds: Vec<_> = tasks.iter().map(|task| seed(client, admin, backup, task, progress)).collect();
     stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
@@ -139,18 +204,22 @@ pub async fn restore(
     let (current, existing) = survey(admin, &options.lost).await?;
     plan(backup, options, &keyspaces, &nodes, &existing)?;
 
+    admin.record_groups(&Vec::from_iter(tasks.iter().map(|task| task.id)), options.replicas).await;
     progress.begin("adding voters", tasks.len());
-    let growths: Vec<_> = tasks.iter().map(|task| grow(admin, task, progress)).collect();
+    let growths: Vec<_> = tasks.iter().map(|task| voters::grow(admin, task, progress)).collect();
     stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
     keyspaces.finish(&overruling(admin, &current)).await?;
 
-    let (is_whole, old) = (options.is_whole() && backup.manifest.whole, &backup.manifest.cluster_id);
+    let is_whole = options.is_whole() && backup.manifest.is_of_cluster();
+    let is_proof = is_whole || nodes.iter().any(|node| node.cluster_id == backup.manifest.cluster_id);
     // A repetition that has read no records proves nothing about the backup.
     let recorded = Some(backup_history(&nodes).restored_at_ms).filter(|at| *at > 0 && sources.is_empty());
-    let at_ms = recorded.unwrap_or(Timestamp::now().as_millisecond() as u64);
-    for node in nodes.iter().filter(|node| is_whole || node.cluster_id == *old) {
-        let replaces = (node.cluster_id != *old && !options.is_copy).then_some(old.as_str());
-        admin.node(node.node_id).record_restore(at_ms, replaces).await?;
+    let proof = is_proof.then(|| recorded.unwrap_or_else(record::now_ms));
+    let standing = record::conclude(admin, options, begun, proof, progress).await?;
+    let leaves_voters = options.leaves_voters(&nodes);
+    if !leaves_voters && !keyspaces.shards.is_empty() {
+        // An earlier run may have created it when there were fewer nodes.
+        admin.grow_groups(&[CATALOG_GROUP], None).await?;
     }
     let new = |is_shard| {
         tasks.iter().filter(|task| !task.exists && task.source.shard.is_some() == is_shard).count()
@@ -159,6 +228,10 @@ pub async fn restore(
         groups: new(false),
         shards: new(true),
         earlier: tasks.iter().filter(|task| task.exists).count(),
+        voters: voters::count(&tasks),
+        nodes: options.takers(&nodes).iter().map(|node| node.node_id).collect(),
+        leaves_voters,
+        standing,
     })
 }
 
@@ -207,10 +280,8 @@ fn plan<'a>(
     nodes: &'a [IdentityResponse],
     existing: &[GroupInfo],
 ) -> Result<Vec<Task<'a>>> {
-    let is_wanted =
-        |node: &&IdentityResponse| options.nodes.is_empty() || options.nodes.contains(&node.node_id);
-    let takers: Vec<_> = nodes.iter().filter(|node| !node.draining).filter(is_wanted).collect();
-    let needed = options.nodes.len().max(options.replicas.unwrap_or(1));
+    let (takers, leaves_voters) = (options.takers(nodes), options.leaves_voters(nodes));
+    let needed = options.nodes.len().max(options.replicas.filter(|_| !options.seeds_only).unwrap_or(1));
     if takers.len() < needed {
         let found = text::nodes(&takers.iter().map(|node| node.node_id).collect::<Vec<_>>());
         return Err(Error::Refused(format!(
@@ -223,13 +294,18 @@ fn plan<'a>(
             options.groups.iter().map(|(from, id)| Ok((backup.group(*from)?, *id))).collect::<Result<_>>()?
         }
     };
+    // Nodes up to 0.24.0 report none.
+    let first_index = nodes.iter().map(|node| node.next_first_index).max().filter(|index| *index > 0);
+    let first_index = first_index.unwrap_or_else(|| record::now_ms() * 1_000);
     let mut tasks = Vec::new();
     for &(source, id) in groups.iter().chain(&keyspaces.shards) {
         let (from, found) = (source.id, existing.iter().find(|group| group.group_id == id));
         check_format(source, &backup.manifest)?;
         if found.is_some_and(|group| !has_origin(group, &origin(&backup.manifest, from))) {
             let advice = match &source.shard {
-                Some(shard) => format!("destroy keyspace {}, and restore it again", shard.keyspace),
+                Some(shard) => {
+                    format!("destroy keyspace {}, and restore it again", options.name_for(&shard.keyspace))
+                }
                 None => format!(
                     "restore it under a new id (--groups {from} --as ID), use put-back, or destroy it first"
                 ),
@@ -237,10 +313,10 @@ fn plan<'a>(
             return Err(Error::Refused(format!("the cluster has another g{id}; {advice}")));
         }
         let voters = found.map_or(&[][..], |group| &group.voters);
-        // An operator refuses changes of members by others, and adds the voters itself.
-        let replicas =
-            if nodes.iter().any(|node| node.operator_epoch > 0) { Some(1) } else { options.replicas };
-        let lacking = replicas.unwrap_or(source.voters as usize).max(1).saturating_sub(voters.len());
+        let wanted = options.replicas.unwrap_or(source.voters as usize).max(1);
+        let lacking = if leaves_voters { 1 } else { wanted }.saturating_sub(voters.len());
+        let rename = source.shard.as_ref().zip(options.new_name.as_ref());
+        let rename = rename.map(|(shard, name)| Rename::new(shard, name, first_index.max(source.index + 1)));
         // By the id alone, so that a second run meets the first one at the same node.
         let turn = source.shard.as_ref().and(numbers_of(id)).map_or(id, |(keyspace, shard)| keyspace + shard);
         let in_turn = takers
@@ -250,7 +326,7 @@ fn plan<'a>(
             .skip(turn.saturating_sub(1) as usize % takers.len())
             .take(takers.len());
         let nodes = in_turn.filter(|node| !voters.contains(&node.node_id)).take(lacking).collect();
-        tasks.push(Task { source, id, nodes, exists: found.is_some() });
+        tasks.push(Task { source, id, nodes, exists: found.is_some(), voters: voters.len(), wanted, rename });
     }
     takers.iter().try_for_each(|node| check_room(node, &tasks))?;
     Ok(tasks)
@@ -314,6 +390,7 @@ async fn seed(
         }
         tokio::time::sleep(PAUSE).await;
     }
+    progress.note_change();
     admin.group_status(task.id, true).await?;
     // A shard serves only once its keyspace is ready, and the right to operate is enough for a restore.
     if task.source.shard.is_none()
@@ -328,25 +405,33 @@ async fn seed(
 }
 
 async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progress) -> Result<()> {
-    let (Group { id, index, data_format, memory_bytes, voters, .. }, node) = (task.source, task.nodes[0]);
+    let (Group { id, data_format, memory_bytes, .. }, node) = (task.source, task.nodes[0]);
+    let (source, shard) = (task.source, task.source.shard.clone().map(Into::into));
+    let (index, shard, sum, mut chunks) = match &task.rename {
+        None => (source.index, shard, source.sum(), backup.chunks(source)?),
+        Some(rename) => {
+            let sum = rename.sum(backup, source).await?;
+            (rename.index, Some(rename.shard.clone()), sum, rename.chunks(backup, source)?)
+        }
+    };
     let header = v1::RestoreHeader {
         cluster_id: node.cluster_id.clone(),
         group_id: task.id,
         origin: Some(v1::GroupOrigin {
             backup: origin(&backup.manifest, *id),
-            voters: *voters,
+            voters: task.wanted as u32,
             ..Default::default()
         }),
         state: Some(v1::BackupHeader {
-            index: *index,
+            index,
             data_format: *data_format,
             memory_bytes: *memory_bytes,
-            shard: task.source.shard.clone().map(Into::into),
+            shard,
             ..Default::default()
         }),
-        sum: Some(task.source.sum()),
+        sum: Some(sum),
     };
-    let ((sender, records), mut chunks) = (mpsc::channel(1), backup.chunks(task.source)?);
+    let (sender, records) = mpsc::channel(1);
     let read = async move {
         while let (Some(chunk), Ok(room)) = (chunks.try_next().await?, sender.reserve().await) {
             progress.add_bytes(chunk.len());
@@ -357,17 +442,4 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
     let node = admin.node(node.node_id);
     let call = async { Ok(node.restore_group(header, ReceiverStream::new(records)).await?) };
     futures::try_join!(read, call).map(drop)
-}
-
-async fn grow(admin: &Admin, task: &Task<'_>, progress: &Progress) -> Result<()> {
-    let new = task.nodes.iter().skip(usize::from(!task.exists)).filter_map(|node| node.address.clone());
-    let new: Vec<v1::NodeAddress> = new.collect();
-    if !new.is_empty() {
-        admin
-            .add_voters(task.id, &new)
-            .await
-            .map_err(|error| error.context(format!("g{} lacks voters", task.id)))?;
-    }
-    progress.add_group();
-    Ok(())
 }

@@ -1,9 +1,13 @@
 //! Backups in real directories. The tests with nodes and an S3 server are in `e2e/tests/cluster/backups`.
 
+mod last_copies;
+
 use crate::catalog::{self, Catalog, Keep};
 use crate::manifest::{self, Group, Manifest};
 use crate::*;
 use bytes::Bytes;
+use dtkv_client::admin::{GroupInfo, GroupsReport};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::{GroupStatus, PeerProgress, RecordsSum};
 use dtkv_contract::records::{Hasher, head};
 use jiff::{Timestamp, ToSpan};
@@ -171,16 +175,15 @@ async fn pruning_keeps_what_either_rule_wants_and_all_that_it_does_not_understan
     running.join(manifest::COMPLETE_FILE).delete_file().await.unwrap();
     let (catalog, now) = (Catalog::read(&root).await.unwrap(), Timestamp::now());
     for (last, days, count) in [(9, 0, 0), (3, 7, 1), (1, 15, 2), (0, 0, 3)] {
-        let expired = catalog.expired(Keep { last, days }, now).await.unwrap();
+        let expired = catalog.plan(Keep { last, days }, now).await.expired;
         assert_eq!(
             expired.iter().map(Location::to_string).collect::<Vec<_>>(),
             whole[..count],
             "{last} {days}"
         );
     }
-    catalog::remove(catalog.expired(Keep { last: 1, days: 0 }, now + 25.hours()).await.unwrap())
-        .await
-        .unwrap();
+    let expired = catalog.plan(Keep { last: 1, days: 0 }, now + 25.hours()).await.expired;
+    assert!(catalog::remove(expired).await.errors.is_empty());
     let left = Catalog::read(&root).await.unwrap();
     assert_eq!((left.backups.len(), left.unreadable.len(), left.incomplete.len()), (4, 1, 0));
     assert!(fs::exists(format!("{root}/c/photos/1")).unwrap());
@@ -202,6 +205,39 @@ async fn latest_follows_restores_and_never_guesses() {
     write(&root, of("second", 1), &[], None).await.join(manifest::FILE).write(vec![]).await.unwrap();
     refused(latest(&second.parent()).await, "damaged");
     refused(latest(&write(&root, of("hasty", -1), &[], None).await.parent()).await, "in the future");
+}
+
+#[tokio::test]
+async fn a_backup_that_the_storage_refuses_stops_nothing() {
+    let (_directory, root) = directory();
+    let mut all = Vec::new();
+    for days_ago in [4, 3, 2, 1] {
+        all.push(write(&root, of("c", days_ago), &["a"], None).await);
+    }
+    // Not even root can read a link to itself, or delete a directory as a file.
+    let seal = |number: usize| format!("{}/complete", all[number]);
+    fs::remove_file(seal(0)).and(std::os::unix::fs::symlink("complete", seal(0))).unwrap();
+    let catalog = Catalog::read(&root).await.unwrap();
+    assert!(matches!(catalog.unreadable[..], [(_, Error::Failed(_))]));
+    assert_eq!(catalog.latest().unwrap().unwrap().location.name(), all[3].name());
+    fs::remove_file(seal(1)).and(fs::create_dir(seal(1))).unwrap();
+    let removal =
+        catalog::remove(catalog.plan(Keep { last: 1, days: 0 }, Timestamp::now()).await.expired).await;
+    assert_eq!((removal.errors.len(), removal.removed[0].name()), (1, all[2].name()));
+}
+
+#[test]
+fn a_keyspace_with_one_replica_does_not_make_one_silent_node_hide_groups() {
+    let group = |group_id: u32, voters: &[u64]| {
+        let replicas = vec![GroupStatus { of_keyspaces: group_id >= CATALOG_GROUP, ..Default::default() }];
+        let voters = voters.to_vec();
+        GroupInfo { group_id, leader: None, term: 1, voters, learners: vec![], replicas, missing: vec![] }
+    };
+    for first in [1, CATALOG_GROUP] {
+        let groups = vec![group(first, &[1, 2, 3]), group(CATALOG_GROUP + 1_000, &[1])];
+        let report = GroupsReport { groups, unreachable: vec![], is_partial: true };
+        assert_eq!([1, 3].map(|silent| create::select::hides_groups(&report, silent)), [false, true]);
+    }
 }
 
 #[test]
@@ -246,7 +282,6 @@ fn a_prefix_covers_whole_levels() {
         ("a.b", "", "x", Some("x.a.b")),
         ("a.b", "a", "", Some("b")),
         ("ab", "a", "a", None),
-        ("\x01", "", "", None),
     ] {
         let options = put_back::Options { prefix: prefix.into(), to: to.into(), ..Default::default() };
         assert_eq!(put_back::moved(key.as_bytes(), &options), expected.map(Vec::from), "{key}");

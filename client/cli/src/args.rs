@@ -8,19 +8,21 @@ mod integrity;
 mod keys;
 mod keyspace;
 mod owners;
+mod restore;
 mod suite;
 mod transfer;
 mod values;
 mod variables;
 
-pub use admin::{ClusterCommand, GroupCommand, NodeCommand};
-pub use backup::{BackupArgs, BackupCommand, CreateArgs, KeepArgs, PutBackArgs, RestoreArgs, ReviveArgs};
+pub use admin::{ClusterCommand, GiveUp, GroupCommand, NodeCommand};
+pub use backup::{BackupArgs, BackupCommand, CreateArgs, KeepArgs, ReviveArgs, StorageArgs};
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};
 pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::KeyspaceCommand;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
+pub use restore::{BackupGetArgs, FinishRestoreArgs, LsKeysArgs, PutBackArgs, RestoreArgs};
 pub use suite::{Load, SuiteArgs};
 pub use transfer::{ExportArgs, ImportArgs};
 pub use values::{

@@ -27,6 +27,8 @@ pub const NUMBER_MAX: u32 = 1_000_000;
 pub const CATALOG_GROUP: u32 = 1_000_000_000;
 /// All nodes must know this data format before the first keyspace is created.
 pub const DATA_FORMAT: u32 = 7;
+/// Stands for the backup in the origin of an empty shard that has replaced a lost one.
+pub const GIVEN_UP: &str = "given-up";
 
 const IDS_PER_KEYSPACE: u32 = 1_000;
 

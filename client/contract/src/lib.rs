@@ -7,6 +7,8 @@ pub mod cluster_id;
 #[doc(hidden)]
 pub mod cost;
 pub mod details;
+#[doc(hidden)]
+pub mod first_index;
 pub mod keyspace;
 pub mod leaders;
 pub mod limits;

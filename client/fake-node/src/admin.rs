@@ -199,6 +199,7 @@ impl Admin for Service {
 
     async fn destroy_group(&self, request: Request<DestroyGroupRequest>) -> Rpc<DestroyGroupResponse> {
         let group = request.into_inner().group_id;
+        self.0.settings.lock().identity.known_groups.retain(|known| known.group_id != group);
         let destroyed = self.0.world.bootstrapped.lock().remove(&(group, self.0.id));
         self.0.world.members.lock().remove(&group);
         Ok(Response::new(DestroyGroupResponse { destroyed }))
@@ -207,6 +208,11 @@ impl Admin for Service {
     async fn tombstone(&self, request: Request<TombstoneRequest>) -> Rpc<TombstoneResponse> {
         self.0.note(format!("tombstone {}", request.into_inner().node_id));
         Ok(Response::new(TombstoneResponse {}))
+    }
+
+    async fn record_groups(&self, request: Request<RecordGroupsRequest>) -> Rpc<RecordGroupsResponse> {
+        self.0.settings.lock().identity.known_groups.extend(request.into_inner().groups);
+        Ok(Response::new(RecordGroupsResponse {}))
     }
 
     async fn repair_replica(&self, request: Request<RepairReplicaRequest>) -> Rpc<RepairReplicaResponse> {

@@ -106,6 +106,12 @@ impl Owners {
         self.promote(100);
     }
 
+    /// As if a restore had brought back a grant with the token 1 to the first client that waits.
+    pub fn bring_back_grant(&mut self, group: u32, lock: &str) {
+        self.steal(group, lock);
+        self.locks.get_mut(&(group, lock.into())).unwrap()[0].token = 1;
+    }
+
     /// Number of clients that hold the lock or wait for it.
     pub fn places(&mut self, group: u32, lock: &str) -> usize {
         self.expire();

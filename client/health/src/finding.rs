@@ -122,6 +122,14 @@ pub enum FindingKind {
     QuotaNearlyFull,
     /// A keyspace is being created, restored or destroyed.
     KeyspaceUnfinished,
+    /// A group has fewer voters than were asked for, or than it would get by default.
+    TooFewVoters,
+    /// No node reports a replica of a numbered group that was never destroyed.
+    GroupMissing,
+    /// Disks that went back in time have shards of a keyspace that was destroyed.
+    ShardsOutdated,
+    /// A restore has begun, and not all of its groups and keyspaces are there.
+    RestoreUnfinished,
 }
 
 impl FindingKind {

@@ -2,6 +2,7 @@
 
 use super::FindingKind::*;
 use super::finding::Fault;
+use super::known::{self, KnownGroups};
 use super::links::{self, BrokenLinks};
 use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX, nodes, wording};
 use crate::GroupInfo;
@@ -18,7 +19,12 @@ struct Group<'a> {
     broken: &'a BrokenLinks<'a>,
 }
 
-pub(super) fn judge(info: &GroupInfo, reports: &Reports, broken: &BrokenLinks) -> (GroupHealth, Vec<Fault>) {
+pub(super) fn judge(
+    info: &GroupInfo,
+    reports: &Reports,
+    broken: &BrokenLinks,
+    known: &KnownGroups,
+) -> (GroupHealth, Vec<Fault>) {
     let outgoing = newest_config(&info.replicas).map_or(&[][..], |status| &status.outgoing_voters);
     let group = Group { info, outgoing, reports, broken };
     let (leader, no_quorum) = (group.leader(), group.missing_quorum());
@@ -37,6 +43,7 @@ pub(super) fn judge(info: &GroupInfo, reports: &Reports, broken: &BrokenLinks) -
     }
     let strangers = info.replicas.iter().filter(|status| !members.contains_key(&status.node_id));
     faults.extend(strangers.map(|status| Fault::new(ReplicaLeftOver, [status.node_id], "")));
+    faults.extend(known::too_few_voters(known, info, reports));
     if !outgoing.is_empty() {
         faults.push(Fault::new(MembershipChanging, [], ""));
     }

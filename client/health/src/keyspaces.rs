@@ -3,7 +3,7 @@
 use super::FindingKind::*;
 use super::finding::Fault;
 use super::{QUOTA_WARNING_PERCENT, Reports};
-use crate::shards::{shards_of, unlisted, usage, used_bytes};
+use crate::shards::{is_outdated_shard, shards_of, unlisted, usage, used_bytes};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
@@ -14,8 +14,10 @@ pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
     if listed.last_number > 0 && !reports.groups.iter().any(|group| group.group_id == CATALOG_GROUP) {
         faults.push(Fault::new(CatalogLost, [], ""));
     }
-    let stray = |id| Fault { group: Some(id), ..Fault::new(ShardsUnlisted, [], "") };
-    faults.extend(unlisted(listed, &reports.groups).map(|group| stray(group.group_id)));
+    let stray = |kind, id| Fault { group: Some(id), ..Fault::new(kind, [], "") };
+    faults.extend(unlisted(listed, &reports.groups).map(|group| stray(ShardsUnlisted, group.group_id)));
+    let outdated = reports.groups.iter().filter(|group| is_outdated_shard(listed, group));
+    faults.extend(outdated.map(|group| stray(ShardsOutdated, group.group_id)));
     faults
 }
 

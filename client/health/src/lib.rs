@@ -7,8 +7,10 @@
 mod finding;
 mod groups;
 mod keyspaces;
+mod known;
 mod links;
 mod nodes;
+mod restores;
 mod shards;
 mod survey;
 #[cfg(test)]
@@ -17,7 +19,9 @@ mod view;
 mod wording;
 
 pub use finding::{Finding, FindingKind, Severity};
-pub use shards::{shards_of, unlisted};
+pub use known::KnownGroups;
+pub use restores::restore_state;
+pub use shards::{is_outdated_shard, shards_of, unlisted};
 pub use survey::{GroupInfo, GroupsReport, NodeInfo, can_hide, merge_groups};
 pub use view::{BackupsView, GroupView, KeyspaceView, NodeView, ReplicaView, ShardView, backup_history};
 
@@ -114,7 +118,14 @@ pub fn assess(reports: &Reports) -> Health {
         reports.nodes.iter().flat_map(|(id, report)| nodes::faults(*id, report, reports.now)).collect();
     faults.extend(links::faults(&broken));
     faults.extend(nodes::with_other_rules(reports));
-    faults.extend(nodes::of_cluster(reports));
+    let known = KnownGroups::new(reports);
+    // A cluster without groups must not get the advice to create them while they are being restored, or are missing.
+    let mut absent = Vec::from_iter(restores::fault(reports));
+    absent.extend(known::missing_groups(&known, reports));
+    faults.extend(
+        nodes::of_cluster(reports).filter(|it| it.kind != FindingKind::NoGroups || absent.is_empty()),
+    );
+    faults.extend(absent);
     faults.extend(keyspaces::faults(reports));
     let mut health = Health::default();
     for fault in &faults {
@@ -130,9 +141,12 @@ pub fn assess(reports: &Reports) -> Health {
     }
     health.cluster_warnings.dedup();
     for group in &reports.groups {
-        let (judged, found) = groups::judge(group, reports, &broken);
+        let (judged, found) = groups::judge(group, reports, &broken, &known);
         health.groups.insert(group.group_id, judged);
-        faults.extend(found);
+        // The advice for such a shard would bring its destroyed keyspace back.
+        if !reports.keyspaces.as_ref().is_some_and(|listed| is_outdated_shard(listed, group)) {
+            faults.extend(found);
+        }
     }
     health.findings = finding::merge(&faults, &reports.groups);
     health

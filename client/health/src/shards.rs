@@ -1,7 +1,7 @@
 //! Finds the shards of a keyspace among the reported groups, and their usage.
 
 use crate::GroupInfo;
-use dtkv_contract::keyspace::CATALOG_GROUP;
+use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_contract::v1::{Keyspace, ListKeyspacesResponse};
 use dtkv_text::text::size;
 use std::collections::BTreeSet;
@@ -26,7 +26,19 @@ pub fn shards_of<'a>(entry: &Keyspace, groups: &'a [GroupInfo]) -> &'a [GroupInf
     &groups[position(0)..position(entry.shards)]
 }
 
-/// The shards that belong to no entry; none if entries are hidden.
+/// Whether a shard is only on disks that went back in time, and the catalog no longer has its keyspace.
+#[doc(hidden)]
+pub fn is_outdated_shard(listed: &ListKeyspacesResponse, group: &GroupInfo) -> bool {
+    let was_removed = |(number, _)| {
+        number <= listed.last_number && listed.keyspaces.iter().all(|entry| entry.number != number)
+    };
+    listed.hidden == 0
+        && !group.is_numbered()
+        && group.replicas.iter().all(|replica| replica.gone_back)
+        && numbers_of(group.group_id).is_some_and(was_removed)
+}
+
+/// The shards that belong to no entry, except outdated ones; none if entries are hidden.
 #[doc(hidden)]
 pub fn unlisted<'a>(
     listed: &'a ListKeyspacesResponse,
@@ -37,4 +49,5 @@ pub fn unlisted<'a>(
     groups
         .iter()
         .filter(move |group| listed.hidden == 0 && !group.is_numbered() && !ids.contains(&group.group_id))
+        .filter(|group| !is_outdated_shard(listed, group))
 }

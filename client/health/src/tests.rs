@@ -341,8 +341,66 @@ fn keyspaces_are_judged_by_their_shards_and_quota() {
     assert_eq!(kinds(&all[1..], with_quota(0), 0), [CatalogLost]);
     assert_eq!(kinds(&all, None, 0), [ShardsUnlisted]);
     assert_eq!(kinds(&all, None, 1), [], "the caller has no right in it");
+    let mut old_disk = Cluster::new();
+    old_disk.replicas.truncate(4);
+    for (replica, id) in old_disk.replicas.iter_mut().zip([all[0], all[0], all[0], all[1]]) {
+        (replica.group_id, replica.of_keyspaces, replica.gone_back) = (id, true, id != CATALOG_GROUP);
+    }
+    let listed = ListKeyspacesResponse { last_number: 1, ..Default::default() };
+    let findings = assess(&old_disk.reports().with_keyspaces(listed)).findings;
+    assert_eq!(Vec::from_iter(findings.iter().map(|it| it.kind)), [ShardsOutdated]);
     assert_eq!(
         kinds(&all[..1], Some(Keyspace { state: State::Creating.into(), ..carts }), 0),
         [KeyspaceUnfinished]
     );
+}
+
+#[test]
+fn an_unfinished_restore_is_a_finding_until_any_node_knows_its_end() {
+    use dtkv_contract::v1::{RestoreState, UnfinishedRestore};
+    let mut cluster = Cluster::new();
+    let unfinished =
+        UnfinishedRestore { backup: "a/1".into(), replaces: vec!["a".into()], ..Default::default() };
+    cluster.node(2).restore =
+        Some(RestoreState { revision: 1, unfinished: Some(unfinished), ..Default::default() });
+    let text = "The restore from a/1 is not finished, so the clients of the old cluster wait";
+    cluster.check(true, &[(RestoreUnfinished, text)]);
+    cluster.node(1).restore = Some(RestoreState { revision: 2, ..Default::default() });
+    cluster.check(true, &[]);
+}
+
+#[test]
+fn a_group_needs_the_voters_that_were_asked_for_or_else_the_default() {
+    let mut cluster = Cluster::new();
+    cluster.replicas.retain(|status| status.group_id != 1 || status.node_id == 1);
+    cluster.replica(1, 1).voters = vec![1];
+    let few = (TooFewVoters, "There are too few copies of g1: 1 of 3 voters.");
+    cluster.check(true, &[few]);
+    cluster.node(2).operator_epoch = 1;
+    cluster.check(true, &[]);
+    cluster.node(2).operator_epoch = 0;
+
+    (cluster.node(2).draining, cluster.node(3).draining) = (true, true);
+    cluster.check(true, &[]);
+    cluster.replica(1, 1).origin = Some(dtkv_contract::v1::GroupOrigin { voters: 3, ..Default::default() });
+    cluster.check(true, &[few]);
+
+    let record = |voters, revision| {
+        vec![dtkv_contract::v1::KnownGroup { group_id: 1, voters, revision, destroyed: false }]
+    };
+    cluster.node(3).known_groups = record(5, 1);
+    cluster.check(true, &[(TooFewVoters, "There are too few copies of g1: 1 of 5 voters.")]);
+    cluster.node(2).known_groups = record(1, 2);
+    cluster.check(true, &[]);
+}
+
+#[test]
+fn a_recorded_group_without_a_replica_is_missing() {
+    let mut cluster = Cluster::new();
+    let record = |group_id| dtkv_contract::v1::KnownGroup { group_id, ..Default::default() };
+    cluster.node(2).known_groups = vec![record(100), record(101)];
+    cluster.check(true, &[(GroupMissing, "No node reports a replica of g101.")]);
+    cluster.node(3).known_groups =
+        vec![dtkv_contract::v1::KnownGroup { revision: 1, destroyed: true, ..record(101) }];
+    cluster.check(true, &[]);
 }

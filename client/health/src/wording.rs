@@ -102,6 +102,18 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "this takes a moment. If it lasts, bring back the old and the new voters",
         )
         .group("membership change in progress"),
+        TooFewVoters => warning(
+            format!("There are too few copies of {groups}: {detail}"),
+            "run `dtkv group grow`, after `dtkv cluster add-nodes` if nodes are lacking. If you want so few, confirm that \
+             with `dtkv group grow ID --replicas N`",
+        )
+        .group(format!("only {detail}; see dtkv group grow --help")),
+        GroupMissing => error(
+            format!("No node reports a replica of {groups}"),
+            "bring back the nodes that are away. If their disks are gone for good, restore each group with \
+             `dtkv backup restore --groups`, or give it up with `dtkv group destroy`",
+        )
+        .subject("some numbered groups are missing; dtkv status names them"),
 
         NodeDown => warning(
             match groups {
@@ -200,7 +212,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ShardMissing => error(
             format!("No node reports a replica of {detail} shards of keyspace {keyspace}"),
             "bring back the nodes that are away. If their disks are gone for good, restore the missing shards with \
-             `dtkv backup restore --keyspaces`",
+             `dtkv backup restore URL --keyspaces NAME`, or give up their keys with `dtkv keyspace repair \
+             --accept-loss NAME`. Name those nodes with `--lost`",
         )
         .subject(format!("{detail} shards are missing")),
         CatalogLost => error(
@@ -213,6 +226,12 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "this is normal for a moment after a change. If it lasts, run `dtkv keyspace repair`",
         )
         .subject("some shards belong to no keyspace; see dtkv keyspace repair --help"),
+        ShardsOutdated => warning(
+            format!("An older copy of a disk has brought back {groups}, but the keyspace was destroyed"),
+            "the node drops them once it reaches a node that saw the destroy. If this lasts, remove each with \
+             `dtkv group destroy`",
+        )
+        .subject("an older copy of a disk has shards of a destroyed keyspace"),
         QuotaFull => error(format!("Keyspace {keyspace} refuses writes that grow, because it uses {detail}"), make_room).subject("full"),
         QuotaNearlyFull => warning(format!("Keyspace {keyspace} is nearly full: it uses {detail}"), make_room).subject("nearly full"),
         KeyspaceUnfinished => warning(
@@ -221,6 +240,12 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         )
         .subject(format!("being {detail}")),
 
+        RestoreUnfinished => warning(
+            format!("The restore from {detail}"),
+            "if it is not running, repeat `dtkv backup restore`, or restore the remaining parts. `dtkv backup \
+             finish-restore` names what is missing, and can end it without that",
+        )
+        .subject(format!("the restore from {detail}; see dtkv backup finish-restore --help")),
         MixedClusters => error(format!("The nodes belong to different clusters{cause}"), "check their addresses")
             .subject(format!("the nodes belong to different clusters{cause}")),
         NoCluster => warning("No node belongs to a cluster yet".to_owned(), "create one with `dtkv cluster init`")

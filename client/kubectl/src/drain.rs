@@ -95,7 +95,7 @@ async fn wait(kubernetes: &Kubernetes, name: &str, timeout: Duration) -> Result<
             shown = Some(hosted);
         }
         if Instant::now() >= deadline {
-            return Err(CommandError::failed(format!("{name} still has {} after {} s", count(hosted as usize, "replica"), timeout.as_secs()))
+            return Err(CommandError::unfinished(format!("{name} still has {} after {} s", count(hosted as usize, "replica"), timeout.as_secs()))
                 .then("The operator continues. kubectl dtkv status shows what it is waiting for; kubectl dtkv undrain stops it."));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

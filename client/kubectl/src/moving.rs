@@ -48,11 +48,14 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
     if let Err(error) = moved {
         let resume = format!("To let the operator continue instead: kubectl dtkv resume {name}");
         let advice = "The cluster stays paused. Repeat the command to continue the move.";
-        return Err(error.then(advice).then(resume));
+        return Err(CommandError::unfinished(error.message).then(advice).then(resume));
     }
     let mut text = format!("{}: replica moved from n{} to n{}", args.group, plan.from, plan.to);
     if paused_here {
-        paused::set(kubernetes, name, false).await?;
+        let resumed = paused::set(kubernetes, name, false).await;
+        resumed.map_err(|error| {
+            CommandError::unfinished(error.message).at(format!("{text}, but {name} is still paused"))
+        })?;
     } else {
         text += &format!("; {name} is still paused, to continue: kubectl dtkv resume {name}");
     }
@@ -119,7 +122,7 @@ impl Mover {
         let (group, mut learning_since, mut waiting_since) = (self.plan.group, None, None);
         let mut steps = 0;
         while steps < STEPS_MAX {
-            let status = self.ask.group_status(group, true).await?;
+            let status = self.ask.group_status(group, true).await.map_err(stopped)?;
             let step = next::next(self.plan, &status)?;
             match step {
                 Next::WaitForCommit => {
@@ -144,23 +147,51 @@ impl Mover {
                 }
                 Next::AddLearner { config_index } => {
                     progress(format!("adding n{} as a learner", self.plan.to));
-                    self.admin.add_learner(group, self.to.clone(), Some(config_index), false).await?;
+                    self.admin
+                        .add_learner(group, self.to.clone(), Some(config_index), false)
+                        .await
+                        .map_err(stopped)?;
                 }
                 Next::TransferLeader { to } => {
                     progress(format!("transferring leadership from n{} to n{to}", status.node_id));
-                    self.admin.clone().with_pin(Duration::ZERO).transfer_leader(group, Some(to)).await?;
+                    self.admin
+                        .clone()
+                        .with_pin(Duration::ZERO)
+                        .transfer_leader(group, Some(to))
+                        .await
+                        .map_err(stopped)?;
                 }
                 Next::Change { config_index, voters, learners } => {
                     progress(format!("replacing n{} by n{} as a voter", self.plan.from, self.plan.to));
-                    self.admin.change_membership(group, config_index, voters, learners).await?;
+                    self.admin
+                        .change_membership(group, config_index, voters, learners)
+                        .await
+                        .map_err(stopped)?;
                 }
-                Next::Destroy { config_index } => return self.destroy(self.plan.from, config_index).await,
+                Next::Destroy { config_index } => {
+                    self.check_generation(status.generation).await?;
+                    return self.destroy(self.plan.from, config_index).await;
+                }
             }
             steps += 1;
         }
         Err(CommandError::failed(format!(
             "group {group} keeps changing; another command or an operator may be changing it"
         )))
+    }
+
+    /// A replica of another generation is no leftover of this move, and may be the last copy of its group.
+    async fn check_generation(&self, generation: u64) -> Result<(), CommandError> {
+        let Move { group, from, .. } = self.plan;
+        let replicas = self.ask.node(from).with_shards().list_groups().await.map_err(|error| {
+            stopped(error).at(format!("n{from} is no longer a member, but may still have its replica"))
+        })?;
+        match replicas.groups.iter().any(|it| it.group_id == group && it.generation != generation) {
+            true => Err(CommandError::refused(format!(
+                "n{from} keeps its replica, which is of another generation"
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// Removes a learner that does not catch up.
@@ -175,7 +206,7 @@ impl Mover {
                 Ok(()) => late.then("Its replica was removed again; the group is unchanged."),
                 Err(error) => late.then(error),
             },
-            Err(e) => late.then(format!("It is still a learner: {e}")),
+            Err(e) => late.then(format!("It may still be a learner: {}", e.message())),
         }
     }
 
@@ -187,13 +218,19 @@ impl Mover {
             match self.admin.node(node).destroy_replica(self.plan.group, config_index).await {
                 Ok(_) => return Ok(()),
                 Err(e) if Instant::now() >= deadline => {
-                    return Err(CommandError::from(e)
-                        .at(format!("n{node} is no longer a member, but still has its replica")));
+                    return Err(
+                        stopped(e).at(format!("n{node} is no longer a member, but still has its replica"))
+                    );
                 }
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
+}
+
+/// Earlier steps of the move may have happened.
+fn stopped(error: dtkv_client::Error) -> CommandError {
+    CommandError::unfinished(error.message())
 }
 
 fn progress(text: String) {

@@ -126,7 +126,7 @@ async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, 
         }
         if Instant::now() >= deadline {
             let why = page::reason(&object).unwrap_or_else(|| "the operator has given no reason".to_owned());
-            return Err(CommandError::failed(format!(
+            return Err(CommandError::unfinished(format!(
                 "{name} has no proposal after {} s: {why}",
                 PROPOSAL_TIMEOUT.as_secs()
             ))

@@ -96,10 +96,13 @@ async fn wait(
         }
         if Instant::now() >= deadline {
             let so_far = format!("{} of {}", done.unwrap_or(0), count(wanted, "node"));
-            return Err(CommandError::failed(format!("{so_far} restarted within {} s", timeout.as_secs()))
-                .then(format!(
-                    "The operator continues. kubectl dtkv status {name} shows what it is waiting for."
-                )));
+            return Err(CommandError::unfinished(format!(
+                "{so_far} restarted within {} s",
+                timeout.as_secs()
+            ))
+            .then(format!(
+                "The operator continues. kubectl dtkv status {name} shows what it is waiting for."
+            )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -33,9 +33,11 @@ pub async fn run(
     let admin = store.change(store.epoch(&objects).await).with_pin(pin);
     let pinned_ms = admin.transfer_leader(group, Some(id)).await?.pinned_ms;
     if from != id {
-        let after = store.ask().group_status(group, true).await?;
+        let after = store.ask().group_status(group, true).await;
+        let after =
+            after.map_err(|error| CommandError::after(&error, format!("n{id} has taken over {named}")))?;
         if after.node_id != id {
-            return Err(CommandError::failed(format!(
+            return Err(CommandError::unfinished(format!(
                 "n{id} led {named}, but n{} leads it now in term {}",
                 after.node_id, after.term
             ))

@@ -29,9 +29,10 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.answers: list[Any] = []
         self.requests: list[Any] = []
         self.connections = 0
+        self.headers: list[tuple[str, str]] = []
         self.is_silent = asyncio.Event()
         unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
-        names = ("Put", "Remove", "BatchPut", "List", "TryLock", "KeepAlive", "DropOwner")
+        names = ("Put", "Remove", "BatchPut", "List", "TryLock", "UpdateLease", "UpdateTtl", "DropOwner")
         calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
         calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
         services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": {"WhoAmI": unary(self.who_am_i)}}
@@ -64,6 +65,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             await context.abort(
                 grpc.StatusCode.UNKNOWN, "", (("grpc-status-details-bin", status.SerializeToString()),)
             )
+        await context.send_initial_metadata(self.headers)
         return answer.SerializeToString()
 
     async def watch(self, request: Any, context: Any) -> AsyncIterator[Any]:
@@ -131,12 +133,47 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.to_thread(enter_twice)
 
     async def test_a_grant_that_expires_while_it_is_confirmed_is_not_returned(self) -> None:
-        self.answers = [pb.LockResponse(fencing_token=3), pb.OwnedResponse(count=1)]
-        self.answers += [pb.OwnedResponse()] * 3
+        self.answers = [pb.LockResponse(fencing_token=3), pb.LockResponse(fencing_token=3)]
+        self.answers += [pb.LockResponse(code=pb.NOT_FOUND), pb.OwnedResponse(), pb.OwnedResponse()]
         with mock.patch("dtkv._holds.time") as clock, self.assertRaises(dtkv.Fenced):
             # Each answer takes a whole TTL.
             clock.monotonic = lambda: 60 * len(self.requests)
             await self.store.lock("a", ttl=60, wait=0)
+
+    async def test_a_renewal_names_the_lock_and_notices_an_earlier_grant(self) -> None:
+        self.answers = [pb.LockResponse(fencing_token=9), pb.LockResponse(fencing_token=5)]
+        self.answers += [pb.OwnedResponse()] * 2
+        with mock.patch("dtkv._holds.time") as clock, self.assertRaises(dtkv.Fenced):
+            clock.monotonic = lambda: 60 if self.requests else 0
+            await self.store.lock("a", ttl=60, wait=0)
+        self.assertEqual((type(self.requests[1]), self.requests[1].key), (pb.UpdateLeaseRequest, b"a"))
+
+    async def test_an_owner_that_has_renewed_gets_no_longer_ttl(self) -> None:
+        grant = pb.LockResponse(fencing_token=1)
+        self.answers = [grant, grant, pb.OwnedResponse()]
+        with mock.patch("dtkv._holds.time") as clock:
+            clock.monotonic = lambda: 60 if self.requests else 0
+            await (await self.store.lock("a", ttl=60)).close()
+        self.answers = [pb.LockResponse(fencing_token=2), pb.OwnedResponse()]
+        async with self.store.lock("a", ttl=600):
+            self.assertNotEqual(self.requests[-1].session.client_id, self.requests[0].session.client_id)
+
+    async def test_an_owner_never_registers_a_key_twice(self) -> None:
+        for key in ("a", "b", "a"):
+            self.answers = [pb.WriteResponse(), pb.OwnedResponse()]
+            async with self.store.register(key, "1", ttl=600):
+                pass
+        first, second, third = (put.session.client_id for put in self.requests[::2])
+        self.assertEqual((second == first, third == first), (True, False))
+
+    async def test_a_client_follows_every_restore_and_never_goes_back(self) -> None:
+        named = []
+        for cluster, former in (("b", "ours"), ("c", "b"), ("b", "ours"), ("ours", ""), ("c", "b")):
+            self.answers = [pb.WriteResponse()]
+            self.headers = [("dtkv-cluster-id", cluster), ("dtkv-restored-from", former)]
+            await self.store.put("a", "1")
+            named.append(self.metadata["dtkv-cluster-id"])
+        self.assertEqual(named, ["ours", "b", "c", "c", "c"])
 
     async def test_a_cache_refuses_reads_after_a_fork(self) -> None:
         def read() -> None:

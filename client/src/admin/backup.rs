@@ -14,6 +14,8 @@ use tonic::{Status, Streaming};
 
 /// How long a node may send nothing. It first waits for an index and writes a checkpoint.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// Most groups in one `ListDestroyed`.
+const GROUPS_MAX: usize = 1_000;
 
 /// The state of a group on its way from a node. Created by [`NodeAdmin::backup_group`].
 pub struct BackupStream {
@@ -76,6 +78,20 @@ impl NodeAdmin {
         Ok(answer.map_err(|status| call_error(&address, &status))?.into_inner().index)
     }
 
+    /// Returns the generations of these groups that were destroyed on request, as far as the node knows.
+    ///
+    /// # Errors
+    /// See [`admin`](crate::admin#errors). Nodes up to 0.24.0 do not know this call.
+    pub async fn list_destroyed(&self, group_ids: &[u32]) -> Result<Vec<u64>, Error> {
+        let mut generations = Vec::new();
+        for ids in group_ids.chunks(GROUPS_MAX) {
+            let request = v1::ListDestroyedRequest { group_ids: ids.to_vec() };
+            let answer = self.read(request, async |mut admin, request| admin.list_destroyed(request).await);
+            generations.extend(answer.await?.generations);
+        }
+        Ok(generations)
+    }
+
     /// Records a complete backup of all groups that began at this time, in ms since the Unix epoch.
     ///
     /// # Errors
@@ -83,6 +99,14 @@ impl NodeAdmin {
     pub async fn record_backup(&self, id: &str, at_ms: u64) -> Result<v1::BackupHistory, Error> {
         let request = v1::RecordBackupRequest { id: id.to_owned(), at_ms };
         self.change(request, async |mut admin, request| admin.record_backup(request).await).await
+    }
+
+    /// Records that a restore has begun or ended, unless the node has this revision or a later one.
+    ///
+    /// # Errors
+    /// See [`admin`](crate::admin#errors).
+    pub async fn set_restore_state(&self, state: v1::RestoreState) -> Result<v1::RestoreState, Error> {
+        self.change(state, async |mut admin, request| admin.set_restore_state(request).await).await
     }
 
     /// Records that a backup was restored at this time. From then on, the node also serves the clients of the cluster

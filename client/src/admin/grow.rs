@@ -1,9 +1,14 @@
-//! Gives a restored or revived group its other voters.
+//! Gives groups the voters that they lack.
 
-use super::{Admin, POLL_INTERVAL};
+use super::known::Census;
+use super::{Admin, GroupInfo, POLL_INTERVAL};
 use crate::error::Error;
+use crate::keyspace::CATALOG_GROUP;
+use crate::text;
 use crate::v1::failure::Reason;
-use crate::v1::{GroupStatus, NodeAddress};
+use crate::v1::{GroupStatus, IdentityResponse, Keyspace, KnownGroup, NodeAddress};
+use futures::{StreamExt, stream};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -11,8 +16,141 @@ use tokio::time::Instant;
 const LAG_MAX: u64 = 1_000;
 /// How long a learner may get neither a snapshot nor closer to its leader.
 const STALL_MAX: Duration = Duration::from_secs(60);
+/// Each may need a snapshot.
+const GROUPS_AT_ONCE: usize = 4;
+
+/// What [`Admin::grow_groups`] has done for one group.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Growth {
+    /// Id of the group.
+    pub group_id: u32,
+    /// Its name for people.
+    pub name: String,
+    /// All its voters.
+    pub voters: Vec<u64>,
+    /// The new ones.
+    pub added: Vec<NodeAddress>,
+    /// The number of voters that it should have. It is higher if too few nodes take replicas.
+    pub wanted: usize,
+}
+
+fn refused(message: String) -> Error {
+    Error::did_not_happen(Reason::Precondition, message)
+}
+
+/// Chooses the least loaded nodes for each group, but first its learners, which an interrupted run may have left.
+fn plan(census: &Census, groups: &[&GroupInfo], voters: Option<usize>) -> Vec<Growth> {
+    let takes = |node: &&IdentityResponse| !node.draining && !node.disk_low && !node.memory_low;
+    let takers: Vec<&IdentityResponse> = census.nodes.iter().filter(takes).collect();
+    let mut loads: BTreeMap<u64, u32> = takers.iter().map(|node| (node.node_id, node.groups)).collect();
+    let grow = |group: &&GroupInfo| {
+        let wanted = voters.unwrap_or_else(|| census.known.wanted_voters(group));
+        let mut added: Vec<NodeAddress> = takers.iter().filter_map(|node| node.address.clone()).collect();
+        added.retain(|node| !group.voters.contains(&node.node_id));
+        added
+            .sort_by_key(|node| (!group.learners.contains(&node.node_id), loads.get(&node.node_id).copied()));
+        added.truncate(wanted.saturating_sub(group.voters.len()));
+        added.iter().for_each(|node| *loads.entry(node.node_id).or_default() += 1);
+        let mut voters: Vec<u64> =
+            added.iter().map(|node| node.node_id).chain(group.voters.clone()).collect();
+        voters.sort_unstable();
+        Growth { group_id: group.group_id, name: group.name(), voters, added, wanted }
+    };
+    groups.iter().map(grow).collect()
+}
+
+/// Checks that a group gets exactly the number of voters that was asked for.
+fn check_exact(growth: &Growth) -> Result<(), Error> {
+    let Growth { name, voters, wanted, .. } = growth;
+    let why = match voters.len() {
+        count if count > *wanted => "remove voters with dtkv group change first",
+        count if count < *wanted => "add nodes that are neither draining nor full, or bring them back",
+        _ => return Ok(()),
+    };
+    let possible = text::nodes(voters);
+    let wanted = text::count(*wanted, "voter");
+    Err(refused(format!("{name} cannot have {wanted}, because it would be on {possible}; {why}")))
+}
 
 impl Admin {
+    /// Gives groups, shards or the catalog the voters that they lack; without ids, all of them. With `voters`, they get that
+    /// number, and it counts as asked for from then on. It takes as long as the groups are large.
+    ///
+    /// # Errors
+    /// `Precondition` if no node reports one of the groups, a group cannot get exactly `voters`, or an operator manages the
+    /// cluster. If one group fails, the others still grow.
+    pub async fn grow_groups(&self, ids: &[u32], voters: Option<usize>) -> Result<Vec<Growth>, Error> {
+        let census = self.census().await?;
+        if census.nodes.iter().any(|node| node.operator_epoch > self.epoch) {
+            return Err(refused(
+                "an operator manages this cluster, and gives its groups their voters".into(),
+            ));
+        }
+        if let Some(id) = ids.iter().find(|id| census.group(**id).is_none()) {
+            return Err(refused(format!("no node reports a replica of g{id}; see dtkv status")));
+        }
+        let is_named = |group: &&GroupInfo| ids.is_empty() || ids.contains(&group.group_id);
+        let groups: Vec<&GroupInfo> = census.report.groups.iter().filter(is_named).collect();
+        let planned = plan(&census, &groups, voters);
+        if let Some(voters) = voters {
+            planned.iter().try_for_each(check_exact)?;
+            self.ask_for_voters(&census, &groups, voters).await?;
+        }
+        let grow = |growth: &Growth| {
+            let Growth { group_id, name, added, .. } = growth.clone();
+            async move { self.add_voters(group_id, &added).await.map_err(|error| error.context(name)) }
+        };
+        let steps: Vec<_> = planned.iter().filter(|growth| !growth.added.is_empty()).map(grow).collect();
+        let outcomes: Vec<Result<(), Error>> = stream::iter(steps).buffered(GROUPS_AT_ONCE).collect().await;
+        let grown = outcomes.iter().flatten().count();
+        match outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {
+            Some(error) => Err(error
+                .after(format!("only {grown} of {} got all voters", text::count(outcomes.len(), "group")))),
+            None => Ok(planned),
+        }
+    }
+
+    async fn ask_for_voters(
+        &self,
+        census: &Census,
+        groups: &[&GroupInfo],
+        voters: usize,
+    ) -> Result<(), Error> {
+        let record = |group: &&GroupInfo| {
+            let last = census.known.records.get(&group.group_id).map_or(0, |record| record.revision);
+            let revision = last.saturating_add(1);
+            KnownGroup { group_id: group.group_id, voters: voters as u32, revision, destroyed: false }
+        };
+        let changed = groups.iter().filter(|group| census.known.wanted_voters(group) != voters);
+        let records: Vec<KnownGroup> = changed.map(record).collect();
+        if records.is_empty() {
+            return Ok(());
+        }
+        let sent = self.send_records(&census.nodes, records).await;
+        sent.map_err(|error| {
+            error.context("no node has recorded the number of voters; upgrade those up to 0.24.0")
+        })
+    }
+
+    /// Applies the number of voters to a keyspace that is ready. The catalog grows with the cluster too.
+    pub(super) async fn grow_keyspace(
+        &self,
+        entry: &Keyspace,
+        voters: Option<usize>,
+        is_new: bool,
+    ) -> Result<(), Error> {
+        let shards = Vec::from_iter(entry.group_ids());
+        match voters {
+            Some(_) if is_new => self.record_groups(&shards, voters).await,
+            Some(_) => drop(self.grow_groups(&shards, voters).await?),
+            None => {}
+        }
+        // The keyspace serves without that, and a catalog with too few voters is a finding.
+        let _ = self.grow_groups(&[CATALOG_GROUP], None).await;
+        Ok(())
+    }
+
     /// Adds these nodes to the voters of a group, once they have its data. It takes as long as the group is large.
     ///
     /// # Errors
@@ -56,7 +194,7 @@ impl Admin {
                 let message = format!(
                     "the new members of g{group_id} made no progress for {STALL_MAX:?}; see their logs"
                 );
-                return Err(Error::did_not_happen(Reason::Timeout, message));
+                return Err(Error::outcome_unknown(Reason::Timeout, message));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

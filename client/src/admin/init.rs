@@ -1,9 +1,12 @@
 //! Steps of several requests: initialize a cluster, create or destroy a group. Each is safe to repeat.
 
-use super::{Admin, GroupsReport, NodeAdmin};
+use super::beginning::Beginning;
+use super::known::Census;
+use super::{Admin, NodeAdmin};
 use crate::channel::{Address, parse_address};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
+use crate::placement::first_index::beginning_at;
 use crate::placement::{self, GroupPlacement, Layout, NodeLoad, PlacementError};
 use crate::v1::failure::Reason;
 use crate::v1::{IdentityResponse, NodeAddress};
@@ -130,25 +133,40 @@ impl Admin {
         let layout = placement::initial_layout(&ids, &groups, init.replicas).map_err(refused_plan)?;
         let (cluster_id, is_new) = choose_cluster_id(&members, init.cluster_id.as_deref())?;
         progress(InitProgress::ClusterId { cluster_id: cluster_id.clone(), is_new });
+        let census = if is_new { None } else { Some(self.census().await?) };
+        let missing =
+            census.as_ref().map_or(Ok(layout.clone()), |census| Admin::to_bootstrap(census, &layout))?;
         self.join_all_nodes(&cluster_id, &members).await?;
         for member in &members {
             progress(InitProgress::Joined { node_id: member.node_id });
         }
+        let unfinished = |error: Error| {
+            error.after(format!("the nodes have joined cluster {cluster_id}, but it is not ready"))
+        };
         let at = members.iter().map(|member| (member.node_id, member.asked.clone())).collect();
-        let mut missing = layout.clone();
-        if members.iter().any(|member| member.identity.groups > 0) {
-            // A group that was restored or revived since has another layout, and must not get an empty twin.
-            let replicas = self.groups().await?.groups.into_iter().flat_map(|group| group.replicas);
-            let restored: BTreeSet<u32> =
-                replicas.filter(|it| it.origin.is_some()).map(|it| it.group_id).collect();
-            missing.groups.retain(|group| !restored.contains(&group.group_id));
-        }
-        let created = self.bootstrap_groups(&cluster_id, &missing, &at, &mut progress).await?;
+        let created = self
+            .bootstrap_groups(&cluster_id, &missing, &at, census.as_ref(), &mut progress)
+            .await
+            .map_err(unfinished)?;
         let shared = self.shared();
         shared.router.discover(&shared.channels, &[]).await;
+        let new: Vec<u32> = missing.groups.iter().map(|group| group.group_id).collect();
+        self.record_groups(&new, Some(init.replicas)).await;
         let ready = |ready, total| progress(InitProgress::Ready { ready, total });
-        self.wait_ready(&groups, init.ready_timeout, ready).await?;
+        self.wait_ready(&groups, init.ready_timeout, ready).await.map_err(unfinished)?;
         Ok(InitReport { cluster_id, layout, created: created || is_new })
+    }
+
+    /// The part of a layout that a repeated initialization may create. No group must get an empty twin.
+    fn to_bootstrap(census: &Census, layout: &Layout) -> Result<Layout, Error> {
+        let mut layout = layout.clone();
+        // A group that was restored or revived since has another layout.
+        let replicas = census.report.groups.iter().flat_map(|group| &group.replicas);
+        let restored: BTreeSet<u32> =
+            replicas.filter(|it| it.origin.is_some()).map(|it| it.group_id).collect();
+        layout.groups.retain(|group| !restored.contains(&group.group_id));
+        layout.groups.iter().try_for_each(|group| census.check_bootstrap(group))?;
+        Ok(layout)
     }
 
     async fn identify(&self, endpoints: &[String]) -> Result<Vec<Member>, Error> {
@@ -182,7 +200,16 @@ impl Admin {
                 joined.map_err(|error| error.context(format!("n{} cannot join", member.node_id)))
             }
         });
-        try_join_all(joins).await.map(drop)
+        let answers = join_all(joins).await;
+        let is_new = |(member, answer): (&Member, &Result<(), Error>)| {
+            answer.is_ok() && member.identity.cluster_id.is_empty()
+        };
+        let some_have_joined = members.iter().zip(&answers).any(is_new);
+        let partly = |error: Error| error.after(format!("only some nodes have joined cluster {cluster_id}"));
+        answers
+            .into_iter()
+            .collect::<Result<(), Error>>()
+            .map_err(|error| if some_have_joined { partly(error) } else { error })
     }
 
     /// Returns whether any replica is new.
@@ -191,10 +218,12 @@ impl Admin {
         cluster_id: &str,
         layout: &Layout,
         at: &BTreeMap<u64, Address>,
+        census: Option<&Census>,
         progress: &mut (impl FnMut(InitProgress) + Send),
     ) -> Result<bool, Error> {
         let tasks = layout.groups.iter().map(|group| async move {
-            let created = self.bootstrap_group_at(cluster_id, group, at).await?;
+            let beginning = census.map(|census| census.beginning(group)).unwrap_or_default();
+            let created = self.bootstrap_group_at(cluster_id, group, at, beginning).await?;
             Ok::<_, Error>((group.group_id, created))
         });
         let mut any = false;
@@ -207,12 +236,28 @@ impl Admin {
     }
 
     /// Creates a group on the nodes of a placement. Returns false if it exists. Also works for a group that was
-    /// destroyed.
+    /// destroyed: the indexes of the new one are higher.
     ///
     /// # Errors
-    /// `Precondition` if a node has the group with other members.
+    /// `Precondition` if the group exists with other members, or may exist on nodes that do not answer.
     pub async fn bootstrap_group(&self, cluster_id: &str, group: &GroupPlacement) -> Result<bool, Error> {
-        self.bootstrap_group_at(cluster_id, group, &BTreeMap::new()).await
+        let (census, at) = (self.census().await?, BTreeMap::new());
+        census.check_bootstrap(group)?;
+        let beginning = census.beginning(group);
+        let created = match self.bootstrap_group_at(cluster_id, group, &at, beginning).await {
+            // Another caller may have been first, with another index.
+            Err(error) if error.is_definite() && !beginning.has_begun => {
+                match self.census().await?.beginning(group) {
+                    other if other.has_begun => {
+                        self.bootstrap_group_at(cluster_id, group, &at, other).await?
+                    }
+                    _ => return Err(error),
+                }
+            }
+            outcome => outcome?,
+        };
+        self.record_groups(&[group.group_id], created.then_some(group.members.len())).await;
+        Ok(created)
     }
 
     async fn bootstrap_group_at(
@@ -220,21 +265,43 @@ impl Admin {
         cluster_id: &str,
         group: &GroupPlacement,
         at: &BTreeMap<u64, Address>,
+        beginning: Beginning,
     ) -> Result<bool, Error> {
         for life in 0..LIVES_MAX {
-            let hash = placement::layout_hash(cluster_id, group, life);
-            let answers = self.bootstrap_members(cluster_id, group, at, &hash).await;
+            let hash = beginning_at(placement::layout_hash(cluster_id, group, life), beginning.first_index);
             let is_over = |answer: &Result<bool, Error>| {
                 answer.as_ref().is_err_and(|error| error.reason() == Reason::GroupDestroyed)
             };
+            let decided =
+                self.bootstrap_members(cluster_id, group, beginning.decider.as_slice(), at, &hash).await;
+            if decided.iter().any(is_over) {
+                continue;
+            }
+            let is_begun_now = decided.into_iter().next().transpose()? == Some(true);
+            let answers = self.bootstrap_members(cluster_id, group, &group.members, at, &hash).await;
             if !answers.iter().any(is_over) {
-                let created: Vec<bool> = answers.into_iter().collect::<Result<_, _>>()?;
-                return Ok(created.contains(&true));
+                let created = is_begun_now || answers.iter().any(|answer| matches!(answer, Ok(true)));
+                if created && beginning.first_index > 0 {
+                    // Now the others can vote. If this fails, any member begins the election a little later.
+                    self.bootstrap_members(cluster_id, group, &[group.preferred_leader], at, &hash).await;
+                }
+                return match answers.into_iter().find_map(Result::err) {
+                    Some(error) if created => Err(error.after("only some replicas were created")),
+                    Some(error) => Err(error),
+                    None => Ok(created),
+                };
             }
             // The group was destroyed with this hash. Remove the replicas that this attempt has created, and try the
             // next.
             for (member, _) in group.members.iter().zip(&answers).filter(|(_, a)| matches!(a, Ok(true))) {
                 self.at(*member, at).destroy_group(group.group_id, cluster_id).await?;
+            }
+            if beginning.has_begun {
+                let id = group.group_id;
+                let message = format!(
+                    "group {id} is destroyed on only some nodes; finish that with dtkv group destroy"
+                );
+                return Err(Error::did_not_happen(Reason::Precondition, message));
             }
         }
         let message = format!(
@@ -252,10 +319,11 @@ impl Admin {
         &self,
         cluster_id: &str,
         group: &GroupPlacement,
+        nodes: &[u64],
         at: &BTreeMap<u64, Address>,
         hash: &str,
     ) -> Vec<Result<bool, Error>> {
-        let calls = group.members.iter().map(|member| {
+        let calls = nodes.iter().map(|member| {
             let members = group.members.clone();
             async move {
                 let node = self.at(*member, at);
@@ -279,9 +347,6 @@ impl Admin {
         let (cluster_id, mut loads) = self.takers().await?;
         let report = self.clone().with_shards().groups().await?;
         let existing = report.groups.iter().find(|group| group.group_id == group_id && group.is_numbered());
-        if existing.is_none() && report.is_partial {
-            return Err(may_exist(group_id, &report));
-        }
         for group in &report.groups {
             for status in &group.replicas {
                 loads.entry(status.node_id).and_modify(|load| load.replicas += 1);
@@ -303,7 +368,8 @@ impl Admin {
         if existing.is_none_or(|group| group.leader.is_none()) {
             self.bootstrap_group(&cluster_id, &placement).await?;
         }
-        self.wait_ready(&[group_id], self.change_timeout, |_, _| {}).await?;
+        let ready = self.wait_ready(&[group_id], self.change_timeout, |_, _| {}).await;
+        ready.map_err(|error| error.after(format!("group {group_id} is created")))?;
         Ok(placement)
     }
 
@@ -333,7 +399,8 @@ impl Admin {
     /// Destroys a group with all its data, on every node. Returns the number of destroyed replicas.
     ///
     /// # Errors
-    /// If a node does not answer, its replica remains. Repeat the call when the node is back. `InvalidArgument` for
+    /// `OutcomeUnknown` if a node does not answer: only its replica remains. Repeat the call when the node is back.
+    /// `InvalidArgument` for
     /// the catalog, and for a shard unless another keyspace has taken its name.
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
@@ -355,19 +422,17 @@ impl Admin {
                 self.node(&*node.address.client_address).destroy_group(group_id, cluster_id).await
             }
         });
-        let mut destroyed = 0;
-        let mut failure = None;
-        for answer in join_all(calls).await {
-            match answer {
-                Ok(existed) => destroyed += usize::from(existed),
-                Err(error) => failure = Some(error),
-            }
-        }
-        match failure {
-            Some(error) => {
-                Err(error
-                    .context(format!("group {group_id} is destroyed on only {destroyed} nodes; try again")))
-            }
+        let answers = join_all(calls).await;
+        let destroyed = answers.iter().filter(|answer| matches!(answer, Ok(true))).count();
+        // Also a node without a replica has recorded the end of the group.
+        let has_begun = answers.iter().any(|answer| !answer.as_ref().is_err_and(Error::is_definite));
+        match answers.into_iter().find_map(Result::err) {
+            Some(error) if has_begun => Err(error.after(format!(
+                "{} of group {group_id} destroyed, but a node may still have one; repeat this when it is back or \
+                 removed for good",
+                crate::text::count(destroyed, "replica")
+            ))),
+            Some(error) => Err(error),
             None => Ok(destroyed),
         }
     }
@@ -398,17 +463,6 @@ fn choose_cluster_id(members: &[Member], wanted: Option<&str>) -> Result<(String
         members.iter().filter_map(|member| Some(member.identity.tls.as_ref()?.cluster.as_str()));
     let chosen = chosen.map(|(id, _)| id).or_else(|| certified.find(|id| !id.is_empty()));
     Ok((chosen.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned), is_new))
-}
-
-/// Prevents a second group with the same id, which could replace the first.
-fn may_exist(group_id: u32, report: &GroupsReport) -> Error {
-    let unreachable: Vec<&str> = report.unreachable.iter().map(|(address, _)| address.as_str()).collect();
-    let message = format!(
-        "group {group_id} may exist on nodes that do not answer ({}); try again when they are back, or name the \
-         members",
-        unreachable.join(", ")
-    );
-    Error::did_not_happen(Reason::Precondition, message)
 }
 
 fn refused_plan(error: PlacementError) -> Error {

@@ -5,19 +5,20 @@ mod calls;
 mod catalog;
 mod create;
 mod found;
+mod give_up;
 mod repair;
 
 pub use catalog::Catalog;
 pub use create::NewKeyspace;
 
-use super::Admin;
+use super::{Admin, NodeInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, check_name, numbers_of};
 use crate::retry::{self, Next};
 use crate::v1::failure::Reason;
 use crate::v1::keyspace::State;
 use crate::v1::{IdentityResponse, Keyspace, ListKeyspacesResponse};
-use dtkv_health::{shards_of, unlisted};
+use dtkv_health::{GroupInfo, is_outdated_shard, shards_of, unlisted};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
@@ -120,15 +121,24 @@ impl Admin {
         Ok(())
     }
 
-    /// Checks that a shard has lost its name to another keyspace, as it does if a restore creates it after a destroy. Any
+    /// Checks that a shard may be destroyed by itself. That holds if it has lost its majority for good, is only on older
+    /// copies of disks, or has lost its name to another keyspace, as it does if a restore creates it after a destroy. Any
     /// other unlisted shard may belong to a keyspace in use, which a repair brings back.
     pub(super) async fn check_left_over(&self, group_id: u32) -> Result<(), Error> {
+        let groups = self.clone().with_shards().groups().await?.groups;
+        let group = groups.iter().find(|group| group.group_id == group_id && group_id != CATALOG_GROUP);
+        if let Some(group) = group
+            && self.has_lost_majority(group).await?
+        {
+            return Ok(());
+        }
         let listed = self.keyspaces(true).await?;
+        if group.is_some_and(|group| is_outdated_shard(&listed, group)) {
+            return Ok(());
+        }
         let is_unlisted = |(number, _)| listed.keyspaces.iter().all(|entry| entry.number != number);
         if listed.hidden == 0 && numbers_of(group_id).is_some_and(is_unlisted) {
-            let groups = self.clone().with_shards().groups().await?.groups;
-            let shard =
-                groups.iter().find(|group| group.group_id == group_id).and_then(|group| group.shard());
+            let shard = group.and_then(GroupInfo::shard);
             // An entry without shards may be an old one that a revival has brought back.
             let mut in_use = listed.keyspaces.iter().filter(|entry| !shards_of(entry, &groups).is_empty());
             let is_reached = numbers_of(group_id).is_some_and(|(number, _)| number <= listed.last_number);
@@ -141,9 +151,20 @@ impl Admin {
             )));
         }
         Err(Error::invalid(format!(
-            "the group ids from {CATALOG_GROUP} belong to keyspaces, and a keyspace can only be destroyed as a whole; see \
-             dtkv keyspace destroy --help"
+            "the group ids from {CATALOG_GROUP} belong to keyspaces; a single shard can only be destroyed once half of its \
+             voters are lost for good, and all other nodes answer; see dtkv keyspace destroy --help"
         )))
+    }
+
+    /// Whether so many voters are gone for good that the group can never have a quorum again, or no replica knows any.
+    /// A silent node may have a newer configuration.
+    async fn has_lost_majority(&self, group: &GroupInfo) -> Result<bool, Error> {
+        let is_gone = |node: &NodeInfo| node.tombstone || self.lost.contains(&node.address.node_id);
+        let (gone, others): (Vec<_>, Vec<_>) = self.nodes().await?.into_iter().partition(is_gone);
+        let lost = gone.iter().filter(|node| group.voters.contains(&node.address.node_id)).count();
+        Ok(2 * lost >= group.voters.len()
+            && others.iter().all(|node| node.identity.is_ok())
+            && !group.replicas.iter().any(|replica| replica.ready))
     }
 }
 
@@ -221,4 +242,5 @@ const _: fn(&Admin, &NewKeyspace) = |admin, new| {
     is_send(admin.keyspace_set_quota("", 0));
     is_send(admin.keyspace_destroy(""));
     is_send(admin.catalog_repair());
+    is_send(admin.keyspace_give_up_shards("", &[]));
 };

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 /// Identifies a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// By its id. The client looks up the address.
+    /// By its id. The client looks up the address, and asks who answers there before each request.
     Id(u64),
     /// By its address, `host:port`.
     Address(String),
@@ -46,11 +46,20 @@ impl From<String> for Target {
 pub struct NodeAdmin {
     pub(super) admin: Admin,
     target: Target,
+    /// The node that must answer. Another one may have taken its address.
+    expected: Option<u64>,
 }
 
 impl NodeAdmin {
     pub(super) fn new(admin: Admin, target: Target) -> NodeAdmin {
-        NodeAdmin { admin, target }
+        let expected = if let Target::Id(id) = target { Some(id) } else { None };
+        NodeAdmin { admin, target, expected }
+    }
+
+    /// Sends requests only if the node at the address has this id. A node that is given by its id is always checked.
+    #[must_use]
+    pub fn expecting(self, node_id: u64) -> NodeAdmin {
+        NodeAdmin { expected: Some(node_id), ..self }
     }
 
     /// Makes [`NodeAdmin::list_groups`] include the shards of keyspaces and their catalog.
@@ -295,7 +304,8 @@ impl NodeAdmin {
         Ok(answer.accepted)
     }
 
-    /// Tombstones another node, which this node then never accepts again.
+    /// Tombstones another node, which this node then never accepts again. It knows only its own replicas, so ask
+    /// [`Admin::endangered_by`] first.
     ///
     /// # Errors
     /// `Precondition` if the other node is still a member of a group on this node.
@@ -384,6 +394,23 @@ impl NodeAdmin {
     }
 
     pub(super) async fn address(&self, deadline: Instant) -> Result<Address, Error> {
+        let address = self.look_up(deadline).await?;
+        let Some(expected) = self.expected else { return Ok(address) };
+        let list = async |mut admin: AdminClient<Connection>, request: Request<v1::ListNodesRequest>| {
+            admin.list_nodes(request).await
+        };
+        let known = self.admin.call_once(&address, v1::ListNodesRequest {}, deadline, &list).await;
+        let own = known.map_err(Error::of_read)?.nodes.into_iter().find(|status| status.self_);
+        match own.and_then(|status| status.address).filter(|own| own.node_id != expected) {
+            Some(other) => {
+                let message = format!("n{} answers at {address} instead of n{expected}", other.node_id);
+                Err(Error::did_not_happen(Reason::Unspecified, message))
+            }
+            None => Ok(address),
+        }
+    }
+
+    async fn look_up(&self, deadline: Instant) -> Result<Address, Error> {
         let id = match &self.target {
             Target::Address(address) => return parse_address(address),
             Target::Id(id) => *id,

@@ -336,8 +336,11 @@ impl Admin {
             }
         }
         checked?;
-        for (id, lost) in missing {
-            self.node(id).tombstone_lost(lost).await?;
+        for (done, (id, lost)) in missing.into_iter().enumerate() {
+            match self.node(id).tombstone_lost(lost).await {
+                Err(error) if done > 0 => return Err(error.after("only some nodes have the tombstones")),
+                outcome => outcome?,
+            }
         }
         Ok(())
     }
@@ -345,8 +348,13 @@ impl Admin {
     /// Carries out steps 3 and 4. Each revived group then has one voter; see [`Admin::add_voters`].
     ///
     /// # Errors
-    /// As [`NodeAdmin::revive_group`]. Some groups may have been revived; a new proposal has the rest.
+    /// The reasons of [`NodeAdmin::revive_group`], as `OutcomeUnknown`: some groups may have been revived. A new
+    /// proposal has the rest.
     pub async fn revive(&self, proposal: &Proposal) -> Result<(), Error> {
+        self.revive_each(proposal).await.map_err(|error| error.after("some groups may have been revived"))
+    }
+
+    async fn revive_each(&self, proposal: &Proposal) -> Result<(), Error> {
         let destroy = async |replicas: &[Survivor]| {
             for old in replicas {
                 self.node(old.node_id)

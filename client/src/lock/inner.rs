@@ -217,7 +217,10 @@ impl Inner {
                 wait.renew_at = Some(looked);
                 continue;
             };
-            if entry.token != 0 {
+            if (1..self.line.index()).contains(&entry.token) {
+                // A restore has brought back an earlier grant. Asking again replaces its token.
+                wait.renew_at = Some(looked);
+            } else if entry.token != 0 {
                 let left = node.and_then(|node| node.ttl_remaining_ms).map(Duration::from_millis);
                 // The hold started with the grant, which came later than the request.
                 let until = left.map_or(wait.asked + wait.hold, |left| looked + left);

@@ -1,7 +1,7 @@
 //! Sends the requests of one client for one lock in order, each after the previous one has ended, even if its caller no
 //! longer waits. A late request can therefore not undo the effect of a later one.
 
-use crate::answer::OpAnswer;
+use crate::answer::{OpAnswer, OpResult};
 use crate::dispatch::{Handle, Shared};
 use crate::dispatch::{ended, round_up};
 use crate::error::Error;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ pub(super) enum Request {
 }
 
 impl Request {
-    async fn send(self, group: &Group, lock: &[u8]) -> Result<OpAnswer, Error> {
+    async fn send(self, group: &Group, lock: &[u8]) -> Result<OpResult, Error> {
         let (kind, ttl_ms, wait_ms, token) = match self {
             Request::TryLock { hold_ms, wait_ms } => (Kind::TryLock, Some(hold_ms), Some(wait_ms), None),
             Request::UpdateLease { hold_ms, token } => (Kind::UpdateLease, Some(hold_ms), None, Some(token)),
@@ -52,7 +52,7 @@ impl Request {
         let wait = wait_ms.map(u64::to_le_bytes);
         let value = wait.as_ref().map_or(&b""[..], |wait| wait);
         let guard = token.map(|token| (token, lock));
-        Ok(group.call(&Op { ttl_ms, guard, ..Op::new(kind, lock, value) }).await?.answer)
+        group.call(&Op { ttl_ms, guard, ..Op::new(kind, lock, value) }).await
     }
 
     /// Whether the store has an entry of this client after this answer; `None` if that has not changed.
@@ -80,6 +80,8 @@ pub(crate) struct Line {
     is_taken: AtomicBool,
     /// The store may have an entry of this client.
     has_entry: AtomicBool,
+    /// The index of the last answer.
+    index: AtomicU64,
     /// Resolves when the last request in the line has ended.
     last: Mutex<Option<oneshot::Receiver<()>>>,
 }
@@ -115,6 +117,7 @@ impl Line {
                     key: key.clone(),
                     is_taken: AtomicBool::new(false),
                     has_entry: AtomicBool::new(false),
+                    index: AtomicU64::new(0),
                     last: Mutex::default(),
                 });
                 lines.insert((group, key.clone()), Arc::downgrade(&line));
@@ -134,6 +137,11 @@ impl Line {
         self.has_entry.load(Ordering::SeqCst)
     }
 
+    /// The index of the last answer. Every later grant has a fencing token of at least this.
+    pub(super) fn index(&self) -> u64 {
+        self.index.load(Ordering::SeqCst)
+    }
+
     /// Adds a request to the line; `None` if it is full. Each queued request holds a reference to this object.
     fn join(self: &Arc<Self>) -> Option<Ticket> {
         if Arc::strong_count(self) > WAITING_MAX {
@@ -147,7 +155,10 @@ impl Line {
         if matches!(request, Request::Unlock(_)) && !self.has_entry() {
             return Ok(OpAnswer::Code(Code::NotFound));
         }
-        let answer = request.send(group, &self.key).await;
+        let answer = request.send(group, &self.key).await.map(|result| {
+            self.index.store(result.index, Ordering::SeqCst);
+            result.answer
+        });
         if let Some(has_entry) = request.leaves_entry(&answer) {
             self.has_entry.store(has_entry, Ordering::SeqCst);
         }

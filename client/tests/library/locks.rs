@@ -123,6 +123,16 @@ async fn grant_is_found_without_a_working_watch() {
 }
 
 #[tokio::test]
+async fn waiter_asks_again_for_a_grant_from_before_its_request() {
+    let (world, nodes) = World::start(1, 1);
+    nodes[0].script_watches(dtkv_fake_node::WatchScript::Mute);
+    let (_holder, waits) = queue(&world, &nodes).await;
+    world.owners.lock().bring_back_grant(1, "l");
+    assert!(waits.await.unwrap().is_some());
+    assert_eq!(nodes[0].seen().iter().filter(|frame| !frame.read).count(), 3, "the waiter has asked twice");
+}
+
+#[tokio::test]
 async fn hold_ends_by_the_local_clock_and_is_reported_once() {
     let (_world, nodes) = World::start(1, 1);
     let lock = lock(&nodes).await;

@@ -127,6 +127,14 @@ impl Error {
         Error(Arc::new(inner))
     }
 
+    /// The failure of a later step of a change, which no longer means that nothing has happened. `done` says what has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after(&self, done: impl fmt::Display) -> Error {
+        let inner = Arc::unwrap_or_clone(self.context(done).0);
+        Error(Arc::new(Inner { kind: ErrorKind::OutcomeUnknown, ..inner }))
+    }
+
     /// The store no longer knows whether it applied a write.
     #[doc(hidden)]
     pub fn session_expired() -> Error {

@@ -36,6 +36,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response};
 use axum::response::IntoResponse;
 use body::Incoming;
+use dtkv_contract::cluster_id;
 use dtkv_node_net::accept::Origin;
 use exchange::Exchange;
 use reply::HttpResult;
@@ -60,6 +61,7 @@ impl Service {
         let mut body = Incoming::new(&head.headers, body);
         let is_health = head.uri.path() == health::PATH;
         let source = events::Source::of(&head);
+        let wanted = head.headers.get(cluster_id::METADATA).cloned();
         let reply = if is_health {
             health::check(&self, &head.method, is_late)
         } else if is_late && let Err(failure) = self.check_late() {
@@ -80,7 +82,11 @@ impl Service {
         self.0.metrics.http_responses.with_label_values(&[response.status().as_str()]).inc();
         let is_watch = response.headers().get("content-type").is_some_and(|kind| kind == reply::EVENTS);
         let response = response.map(|body| if is_head { Body::empty() } else { Body::new(body) });
-        if is_health { response } else { self.name_cluster(self.count_unsent(response, origin, is_watch)) }
+        if is_health {
+            response
+        } else {
+            self.name_cluster(self.count_unsent(response, origin, is_watch), wanted)
+        }
     }
 
     async fn dispatch(&self, head: Parts, body: &mut Incoming) -> HttpResult {
@@ -90,6 +96,11 @@ impl Service {
         }
         browser::check(&head, |host| self.has_name(host))?;
         let route = routes::find(&head.method, head.uri.path())?;
-        (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await
+        let answer = async { (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await };
+        // Programs take a 404 for a missing key.
+        answer.await.map_err(|problem| match problem.lacks_group_or_keyspace() {
+            true => self.not_restored_yet().map_or(problem, Into::into),
+            false => problem,
+        })
     }
 }

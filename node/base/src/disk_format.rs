@@ -11,7 +11,7 @@ pub use record::{
 
 /// The newest data format. A node writes it only once all nodes of its cluster support it, so that an upgrade can be
 /// rolled back until then.
-pub const FORMAT_VERSION: u32 = FORMAT_EMPTY_VALUES;
+pub const FORMAT_VERSION: u32 = FORMAT_INHERITED_TTLS;
 
 /// Since this format, the state of the groups has a database of its own.
 pub const FORMAT_STATE_DATABASE: u32 = 2;
@@ -42,6 +42,10 @@ pub const FORMAT_KEYSPACES: u32 = dtkv_contract::keyspace::DATA_FORMAT;
 /// Since this format, a write can allow an empty value. Earlier releases would refuse it when they apply the entry, and
 /// reach another state.
 pub const FORMAT_EMPTY_VALUES: u32 = 8;
+
+/// Since this format, the TTLs that a restored or revived group has inherited wait for an entry that starts them, and a
+/// keep-alive leaves inherited locks alone. Earlier releases would reach another state.
+pub const FORMAT_INHERITED_TTLS: u32 = 9;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.

@@ -7,11 +7,13 @@
 
 mod digest;
 mod displaced;
+mod inheritance;
 mod record;
 #[cfg(test)]
 mod tests;
 
 pub use digest::{SortedRecords, Walked, walk_records};
+pub use inheritance::Inheritance;
 pub use record::BadState;
 
 use crate::session::{Bounds, Changed, ClientId, Moment, Sessions, Verdict};

@@ -48,6 +48,7 @@ pub use record::{BadRecord, NodeRecord};
 pub use scan::{ScanPage, ScanQuery};
 pub use spare::Spares;
 pub use ttl::annotation::Annotation;
+pub(crate) use ttl::inherited::{INHERITED, NOT_STARTED_MS};
 pub use ttl::owner::OwnedQuery;
 pub use ttl::{ClientId, Due, Ttl};
 

@@ -135,8 +135,10 @@ struct Inner {
     id: GroupId,
     node_id: NodeId,
     generation: u64,
+    first_index: u64,
     origin: Option<Box<v1::GroupOrigin>>,
     is_of_keyspaces: bool,
+    admits_owners: Box<dyn Fn() -> bool + Send + Sync>,
     /// A copy from the machine, so that requests need not lock the state.
     shard: OnceLock<Box<shard::Defined>>,
     /// Whether the replica was stopped to be revived.
@@ -192,6 +194,11 @@ impl Group {
     /// Distinguishes this group from earlier groups with the same id, which were destroyed.
     pub fn generation(&self) -> u64 {
         self.0.generation
+    }
+
+    /// The index of the last entry that this replica has.
+    pub fn last_index(&self) -> u64 {
+        self.0.log.last_index()
     }
 
     /// The openraft instance.

@@ -3,12 +3,15 @@
 pub mod admin;
 mod balance;
 pub mod catalog;
+mod destroyed;
 mod disks;
 mod external;
+mod first_index;
 mod format;
 pub mod identity;
 pub mod inbound;
 mod integrity;
+mod known_groups;
 mod memory;
 mod progress;
 pub mod records;
@@ -39,7 +42,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -114,6 +117,8 @@ struct Inner {
     restoring: Mutex<FxHashSet<GroupId>>,
     evicting_until: Mutex<Option<Instant>>,
     is_stopping: AtomicBool,
+    /// The highest index in the replica tombstones.
+    destroyed_index: AtomicU64,
     external: external::ExternalAddresses,
     catalog: RwLock<Arc<catalog::Catalog>>,
     set_aside: Arc<SetAside>,
@@ -160,6 +165,7 @@ impl Store {
             restoring: Mutex::default(),
             evicting_until: Mutex::new(None),
             is_stopping: AtomicBool::new(false),
+            destroyed_index: AtomicU64::new(0),
             external: external::ExternalAddresses::default(),
             catalog: RwLock::default(),
             tasks: Mutex::default(),
@@ -175,6 +181,7 @@ impl Store {
         self.0.tasks.lock().spawn(memory::release(Arc::downgrade(&self.0)));
         let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
+        self.recall_destroyed_index()?;
         *self.0.catalog.write() = Arc::new(catalog::Catalog::read(records::catalog(&self.0.engine)?));
         let descriptors = futures::stream::iter(records::descriptors(&self.0.engine)?);
         let start = async |descriptor: pb::Descriptor| {
@@ -191,6 +198,7 @@ impl Store {
         greeting.await.map_err(io::Error::other)?;
         self.recall_removal();
         self.stop_if_removed().await;
+        self.drop_destroyed().await;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
         let mut tasks = self.0.tasks.lock();
         // Until now this node has refused heartbeats, so its replicas ask for their leaders again.
@@ -201,6 +209,7 @@ impl Store {
         tasks.spawn(format::run(Arc::downgrade(&self.0)));
         tasks.spawn(memory::recover(Arc::downgrade(&self.0)));
         tasks.spawn(sweep::run(Arc::downgrade(&self.0)));
+        tasks.spawn(destroyed::run(Arc::downgrade(&self.0)));
         tasks.spawn(integrity::run(Arc::downgrade(&self.0)));
         tasks.spawn(integrity::read_back(Arc::downgrade(&self.0)));
         drop(tasks);
@@ -241,6 +250,7 @@ impl Store {
     /// The identity and state of this node.
     pub fn identity(&self) -> v1::IdentityResponse {
         let knows_catalog = self.knows_catalog();
+        let next_first_index = self.next_first_index();
         let identity = self.0.identity.read();
         let groups = self.0.groups.read();
         let (disk, memory) = (self.0.engine.disk_space(), self.0.options.memory.state());
@@ -265,7 +275,10 @@ impl Store {
             memory_limit_bytes: memory.limit_bytes,
             memory_low: memory.is_low || groups.values().any(|group| group.unloaded_bytes().is_some()),
             backups: Some(backup::history(&identity.backups)),
+            restore: Some(identity.restore.clone()),
             knows_catalog,
+            known_groups: identity.known_groups.iter().map(known_groups::public).collect(),
+            next_first_index,
             states_set_aside: self.0.set_aside.count(),
             // The service adds the remaining fields, which describe the process.
             ..v1::IdentityResponse::default()
@@ -356,13 +369,16 @@ impl Store {
     }
 
     fn is_evicting_leaders(&self) -> bool {
-        // A node that lacks the rules of the others refuses clients.
-        self.evicts_to_any_voter() || self.0.transport.options().entrance.peers.stricter_peer().is_some()
+        self.is_disk_stalled() || self.is_asked_to_evict() || self.lacks_rules()
     }
 
-    fn evicts_to_any_voter(&self) -> bool {
-        self.is_disk_stalled()
-            || self.0.evicting_until.lock().is_some_and(|until| dtkv_node_base::clock::now() < until)
+    fn is_asked_to_evict(&self) -> bool {
+        self.0.evicting_until.lock().is_some_and(|until| dtkv_node_base::clock::now() < until)
+    }
+
+    /// A node that lacks the access rules of the others refuses clients.
+    fn lacks_rules(&self) -> bool {
+        self.0.transport.options().entrance.peers.stricter_peer().is_some()
     }
 
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
@@ -372,8 +388,10 @@ impl Store {
             id,
             node_id: self.node_id(),
             generation: descriptor.generation,
+            first_index: first_index::of(descriptor),
             origin: origin::of(&descriptor.layout_hash),
             is_of_keyspaces: shards::is_of_keyspaces(id.0, &descriptor.layout_hash),
+            admits_owners: self.admits_owners(descriptor),
             first_epoch: descriptor.first_epoch,
             options: self.0.options.group.clone(),
             engine: self.0.engine.clone(),

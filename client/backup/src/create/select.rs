@@ -1,17 +1,27 @@
-//! Chooses the groups and keyspaces of a backup. One that could lack any of them must fail, because it would displace
-//! complete ones.
+//! Chooses the groups and keyspaces of a backup. It fails if it cannot know which there are.
 
 use super::Run;
-use crate::catalog::{Catalog, Listed};
+use super::contents::left_out;
+use crate::catalog::Listed;
+use crate::manifest::Missing;
 use crate::{Error, Result};
+use dtkv_client::admin::{GroupInfo, GroupsReport, can_hide, is_outdated_shard};
 use dtkv_client::keyspace::{CATALOG_GROUP, check_name};
 use dtkv_client::text::count;
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{Keyspace, ListKeyspacesResponse};
-use std::collections::BTreeSet;
+use dtkv_client::v1::{IdentityResponse, Keyspace, ListKeyspacesResponse};
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Numbered groups, and keyspaces that are ready.
-type Selection = (BTreeSet<u32>, ListKeyspacesResponse);
+/// What a backup copies.
+pub(super) struct Selection {
+    /// Numbered groups. Those that were not named have their generation, and are left out if it is destroyed.
+    pub groups: BTreeMap<u32, Option<u64>>,
+    /// Keyspaces that are ready.
+    pub listed: ListKeyspacesResponse,
+    /// What is known to exist, but cannot be copied.
+    pub missing: Vec<Missing>,
+}
 
 impl Run<'_> {
     pub(super) async fn select_named(&self) -> Result<Selection> {
@@ -30,30 +40,34 @@ impl Run<'_> {
             Some(name) => Err(Error::Refused(format!(
                 "keyspace {name} does not exist, is not ready, or may not be read by this caller; see dtkv keyspace ls"
             ))),
-            None => Ok((ids.clone(), listed)),
+            None => Ok(Selection {
+                groups: ids.iter().map(|id| (*id, None)).collect(),
+                listed,
+                missing: Vec::new(),
+            }),
         }
     }
 
-    pub(super) async fn select_all(&self, silent: usize) -> Result<Selection> {
-        let (report, mut listed) = (self.admin.groups().await?, self.entries().await?);
-        let (numbered, shards): (Vec<_>, Vec<_>) =
-            report.groups.iter().partition(|group| group.is_numbered());
-        let ids: BTreeSet<u32> = numbered.iter().map(|group| group.group_id).collect();
-        // Only the nodes of a group know that it exists, so silent nodes can hide one.
+    pub(super) async fn select_all(&self, silent: usize, earlier: &[&Listed]) -> Result<Selection> {
+        let (mut report, mut listed) = (self.admin.groups().await?, self.entries().await?);
+        self.drop_destroyed(&mut report.groups, &listed).await;
+        let numbered = report.groups.iter().filter(|group| group.is_numbered());
+        let groups: BTreeMap<_, _> = numbered.map(|group| (group.group_id, generation(group))).collect();
+        let mut missing = Vec::new();
+        // Silent nodes can have all replicas of a group.
         if silent > 0 || !report.unreachable.is_empty() {
-            let catalog = Catalog::read(&self.folder.parent()).await?;
-            let had_more = |backup: &Listed| {
-                backup.groups.iter().any(|id| !ids.contains(id))
-                    || backup.manifest.last_keyspace_number > listed.last_number
+            let previous = earlier.iter().rfind(|backup| backup.manifest.is_of_cluster());
+            let had_more = match previous {
+                Some(previous) => self.has_more(previous, &groups, &listed).await,
+                None => false,
             };
-            if report.is_partial
-                || catalog.backups.iter().rfind(|backup| backup.manifest.whole).is_some_and(had_more)
-            {
+            if had_more || hides_groups(&report, silent) {
                 let why = "groups may be missing, because nodes are down or empty (see dtkv status)";
                 return Err(Error::Failed(format!(
                     "{why}; bring them back, restore those groups, or name the others"
                 )));
             }
+            missing = self.recorded_but_absent(&groups).await;
         }
         if listed.hidden > 0 {
             return Err(Error::Refused(format!(
@@ -61,37 +75,75 @@ impl Run<'_> {
                 count(listed.hidden as usize, "keyspace")
             )));
         }
-        let is_new = |entry: &&Keyspace| entry.state() == State::Creating;
-        if let Some(Keyspace { name, .. }) =
-            listed.keyspaces.iter().filter(is_new).find(|entry| !entry.backup.is_empty())
-        {
+        let has_keys = |group: &&GroupInfo| group.replicas.iter().any(|replica| replica.tree_nodes > 1);
+        if let Some(lost) = unlisted(&report.groups, &listed).find(has_keys) {
             return Err(Error::Failed(format!(
-                "keyspace {name} is being restored; finish that, or destroy it"
-            )));
-        }
-        let known: BTreeSet<u32> =
-            listed.keyspaces.iter().filter(|entry| !is_new(entry)).flat_map(Keyspace::group_ids).collect();
-        let mut unknown =
-            shards.iter().filter(|group| group.shard().is_some() && !known.contains(&group.group_id));
-        if let Some(lost) = unknown.find(|group| group.replicas.iter().any(|replica| replica.tree_nodes > 1))
-        {
-            return Err(Error::Failed(format!(
-                "{} has keys, but the catalog has no such keyspace; if this lasts, run dtkv keyspace repair",
+                "{} has keys, but the catalog has no such keyspace; if this lasts and the keyspace was not destroyed, \
+                 run dtkv keyspace repair",
                 lost.name()
             )));
         }
-        listed.keyspaces.retain(|entry| entry.state() == State::Ready);
-        match (1..=self.options.expected_groups).find(|id| !ids.contains(id)) {
-            Some(id) => Err(Error::Failed(format!("g{id} is expected, but no node has it; see dtkv status"))),
-            None if ids.is_empty() && listed.keyspaces.is_empty() => {
-                Err(Error::Refused("the cluster has no groups and no keyspaces".into()))
-            }
-            None => Ok((ids, listed)),
+        if let Some(id) = (1..=self.options.expected_groups).find(|id| !groups.contains_key(id)) {
+            return Err(Error::Failed(format!("g{id} is expected, but no node has it; see dtkv status")));
         }
+        let why = "it is being restored; finish that, or destroy it";
+        let restoring = listed.keyspaces.iter().filter(|entry| is_being_restored(entry));
+        missing.extend(restoring.map(|entry| left_out(&entry.name, why.to_owned())));
+        listed.keyspaces.retain(|entry| entry.state() == State::Ready);
+        Ok(Selection { groups, listed, missing })
+    }
+
+    /// A node that starts from an older disk may still have replicas of what was destroyed since. And a keyspace may have
+    /// been destroyed between the reading of the groups and that of the catalog.
+    async fn drop_destroyed(&self, groups: &mut Vec<GroupInfo>, listed: &ListKeyspacesResponse) {
+        groups.retain(|group| !is_outdated_shard(listed, group));
+        let is_minority =
+            |group: &&GroupInfo| group.is_numbered() && 2 * group.replicas.len() <= group.voters.len();
+        let suspects = groups.iter().filter(is_minority).chain(unlisted(groups, listed));
+        let suspects: BTreeSet<u32> = suspects.map(|group| group.group_id).collect();
+        let destroyed = self.destroyed(suspects.iter().copied()).await;
+        groups.retain(|group| !group.replicas.iter().all(|replica| destroyed.contains(&replica.generation)));
+    }
+
+    /// Whether a backup has a keyspace number that the catalog has not reached, or a group that has vanished.
+    async fn has_more(
+        &self,
+        backup: &Listed,
+        groups: &BTreeMap<u32, Option<u64>>,
+        listed: &ListKeyspacesResponse,
+    ) -> bool {
+        let absent =
+            || backup.states.iter().filter(|it| it.keyspace.is_none() && !groups.contains_key(&it.id));
+        let destroyed = self.destroyed(absent().map(|state| state.id)).await;
+        absent().any(|state| !destroyed.contains(&state.generation))
+            || backup.manifest.last_keyspace_number > listed.last_number
+    }
+
+    /// The groups that the nodes have recorded, but that none of those that answer has.
+    async fn recorded_but_absent(&self, groups: &BTreeMap<u32, Option<u64>>) -> Vec<Missing> {
+        let recorded = self.nodes.iter().flat_map(|node| &node.known_groups).map(|group| group.group_id);
+        let absent: BTreeSet<u32> =
+            recorded.filter(|id| *id < CATALOG_GROUP && !groups.contains_key(id)).collect();
+        let mut missing = Vec::new();
+        for id in absent {
+            // A node with an older disk may not know of a destroy.
+            if self.destroyed([id]).await.is_empty() {
+                let why = "no node that answers has it; see dtkv status".to_owned();
+                missing.push(Missing { name: format!("g{id}"), is_keyspace: false, is_lost: false, why });
+            }
+        }
+        missing
+    }
+
+    /// The generations of these groups that any node knows to be destroyed. Silence proves nothing, and adds nothing.
+    pub(super) async fn destroyed(&self, ids: impl IntoIterator<Item = u32>) -> BTreeSet<u64> {
+        let ids = &Vec::from_iter(ids);
+        let ask = async |node: &IdentityResponse| self.admin.node(node.node_id).list_destroyed(ids).await;
+        join_all(self.nodes.iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
     /// The catalog may be electing a leader.
-    async fn entries(&self) -> Result<ListKeyspacesResponse> {
+    pub(super) async fn entries(&self) -> Result<ListKeyspacesResponse> {
         for _ in 1..super::ATTEMPTS {
             match self.admin.keyspaces(true).await {
                 Ok(listed) => return Ok(listed),
@@ -100,4 +152,34 @@ impl Run<'_> {
         }
         Ok(self.admin.keyspaces(true).await.map_err(|error| error.context("keyspaces may be missing"))?)
     }
+}
+
+/// None if the replicas differ.
+fn generation(group: &GroupInfo) -> Option<u64> {
+    let first = group.replicas.first()?.generation;
+    group.replicas.iter().all(|replica| replica.generation == first).then_some(first)
+}
+
+fn is_being_restored(entry: &Keyspace) -> bool {
+    entry.state() == State::Creating && !entry.backup.is_empty()
+}
+
+/// The shards for which the catalog has no entry, or one that says that they are still empty.
+fn unlisted<'a>(
+    groups: &'a [GroupInfo],
+    listed: &ListKeyspacesResponse,
+) -> impl Iterator<Item = &'a GroupInfo> + use<'a> {
+    let entries = listed.keyspaces.iter().filter(|it| it.state() != State::Creating || is_being_restored(it));
+    let known: BTreeSet<u32> = entries.flat_map(Keyspace::group_ids).collect();
+    groups.iter().filter(move |group| group.shard().is_some() && !known.contains(&group.group_id))
+}
+
+/// Whether the silent nodes can have all replicas of a numbered group. The catalog lists the shards, so their numbers of
+/// voters do not matter; its own is the measure only if there are no numbered groups.
+pub(crate) fn hides_groups(report: &GroupsReport, silent: usize) -> bool {
+    let has_numbered = report.groups.iter().any(GroupInfo::is_numbered);
+    let counts =
+        |group: &&GroupInfo| if has_numbered { group.is_numbered() } else { group.group_id == CATALOG_GROUP };
+    report.is_partial
+        && can_hide(&Vec::from_iter(report.groups.iter().filter(counts).cloned()), silent.max(1))
 }

@@ -14,8 +14,9 @@ use std::time::Duration;
 
 /// For one request, with a part on a slow link.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// They take some seconds together.
-const RETRIES: usize = 10;
+/// Quick retries of a request that has failed quickly. `retry.rs` waits for longer outages.
+const RETRIES: usize = 2;
+const RETRY_TIME: Duration = Duration::from_secs(3);
 /// Certificates of CAs, in PEM.
 const CA_VARIABLE: &str = "DTKV_BACKUP_CA";
 
@@ -163,7 +164,7 @@ fn build(
     access: &Access,
 ) -> object_store::Result<Arc<dyn ObjectStore>> {
     let options = access.authorities()?.into_iter().fold(options, ClientOptions::with_root_certificate);
-    let retry = RetryConfig { max_retries: RETRIES, ..RetryConfig::default() };
+    let retry = RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIME, ..RetryConfig::default() };
     Ok(match scheme {
         "s3" => {
             let s3 = AmazonS3Builder::new().with_client_options(options).with_retry(retry);

@@ -3,7 +3,7 @@
 
 use super::{Options, name, origin};
 use crate::manifest::{self, Group, Manifest};
-use crate::{Backup, Error, Result};
+use crate::{Backup, Error, Progress, Result};
 use dtkv_client::admin::{Admin, Catalog, GroupInfo};
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{IdentityResponse, Keyspace};
@@ -47,14 +47,24 @@ impl<'a> Plan<'a> {
         let is_same_cluster = nodes.iter().any(|node| node.cluster_id == manifest.cluster_id);
         let mut number = catalog.last_number();
         for source in sources {
-            let entry = match catalog.entry(&source.name) {
+            let new_name = options.name_for(&source.name);
+            let entry = match catalog.entry(new_name) {
                 None => {
                     number = source.number.max(number.saturating_add(1));
-                    let entry = Keyspace { number, backup: name(manifest), ..source.entry() };
+                    let entry = Keyspace {
+                        name: new_name.to_owned(),
+                        number,
+                        backup: name(manifest),
+                        ..source.entry()
+                    };
                     plan.new.push(entry.clone());
                     entry
                 }
-                Some(begun) if begun.state() == State::Creating && begun.backup == name(manifest) => {
+                Some(begun)
+                    if begun.state() == State::Creating
+                        && begun.backup == name(manifest)
+                        && has_same_map(begun, source) =>
+                {
                     begun.clone()
                 }
                 Some(other) => {
@@ -71,11 +81,12 @@ impl<'a> Plan<'a> {
     }
 
     /// Takes the names.
-    pub async fn begin(&self, admin: &Admin) -> Result<()> {
+    pub async fn begin(&self, admin: &Admin, progress: &Progress) -> Result<()> {
         if !self.unfinished.is_empty() {
             let catalog = Catalog::open_or_create(admin).await?;
             for entry in &self.new {
                 catalog.swap(None, Some(entry)).await?;
+                progress.note_change();
             }
             catalog.skip_numbers(self.last_number).await?;
         }
@@ -93,6 +104,10 @@ impl<'a> Plan<'a> {
         }
         Ok(())
     }
+}
+
+fn has_same_map(entry: &Keyspace, source: &manifest::Keyspace) -> bool {
+    (entry.partition_depth, entry.shards as usize) == (source.partition_depth, source.shards.len())
 }
 
 /// For a keyspace that exists: its shards that have no replica left, or that an earlier run has restored. The others have
@@ -117,13 +132,11 @@ fn lost_shards<'a>(
         .filter(|it| found(it.1).is_none() || is_restored(it))
         .collect();
     let is_same = is_same_cluster && entry.number == source.number || shards.iter().any(is_restored);
-    let has_same_map =
-        (entry.partition_depth, entry.shards as usize) == (source.partition_depth, source.shards.len());
-    if entry.state() == State::Ready && is_same && has_same_map && !shards.is_empty() {
+    if entry.state() == State::Ready && is_same && has_same_map(entry, source) && !shards.is_empty() {
         return Ok(shards);
     }
     Err(Error::Refused(format!(
-        "the cluster has a keyspace {}; use put-back, or destroy it first",
-        entry.name
+        "the cluster has a keyspace {}; restore it under another name (--keyspaces {} --as NAME), use put-back, or destroy it first",
+        entry.name, source.name
     )))
 }

@@ -3,6 +3,8 @@
 use super::values::parse_external;
 use super::{RepairArgs, ReviveArgs, parse_duration};
 use clap::Subcommand;
+use std::fmt;
+use std::str::FromStr;
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -10,7 +12,8 @@ pub enum GroupCommand {
     /// Create a numbered group
     #[command(after_help = "\
 Without --members, the group is placed on the least loaded nodes. You can repeat the command
-safely. It fails if the group already exists with other members.
+safely. It fails if the group already exists with other members, or may exist on nodes that do not
+answer.
 
 Examples:
   dtkv group create 9
@@ -73,6 +76,27 @@ Examples:
         #[arg(long, value_name = "INDEX")]
         config_index: Option<u64>,
     },
+    /// Give groups, shards and the catalog the voters that they lack
+    #[command(after_help = "\
+A group should have as many voters as were asked for. By default that is 3, or all nodes if there
+are fewer, and at least as many as it had before a restore or a revival. The new voters go to the
+least loaded nodes. The exit code is 1 if there are too few nodes. You can repeat the command safely.
+
+With --replicas, the groups get exactly that number, and dtkv status expects it from then on. The
+command never removes a voter; dtkv group change does.
+
+Examples:
+  dtkv group grow
+  dtkv group grow 7 8 --replicas 5
+  dtkv group grow 9 --replicas 1")]
+    Grow {
+        /// Ids of the groups; default: all
+        #[arg(value_name = "ID")]
+        ids: Vec<u32>,
+        /// Number of voters that these groups should have
+        #[arg(short, long, requires = "ids", value_parser = clap::value_parser!(u8).range(1..=9))]
+        replicas: Option<u8>,
+    },
     /// Transfer leadership to another voter
     #[command(after_help = "\
 The new leader must be up to date. It is then pinned: nothing moves it for balance or priorities.
@@ -99,20 +123,26 @@ Examples:
     Revive(ReviveArgs),
     /// Destroy a group with all its data, on every node
     #[command(after_help = "\
-This cannot be undone. Confirm it with the id of the cluster, which dtkv status shows.
+This cannot be undone. Confirm it with the id of the cluster, which dtkv status shows. If a node does
+not answer, the replicas on the others are destroyed, and the exit code is 4. A numbered group
+without any replica is given up, so that dtkv status no longer misses it.
 
-It destroys numbered groups, and shards that the catalog does not list because another keyspace has
-taken the name of theirs; dtkv keyspace repair names those. It refuses the catalog and all other
-shards: use dtkv keyspace destroy.
+It destroys numbered groups, shards that have lost their majority for good, and shards that the
+catalog does not list because another keyspace has taken the name of theirs; dtkv keyspace repair
+names those. It refuses the catalog and all other shards: use dtkv keyspace destroy.
 
 Examples:
-  dtkv group destroy 9 --confirm 6f1c0a52-...")]
+  dtkv group destroy 9 --confirm 6f1c0a52-...
+  dtkv group destroy 1000001003 --lost 2,3 --confirm 6f1c0a52-...")]
     Destroy {
         /// Id of the group
         id: u32,
         /// Id of the cluster
         #[arg(long, value_name = "CLUSTER_ID")]
         confirm: String,
+        /// First remove these nodes for good, because their data is gone; all others must answer
+        #[arg(long, value_delimiter = ',', value_name = "NODE")]
+        lost: Vec<u64>,
     },
 }
 
@@ -120,7 +150,9 @@ Examples:
 pub enum NodeCommand {
     /// Stop placing new replicas on a node
     #[command(after_help = "\
-Replicas that are already there stay: move them with dtkv group change.
+Replicas that are already there stay, and the command lists them, also shards and the catalog. First
+run dtkv group grow, so that no group has only this copy. Then move each group: add another node
+with dtkv group add-learner, and name the voters without this node in dtkv group change.
 
 Examples:
   dtkv node drain 3")]
@@ -154,12 +186,46 @@ Examples:
 All other nodes then refuse its messages, and its id can never be used again. Remove the node from
 its groups first (dtkv group change). This cannot be undone.
 
+The command refuses while the node may have the last copy of a group, a shard or the catalog, and
+names them. If that data is gone for good, accept its loss with --give-up.
+
 Examples:
-  dtkv node tombstone 3")]
+  dtkv node tombstone 3
+  dtkv node tombstone 3 --give-up 9,1000001000")]
     Tombstone {
         /// Id of the node
         id: u64,
+        /// Ids of the groups that may be lost with it; unknown: those that no other node has a record of
+        #[arg(long, value_delimiter = ',', value_name = "GROUP")]
+        give_up: Vec<GiveUp>,
     },
+}
+
+/// A loss that the user accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GiveUp {
+    Group(u32),
+    Unknown,
+}
+
+impl FromStr for GiveUp {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<GiveUp, &'static str> {
+        match text {
+            "unknown" => Ok(GiveUp::Unknown),
+            id => id.parse().map(GiveUp::Group).map_err(|_| "expected the id of a group, or unknown"),
+        }
+    }
+}
+
+impl fmt::Display for GiveUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            GiveUp::Group(id) => write!(f, "{id}"),
+            GiveUp::Unknown => f.write_str("unknown"),
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -187,7 +253,8 @@ Examples:
     },
     /// Add running, empty nodes to the cluster
     #[command(after_help = "\
-The new nodes have no replicas yet: see dtkv group add-learner and dtkv group change.
+The new nodes have no replicas yet: see dtkv group grow, or dtkv group add-learner and dtkv group
+change. If a node of the cluster does not answer, repeat the command when it is back.
 
 Examples:
   dtkv cluster add-nodes 10.0.0.4:9332 10.0.0.5:9332")]

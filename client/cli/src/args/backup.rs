@@ -1,7 +1,7 @@
 //! Arguments of the commands for backups, and for groups that have lost their quorum.
 
-use super::Rooted;
-use clap::{ArgGroup, Args, Subcommand, value_parser};
+use super::{BackupGetArgs, FinishRestoreArgs, LsKeysArgs, PutBackArgs, RestoreArgs};
+use clap::{ArgGroup, Args, Subcommand};
 use dtkv_backup::create::ByteSize;
 use std::path::PathBuf;
 
@@ -13,28 +13,34 @@ newest backup of the whole cluster.
 
 Credentials for object stores come from the environment, for example AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY. Without them, the error lists the variables.")]
-#[allow(rustdoc::bare_urls, reason = "the comments are the help")]
 pub struct BackupArgs {
     #[command(subcommand)]
     pub command: BackupCommand,
-    /// URL of an object store other than the provider's, like https://minio.example:9000
-    #[arg(long, global = true, value_name = "URL", help_heading = SHARED)]
-    pub endpoint: Option<String>,
-    /// Region of an S3 bucket; default: AWS_REGION, or us-east-1
-    #[arg(long, global = true, help_heading = SHARED)]
-    pub region: Option<String>,
-    /// Allow an object store without TLS on another machine
-    #[arg(long, global = true, help_heading = SHARED)]
-    pub allow_http: bool,
-    /// Get credentials from the metadata service of this machine or container
-    #[arg(long, global = true, help_heading = SHARED)]
-    pub instance_credentials: bool,
+    #[command(flatten, next_help_heading = SHARED)]
+    pub storage: StorageArgs,
     /// File with the key of encrypted backups: 32 bytes, as they are, in hex or in base64
     #[arg(long, global = true, value_name = "FILE", help_heading = SHARED)]
     pub key_file: Option<PathBuf>,
     /// Also write the result or the error to this file, as JSON
     #[arg(long, global = true, value_name = "FILE", help_heading = SHARED)]
     pub result_file: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+#[allow(rustdoc::bare_urls, reason = "the comments are the help")]
+pub struct StorageArgs {
+    /// URL of an object store other than the provider's, like https://minio.example:9000
+    #[arg(long, global = true, value_name = "URL")]
+    pub endpoint: Option<String>,
+    /// Region of an S3 bucket; default: AWS_REGION, or us-east-1
+    #[arg(long, global = true)]
+    pub region: Option<String>,
+    /// Allow an object store without TLS on another machine
+    #[arg(long, global = true)]
+    pub allow_http: bool,
+    /// Get credentials from the metadata service of this machine or container
+    #[arg(long, global = true)]
+    pub instance_credentials: bool,
 }
 
 const SHARED: &str = "Options of all backup commands";
@@ -58,6 +64,9 @@ pub enum BackupCommand {
 The backup has every write that was acknowledged before the command began. It needs the right to
 read all keys, also those of keyspaces. With --keep-last or --keep-days, the backups of this
 cluster are pruned afterwards.
+
+Exit code 5 means that there is a new backup, but pruning has failed, or the backup is not whole: a
+keyspace could not be copied, or the cluster has lost something that the previous backup has.
 
 Examples:
   dtkv backup create /var/backups/dtkv
@@ -88,8 +97,9 @@ Examples:
     },
     /// Remove old backups
     #[command(after_help = "\
-For each cluster, it keeps what either rule wants, and always the newest backup. What interrupted
-runs have left is removed after a day.
+For each cluster, it keeps what either rule wants, the newest backup, and the last copy of each group
+and keyspace that was not destroyed on purpose. What interrupted runs have left is removed after a
+day. The exit code is 5 if a backup could not be removed.
 
 Examples:
   dtkv backup prune s3://bucket/dtkv --keep-last 7 --keep-days 30 --dry-run")]
@@ -108,14 +118,23 @@ Examples:
 It never replaces a group. To restore a cluster, start empty nodes and name all of them with
 --endpoints. The whole backup is checked first. If the command is interrupted, repeat it.
 
-A keyspace is restored as a whole, under its name. If it still exists, only those of its shards are
-restored that have no replica left.
+Empty nodes can also take a cluster in parts, from several backups; see finish-restore.
+
+A keyspace is restored as a whole. If it still exists, only those of its shards are restored that
+have no replica left. With --as, it is restored beside the running one.
 
 Examples:
   dtkv -e 10.0.0.1:9332,10.0.0.2:9332,10.0.0.3:9332 backup restore s3://bucket/dtkv/latest
   dtkv backup restore /var/backups/dtkv/latest -g 3 --as 9
-  dtkv backup restore /var/backups/dtkv/latest -K carts")]
+  dtkv backup restore /var/backups/dtkv/latest -K carts
+  dtkv backup restore /var/backups/dtkv/latest -K carts --as carts-monday")]
     Restore(RestoreArgs),
+    /// End a restore that was done in parts, or do without what is missing
+    FinishRestore(FinishRestoreArgs),
+    /// List the keys in a backup, without a cluster
+    LsKeys(LsKeysArgs),
+    /// Print a value from a backup, without a cluster
+    Get(BackupGetArgs),
     /// Write keys from a backup into a running keyspace or group
     #[command(after_help = "\
 These are ordinary writes, so watches see them and rules apply. Temporary nodes and locks stay out.
@@ -124,6 +143,7 @@ a key was refused for another reason. -K or -g names both where the keys come fr
 
 Examples:
   dtkv backup put-back s3://bucket/dtkv/latest -K carts --prefix cart.alice
+  dtkv backup put-back s3://bucket/dtkv/latest -K carts --prefix cart --overwrite --dry-run
   dtkv backup put-back s3://bucket/dtkv/latest -K carts --from-group 1 --prefix cart
   dtkv backup put-back s3://bucket/dtkv/latest -g 1 --prefix user.alice --to old.alice")]
     PutBack(PutBackArgs),
@@ -152,68 +172,14 @@ pub struct CreateArgs {
     /// Fail unless the groups from 1 to N are among those of the cluster
     #[arg(long, value_name = "N")]
     pub expect_groups: Option<u32>,
+    /// Let pruning remove the last copy of these lost groups (like g7) or keyspaces, or of all that only the backups with these ids have
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    pub accept_loss: Vec<String>,
     /// Bytes per second, before compression; 0: as fast as the nodes send
     #[arg(long, default_value = "10MiB", value_name = "SIZE")]
     pub rate: ByteSize,
     #[command(flatten)]
     pub keep: KeepArgs,
-}
-
-#[derive(Args, Debug)]
-pub struct RestoreArgs {
-    /// The backup
-    pub url: String,
-    /// Only these groups; -g names one
-    #[arg(long, value_delimiter = ',', value_name = "ID")]
-    pub groups: Vec<u32>,
-    /// Only these keyspaces; -K names one
-    #[arg(long, value_delimiter = ',', value_name = "NAME")]
-    pub keyspaces: Vec<String>,
-    /// Restore the one group under this id
-    #[arg(long = "as", value_name = "ID", value_parser = value_parser!(u32).range(1..))]
-    pub new_id: Option<u32>,
-    /// Place replicas only on these nodes
-    #[arg(long, value_delimiter = ',', value_name = "NODE")]
-    pub nodes: Vec<u64>,
-    /// Remove these nodes for good, because their data is gone; all others must answer
-    #[arg(long, value_delimiter = ',', value_name = "NODE")]
-    pub lost: Vec<u64>,
-    /// Number of voters of each group, unless an operator manages the nodes; default: as many as it had, or all nodes if there are fewer
-    #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
-    pub replicas: Option<u8>,
-    /// Give each group one voter, and leave the others to the operator
-    #[arg(long)]
-    pub seeds_only: bool,
-    /// The original cluster goes on: refuse its clients instead of taking them over
-    #[arg(long)]
-    pub copy: bool,
-    /// Fail unless the backup is whole, and its groups are numbered from 1 to at most N without a gap
-    #[arg(long, value_name = "N")]
-    pub group_count: Option<u32>,
-}
-
-#[derive(Args, Debug)]
-pub struct PutBackArgs {
-    /// The backup
-    pub url: String,
-    /// This key and all below it; . is the root
-    #[arg(long, value_name = "KEY")]
-    pub prefix: Rooted,
-    /// Take them from this group of the backup instead
-    #[arg(long, value_name = "ID")]
-    pub from_group: Option<u32>,
-    /// Take them from this keyspace of the backup instead
-    #[arg(long, value_name = "NAME", conflicts_with = "from_group")]
-    pub from_keyspace: Option<String>,
-    /// Write them under this key instead
-    #[arg(long, value_name = "KEY")]
-    pub to: Option<Rooted>,
-    /// Write them to this group instead
-    #[arg(long, value_name = "ID")]
-    pub to_group: Option<u32>,
-    /// Replace values that exist
-    #[arg(long)]
-    pub overwrite: bool,
 }
 
 #[derive(Args, Debug)]
@@ -225,10 +191,14 @@ Once approved, the lost nodes are removed for good. Each group continues from it
 and gets its other voters on the nodes that are left. Repeat the command after you have added new
 nodes. After an interruption, the groups that are left need a new approval.
 
+With --backup, a group whose newest replica is older than that backup is not revived. The command
+prints how to restore it instead, and exits with 1.
+
 If it revives the catalog of keyspaces, it also repairs it, as dtkv keyspace repair does.
 
 Examples:
   dtkv group revive --lost 2,3
+  dtkv group revive --lost 2,3 --backup s3://bucket/dtkv/latest
   dtkv group revive 7 --lost 2,3 --approve 5c1e0b7a9d3f4e68")]
 pub struct ReviveArgs {
     /// Ids of the groups; default: all that have lost their quorum
@@ -240,4 +210,9 @@ pub struct ReviveArgs {
     /// Carry out the proposal with this hash
     #[arg(long, value_name = "HASH")]
     pub approve: Option<String>,
+    /// Compare each group with this backup, and leave out those that are older
+    #[arg(long, value_name = "URL")]
+    pub backup: Option<String>,
+    #[command(flatten)]
+    pub storage: StorageArgs,
 }

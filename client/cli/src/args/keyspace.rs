@@ -12,7 +12,8 @@ key are its partition. Partitions are spread over the shards, and a transaction 
 within one. Neither the depth nor the number of shards can be changed later.
 
 A cluster has at most 1,024 keyspaces with 4,096 shards together. You can repeat the command safely.
-It fails if the keyspace exists with another depth, quota or number of shards.
+It fails if the keyspace exists with another depth, quota or number of shards. With --replicas, one
+that exists grows to that number of voters; the command fails if it has more.
 
 Examples:
   dtkv keyspace create config
@@ -78,19 +79,31 @@ Examples:
         #[arg(long)]
         despite_operator: bool,
     },
-    /// Rebuild the catalog of keyspaces after it was lost, or has lost writes
+    /// Rebuild the catalog of keyspaces after a loss, or give up lost shards
     #[command(after_help = "\
 A catalog without any replica is rebuilt from the copies that the nodes keep. One that has only lost
 its quorum needs dtkv group revive instead. Shards that the catalog does not list get their entry
 back, without a quota. The command never deletes a key, and also works under an operator.
 
+With --accept-loss, the shards of that keyspace that have no replica left start again without keys,
+and its other shards stay as they are. If a backup has them, use dtkv backup restore --keyspaces
+instead: a restore does not replace the empty shards.
+
 Examples:
   dtkv keyspace repair
+  dtkv keyspace repair --accept-loss carts --lost 4
+  dtkv keyspace repair --accept-loss carts --shard 3
   dtkv keyspace repair --lost 1,2,3")]
     Repair {
         /// Remove these nodes for good, because their data is gone; all others must answer
         #[arg(long, value_delimiter = ',', value_name = "NODE")]
         lost: Vec<u64>,
+        /// Give up the keys in the lost shards of this keyspace, and create those shards again
+        #[arg(long, value_name = "NAME")]
+        accept_loss: Option<String>,
+        /// Give up only these shards, numbered as in dtkv keyspace show
+        #[arg(long, value_delimiter = ',', value_name = "N", requires = "accept_loss")]
+        shard: Vec<u32>,
     },
 }
 

@@ -4,8 +4,10 @@ mod cluster;
 pub mod confirm;
 mod digest;
 mod external;
+mod grow;
 mod keyspace;
 mod loss;
+mod node;
 mod repair;
 mod report;
 mod revive;
@@ -14,16 +16,17 @@ mod set_aside;
 pub use cluster::cluster;
 pub use digest::digest;
 pub use keyspace::keyspace;
+pub use node::node;
 pub use set_aside::set_aside;
 
-use crate::args::{GroupCommand, NodeCommand};
-use crate::commands::overview::{members, no_group};
+use crate::args::GroupCommand;
+use crate::commands::overview::{find_group, members, no_group};
 use crate::context::Context;
 use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Admin, GroupInfo, GroupsReport, NodeInfo};
+use dtkv_client::admin::{Admin, GroupsReport, NodeInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
@@ -66,10 +69,11 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Com
         GroupCommand::Change { id, voters, learners, config_index } => {
             change(context, id, voters, learners, config_index).await
         }
+        GroupCommand::Grow { ids, replicas } => grow::grow(context, &ids, replicas).await,
         GroupCommand::Transfer { id, to, pin } => transfer(context, id, to, pin).await,
         GroupCommand::Repair(args) => repair::repair(context, args).await,
         GroupCommand::Revive(args) => revive::revive(context, args).await,
-        GroupCommand::Destroy { id, confirm } => destroy(context, id, &confirm).await,
+        GroupCommand::Destroy { id, confirm, lost } => destroy(context, id, &confirm, &lost).await,
     }
 }
 
@@ -82,11 +86,18 @@ async fn create(
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let placement = if members.is_empty() {
-        let replicas = match replicas {
+        let wanted = match replicas {
             Some(replicas) => replicas as usize,
             None => admin.nodes().await?.iter().filter(|node| belongs(node)).count().min(3),
         };
-        admin.group_create(id, replicas).await?
+        let placement = admin.group_create(id, wanted).await?;
+        if replicas.is_some() && placement.members.len() != wanted {
+            return Err(CommandError::refused(format!(
+                "group {id} exists already, on {}; see dtkv group grow --help",
+                nodes(&placement.members)
+            )));
+        }
+        placement
     } else {
         create_on(&admin, id, members, leader).await?
     };
@@ -120,7 +131,8 @@ async fn create_on(
     let cluster_id = cluster_id(admin).await?;
     let placement = GroupPlacement { group_id: id, members, preferred_leader };
     admin.bootstrap_group(&cluster_id, &placement).await?;
-    admin.wait_ready(&[id], STEP_TIMEOUT, |_, _| {}).await?;
+    let ready = admin.wait_ready(&[id], STEP_TIMEOUT, |_, _| {}).await;
+    ready.map_err(|error| CommandError::after(&error, format!("group {id} is created")))?;
     Ok(placement)
 }
 
@@ -129,6 +141,16 @@ async fn cluster_id(admin: &Admin) -> Result<String, CommandError> {
     let mut ids = nodes.into_iter().filter_map(|node| node.identity.ok()).map(|identity| identity.cluster_id);
     ids.find(|id| !id.is_empty())
         .ok_or_else(|| CommandError::failed("no node belongs to a cluster yet; see dtkv cluster init --help"))
+}
+
+/// Judges the answers to a change that was sent to several nodes. `partly` says what it means if only some have made it.
+fn check_all(answers: Vec<Result<(), Error>>, partly: &str) -> Result<(), CommandError> {
+    let has_begun = answers.iter().any(Result::is_ok);
+    match answers.into_iter().filter_map(Result::err).max_by_key(|error| Exit::from(error)) {
+        Some(error) if has_begun => Err(CommandError::after(&error, partly)),
+        Some(error) => Err(error.into()),
+        None => Ok(()),
+    }
 }
 
 async fn address(admin: &Admin, id: u64) -> Result<NodeAddress, CommandError> {
@@ -164,14 +186,22 @@ async fn change(
     let admin = patient(context);
     // The group may be electing a leader.
     let before = context.admin().with_timeout(step_timeout(context)).group_status(id, true).await?;
-    if let Some(successor) = successor(&before, &voters) {
+    let expected = config_index.unwrap_or(before.config_index);
+    let successor = successor(&before, &voters).filter(|_| expected == before.config_index);
+    if let Some(successor) = successor {
         // Avoids the election that follows when a leader removes itself.
         let answer = admin.clone().with_pin(Duration::ZERO).transfer_leader(id, Some(successor)).await?;
         eprintln!("n{} leaves the group; n{} is the new leader", before.node_id, answer.leader_id);
     }
-    let expected = config_index.unwrap_or(before.config_index);
-    let index = admin.change_membership(id, expected, voters.clone(), learners.clone()).await?;
-    let left = left_behind(&admin, &before, &voters, &learners).await?;
+    let index = match admin.change_membership(id, expected, voters.clone(), learners.clone()).await {
+        Err(error) if successor.is_some() && error.is_definite() => {
+            return Err(CommandError::after(&error, "the leader has changed, but the members have not"));
+        }
+        changed => changed?,
+    };
+    let left = left_behind(&admin, &before, &voters, &learners).await.map_err(|error| {
+        CommandError::after(&error, "the members have changed; repeat the command to remove the old replicas")
+    })?;
     let leftovers = clean_up(&admin, id, index, &left).await;
     let text = format!(
         "group {id}: voters {}, learners {} (config index {index})",
@@ -183,7 +213,7 @@ async fn change(
         "removed": left, "leftovers": messages });
     context.print(&Confirmation::new(text, json))?;
     for message in messages {
-        eprintln!("dtkv: note: {message}; repeat the command once it answers");
+        eprintln!("dtkv: note: {message}; repeat the command later, unless that node is gone for good");
     }
     Ok(leftovers.iter().map(|error| error.exit).max().unwrap_or(Exit::Done))
 }
@@ -200,26 +230,31 @@ fn successor(leader: &GroupStatus, voters: &[u64]) -> Option<u64> {
 }
 
 /// The nodes that are no longer members: former members, and nodes that still have a replica from an earlier,
-/// interrupted change.
+/// interrupted change. A replica of another generation is not one of this group, and may be the last copy of its own.
 async fn left_behind(
     admin: &Admin,
     before: &GroupStatus,
     voters: &[u64],
     learners: &[u64],
-) -> Result<Vec<u64>, CommandError> {
+) -> Result<Vec<u64>, Error> {
     let report = admin.groups().await?;
     let here = report.groups.iter().filter(|group| group.group_id == before.group_id);
-    let hosts = here.flat_map(|group| &group.replicas).map(|replica| replica.node_id);
+    let (own, foreign): (Vec<_>, Vec<_>) =
+        here.flat_map(|group| &group.replicas).partition(|replica| replica.generation == before.generation);
     let members = before.voters.iter().chain(&before.learners).chain(&before.outgoing_voters).copied();
-    let all: BTreeSet<u64> = hosts.chain(members).collect();
-    Ok(all.into_iter().filter(|node| !voters.contains(node) && !learners.contains(node)).collect())
+    let mut left: BTreeSet<u64> = own.iter().map(|replica| replica.node_id).chain(members).collect();
+    left.retain(|node| !voters.contains(node) && !learners.contains(node));
+    left.retain(|node| foreign.iter().all(|replica| replica.node_id != *node));
+    Ok(left.into_iter().collect())
 }
 
 /// Removes the replicas of nodes that are no longer members. Returns an error for each that remains.
 async fn clean_up(admin: &Admin, id: u32, config_index: u64, left: &[u64]) -> Vec<CommandError> {
     let removals = left.iter().map(|&node| async move {
         let error = match admin.node(node).identity().await {
-            Ok(_) => remove_replica(admin, id, config_index, node).await.err()?.into(),
+            Ok(_) => {
+                CommandError::unfinished(remove_replica(admin, id, config_index, node).await.err()?.message())
+            }
             // The change has succeeded even if a lost node keeps its replica.
             Err(silent) => CommandError { exit: Exit::Done, message: silent.message().to_string() },
         };
@@ -258,7 +293,7 @@ async fn transfer(
     Ok(Exit::Done)
 }
 
-async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, CommandError> {
+async fn destroy(context: &Context, id: u32, confirm: &str, lost: &[u64]) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
     if confirm != cluster_id {
@@ -266,91 +301,30 @@ async fn destroy(context: &Context, id: u32, confirm: &str) -> Result<Exit, Comm
             "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was destroyed"
         )));
     }
-    // Only a shard that has outlived its keyspace can be destroyed, and no operator removes that.
+    // Only a shard that has outlived its keyspace or its majority can be destroyed, and no operator removes that.
     let is_shard = id > CATALOG_GROUP
         && admin.groups().await?.groups.iter().any(|group| group.group_id == id && !group.is_numbered());
     let admin = if is_shard { overruling(context).await? } else { admin };
-    let replicas = admin.group_destroy(id).await?;
-    if replicas == 0 {
+    let is_missing =
+        id < CATALOG_GROUP && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
+    let replicas = if lost.is_empty() {
+        admin.group_destroy(id).await?
+    } else {
+        if !is_missing {
+            // A mistyped id must not cost any node.
+            find_group(context, id).await?;
+        }
+        node::remove_lost(&admin, lost).await?;
+        let removed = |error| CommandError::after(&error, format!("removed for good: {}", nodes(lost)));
+        admin.group_destroy(id).await.map_err(removed)?
+    };
+    if replicas == 0 && !is_missing {
         // All nodes have answered, so the group does not exist.
         return Err(no_group(id, &GroupsReport::default()));
     }
     let text = format!("group {id} destroyed ({})", count(replicas, "replica"));
     context.print(&Confirmation::new(text, json!({ "group_id": id, "replicas": replicas })))?;
     Ok(Exit::Done)
-}
-
-pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
-    let admin = context.admin().with_shards();
-    let outcome = match command {
-        NodeCommand::Drain { id } => draining(&admin, id, true).await?,
-        NodeCommand::Undrain { id } => draining(&admin, id, false).await?,
-        NodeCommand::EvictLeaders { id, time, stop } => {
-            let ttl = if stop { Duration::ZERO } else { time };
-            let leaders = admin.node(id).set_leader_eviction(ttl).await?;
-            let leads = count(leaders as usize, "group");
-            let text = if stop {
-                format!("n{id} may lead again; it leads {leads} now")
-            } else {
-                format!("n{id} will not lead for {} s; it still has to transfer {leads}", ttl.as_secs())
-            };
-            Confirmation::new(
-                text,
-                json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }),
-            )
-        }
-        NodeCommand::Tombstone { id } => tombstone(&admin, id).await?,
-    };
-    context.print(&outcome)?;
-    Ok(Exit::Done)
-}
-
-async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation, CommandError> {
-    let replicas = admin.node(id).set_draining(draining).await?;
-    let what = if draining { "accepts no new replicas" } else { "accepts new replicas again" };
-    let text = format!("n{id} {what}; it has {}", count(replicas as usize, "replica"));
-    Ok(Confirmation::new(text, json!({ "node_id": id, "draining": draining, "replicas": replicas })))
-}
-
-/// Tombstones a node on all others. Fails if one does not answer, because that one would still accept
-/// messages of the lost node.
-async fn tombstone(admin: &Admin, id: u64) -> Result<Confirmation, CommandError> {
-    let is_other = |node: &NodeInfo| !node.tombstone && node.address.node_id != id;
-    let others: Vec<NodeInfo> = admin.nodes().await?.into_iter().filter(is_other).collect();
-    if others.is_empty() {
-        return Err(CommandError::refused(format!("cannot remove n{id}: there is no other node")));
-    }
-    // Each node checks only its own groups, and one tombstone is enough to stop the node.
-    let groups = admin.groups().await?.groups;
-    let has_member = |group: &&GroupInfo| {
-        let current =
-            group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
-        let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
-        group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)
-    };
-    if let Some(group) = groups.iter().find(has_member) {
-        let message =
-            format!("n{id} is still a member of {}; move its replicas to other nodes first", group.name());
-        return Err(CommandError::refused(message));
-    }
-    let tombstoned = join_all(others.iter().map(|node| async move {
-        let at = format!("n{}", node.address.node_id);
-        tombstone_at(admin, node, id).await.map_err(|e| CommandError::from(e).at(at))
-    }));
-    let failures: Vec<CommandError> = tombstoned.await.into_iter().filter_map(Result::err).collect();
-    match failures.into_iter().max_by_key(|error| error.exit) {
-        Some(error) => Err(error.at(format!("some nodes still accept n{id}; repeat the command"))),
-        None => Ok(Confirmation::new(
-            format!("n{id} removed for good; {} will refuse it", count(others.len(), "node")),
-            json!({ "node_id": id, "told": others.len() }),
-        )),
-    }
-}
-
-async fn tombstone_at(admin: &Admin, node: &NodeInfo, id: u64) -> Result<(), Error> {
-    // Do not wait again for a node that has just failed to answer.
-    node.identity.as_ref().map_err(Error::clone)?;
-    admin.node(node.address.client_address.as_str()).tombstone(id).await
 }
 
 pub async fn limits(context: &Context) -> Result<Exit, CommandError> {

@@ -89,9 +89,10 @@ pub fn note_silence(report: &GroupsReport) -> Exit {
 }
 
 pub async fn groups(context: &Context) -> Result<Exit, CommandError> {
-    let report = context.admin().groups().await?;
+    let admin = context.admin();
+    let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
     let exit = note_silence(&report);
-    let groups: Vec<GroupView> = report.groups.into_iter().map(GroupView::from).collect();
+    let groups = Overview::of(nodes, report).groups;
     context.print(&GroupsTable(&groups))?;
     Ok(exit)
 }

@@ -34,6 +34,16 @@ impl CommandError {
         CommandError { exit: Exit::Failed, message: message.into() }
     }
 
+    /// A part of it has happened, or may still happen.
+    pub fn unfinished(message: impl Into<String>) -> CommandError {
+        CommandError { exit: Exit::Unknown, message: message.into() }
+    }
+
+    /// A later step has failed. `done` says what has happened before.
+    pub fn after(error: &Error, done: impl fmt::Display) -> CommandError {
+        CommandError::unfinished(error.message()).at(done)
+    }
+
     /// Prefixes the message with where it failed.
     #[must_use]
     pub fn at(self, place: impl fmt::Display) -> CommandError {

@@ -1,6 +1,7 @@
 //! Commands on groups, nodes and the cluster.
 
 use super::{CLUSTER_ID, User};
+use dtkv_client::v1::KnownGroup;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
@@ -45,7 +46,8 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
         ("limits", 0, &address),
         // Three replicas would be too many, and one too few.
         ("group create 9", 2, "2 replicas need 2 nodes"),
-        ("node tombstone 5", 3, "n3: "),
+        ("node tombstone 3", 1, "still a member of g1"),
+        ("cluster external-addresses --clear", 4, "n3: "),
     ];
     let alone = user.run(&format!("--timeout 300ms -e {address} nodes"));
     assert!(alone.code == 3 && alone.err.contains("did not answer within 300 ms"), "{alone:?}");
@@ -123,7 +125,11 @@ fn groups_are_created_changed_and_destroyed() {
 #[test]
 fn nodes_are_drained_and_removed() {
     let user = User::new();
-    assert_eq!(user.done("node drain 1"), "n1 accepts no new replicas; it has 2 replicas\n");
+    assert_eq!(
+        user.done("node drain 1"),
+        "n1 accepts no new replicas; it has 2 replicas\n  g1: voters n1, the only copy\n  g2: voters n1, the only copy\n\
+         move these before you stop the node; see dtkv node drain --help\n"
+    );
     assert_eq!(user.done("node undrain 1"), "n1 accepts new replicas again; it has 2 replicas\n");
     let evicted = user.done("node evict-leaders 1 --for 2m");
     assert_eq!(evicted, "n1 will not lead for 120 s; it still has to transfer 2 groups\n");
@@ -131,6 +137,8 @@ fn nodes_are_drained_and_removed() {
     // Nodes that were removed before are not asked.
     user.world.addresses.lock().insert(4, "127.0.0.1:1".parse().unwrap());
     user.world.tombstones.lock().insert(4);
+    user.fails("node tombstone 5", 2, "n5 is not a node of this cluster");
+    user.world.addresses.lock().insert(5, "127.0.0.1:1".parse().unwrap());
     assert_eq!(user.done("node tombstone 5"), "n5 removed for good; 1 node will refuse it\n");
     assert_eq!(user.run("node tombstone 1").code, 1);
     let calls = [
@@ -181,4 +189,43 @@ fn cluster_is_made_and_making_it_again_is_fine() {
     assert_eq!(json["groups"][2]["leader"], 1);
     let same = user.run(&format!("cluster add-nodes {}", user.fake.address));
     assert_eq!(same.code, 0, "{same:?}");
+}
+
+#[test]
+fn a_tombstone_takes_the_last_copy_only_if_its_loss_is_named() {
+    let user = User::new();
+    for id in [2, 3] {
+        user.world.addresses.lock().insert(id, "127.0.0.1:1".parse().unwrap());
+    }
+    user.fails("node tombstone 2", 1, "--give-up unknown");
+    user.fake.settings().identity.known_groups = vec![KnownGroup { group_id: 9, ..KnownGroup::default() }];
+    user.world.leaders.lock().remove(&2);
+    user.fails("node tombstone 2", 1, "No other node reports a replica of g9.");
+    user.fails("node tombstone 2 --give-up 9", 1, "No other node leads g2.");
+    user.fails("group create 9 --members 1", 3, "exists, but no node reports a replica");
+    user.fails("group create 8 --members 1", 3, "may exist on nodes that do not answer");
+    assert!(user.fake.calls().is_empty());
+    user.fails("node tombstone 2 --give-up 9,2", 4, "some nodes still accept it; repeat the command: n3: ");
+    assert_eq!(user.fake.calls(), ["tombstone 2"]);
+}
+
+#[test]
+fn a_lost_node_is_replaced_by_one_at_its_address() {
+    let user = User::new();
+    let new = user.start_node(4);
+    user.world.addresses.lock().insert(3, new.address.parse().unwrap());
+    let added = user.run(&format!("cluster add-nodes {}", new.address));
+    assert!(added.code == 0 && added.err.contains("note: n3 does not answer"), "{added:?}");
+    user.fails("node drain 3", 3, "n4 answers at");
+    assert!(!new.calls().contains(&"set_draining true".to_owned()));
+    user.world.tombstones.lock().insert(4);
+    user.fails(&format!("cluster add-nodes {}", new.address), 1, "removed for good; start it with a new id");
+}
+
+#[test]
+fn a_destroy_that_misses_a_node_says_what_it_has_destroyed() {
+    let user = User::new();
+    user.world.add_member(2, "127.0.0.1:1");
+    let ran = user.run(&format!("group destroy 1 --confirm {CLUSTER_ID}"));
+    assert!(ran.code == 4 && ran.err.contains("1 replica of group 1 destroyed"), "{ran:?}");
 }

@@ -9,6 +9,7 @@ mod credentials;
 mod integrity;
 mod keys;
 mod lock;
+mod no_backup;
 mod owners;
 mod settings;
 mod texts;

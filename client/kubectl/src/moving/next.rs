@@ -68,7 +68,8 @@ pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, CommandError> {
     }
     let matched = leader.peers.iter().find(|peer| peer.node_id == to).map_or(0, |peer| peer.match_index);
     let behind = leader.commit_index.saturating_sub(matched);
-    if behind > LAG_ENTRIES_MAX || !is_heard(leader, to) {
+    // A short log can hold much data. The learner has it once it has the entry that added it.
+    if behind > LAG_ENTRIES_MAX || matched < leader.config_index || !is_heard(leader, to) {
         return Ok(Next::CatchUp { behind });
     }
     if leader.node_id == from {
@@ -143,7 +144,9 @@ mod tests {
         let mut status = leader(2, &[1, 2, 3], &[4]);
         status.commit_index = 5_000;
         assert_eq!(step(&status), Next::CatchUp { behind: 5_000 - 94 });
-        status.commit_index = 100;
+        (status.commit_index, status.config_index) = (100, 100);
+        assert_eq!(step(&status), Next::CatchUp { behind: 6 }, "it lacks what the group had before the move");
+        status.config_index = 40;
         status
             .peers
             .iter_mut()

@@ -60,7 +60,16 @@ fn missing_groups(view: &ClusterView) -> Option<String> {
 /// What is wrong with whole keyspaces, or with their list.
 fn keyspaces(answers: &Answers) -> impl Iterator<Item = String> {
     use FindingKind::*;
-    let kinds = [ShardMissing, CatalogLost, QuotaFull, QuotaNearlyFull, KeyspaceUnfinished, ShardsUnlisted];
+    let kinds = [
+        ShardMissing,
+        CatalogLost,
+        QuotaFull,
+        QuotaNearlyFull,
+        KeyspaceUnfinished,
+        RestoreUnfinished,
+        ShardsUnlisted,
+        ShardsOutdated,
+    ];
     let found = answers.findings.iter().filter(move |it| kinds.contains(&it.kind) && !it.kind.stops_groups());
     let unknown = answers.keyspaces_unknown.iter().filter(|_| answers.silence.is_none());
     found

@@ -26,6 +26,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> 
     for (row, claim) in &chosen {
         delete(kubernetes, claim).await.map_err(|error| {
             let before = if deleted.is_empty() { "none".to_owned() } else { deleted.join(", ") };
+            let error = if deleted.is_empty() { error } else { CommandError::unfinished(error.message) };
             error.at(format!("{} was not deleted", row.name)).then(format!("Deleted before it: {before}."))
         })?;
         deleted.push(row.name.clone());

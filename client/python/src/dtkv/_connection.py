@@ -22,6 +22,7 @@ from dtkv.v1.admin_pb2 import WhoAmIRequest, WhoAmIResponse
 Response = TypeVar("Response", bound=Message)
 Metadata = tuple[tuple[str, str], ...]
 
+CLUSTER_ID, RESTORED_FROM = "dtkv-cluster-id", "dtkv-restored-from"
 SILENCE_SECONDS = 3.0
 OPTIONS = (
     # Otherwise a new channel would reuse the connection of the old one, and a Service the same node.
@@ -104,10 +105,14 @@ class Connection:
                 self._current = None
             raise
         link.unanswered_since = None
-        name = "dtkv-cluster-id"
-        if name not in self._metadata and (cluster := (await call.initial_metadata()).get(name)):
-            self._metadata.setdefault(name, str(cluster))
+        self.follow_cluster(await call.initial_metadata())
         return response
+
+    def follow_cluster(self, headers: grpc.aio.Metadata) -> None:
+        """Stays with the first cluster that answers, and moves on only to one that was restored from it."""
+        own, theirs = self._metadata.get(CLUSTER_ID), headers.get(CLUSTER_ID)
+        if theirs and own in (None, headers.get(RESTORED_FROM)):
+            self._metadata[CLUSTER_ID] = str(theirs)
 
     async def close(self) -> None:
         """Waits for the attempts under way, so that their callers learn the outcome."""

@@ -20,6 +20,7 @@ from dtkv.v1 import kv_pb2 as pb
 TTL_SECONDS_MIN = 0.5
 RETRY_SECONDS = 0.5
 SPARE_SESSIONS_MAX = 1024
+KEYS_OF_SESSION_MAX = 64
 # The rest of the TTL allows for clocks that run at different rates, and gives the holder time to stop.
 TRUSTED_SHARE = 0.9
 
@@ -29,17 +30,17 @@ log = logging.getLogger("dtkv")
 class Hold(Resource):
     """Each hold is an owner of its own, so two of one client exclude each other and expire separately."""
 
-    _node_count = 1
     _is_guard_lost = _may_remain = False
 
     def __init__(self, scope: Scope, target: Target, key: str, ttl: float, wait: float | None) -> None:
         if not TTL_SECONDS_MIN <= ttl < math.inf:
             raise ValueError(f"a TTL that is renewed lasts at least {TTL_SECONDS_MIN} seconds, not {ttl}")
         super().__init__(scope)
-        # A group has room for 65,536 sessions an hour, so owners that have nothing left are used again.
-        session = target.spare_sessions.pop() if target.spare_sessions else Session()
-        self._target = replace(target, session=session, guard=None)
         self._key, self._ttl = key, ttl
+        # A group has room for 65,536 sessions an hour, so owners that have nothing left are used again.
+        spare = target.spare_sessions.pop() if target.spare_sessions else None
+        session = spare if spare and self._fits(spare) else Session()
+        self._target = replace(target, session=session, guard=None)
         self._wait = math.inf if wait is None else wait
         self._renewed = -math.inf
         self.losses = 0
@@ -58,6 +59,14 @@ class Hold(Resource):
     @abstractmethod
     async def _take(self) -> None:
         """Asks for it once."""
+
+    @abstractmethod
+    async def _extend(self, timeout: float) -> bool:
+        """False if it is gone. It names what it renews, because a restore brings back earlier holds."""
+
+    def _fits(self, spare: Session) -> bool:
+        # A late renewal of an earlier hold must not shorten this one.
+        return self._ttl <= spare.renewed_ttl
 
     async def _wait_for_turn(self, seconds: float) -> None:
         await asyncio.sleep(min(seconds, RETRY_SECONDS))
@@ -120,13 +129,16 @@ class Hold(Resource):
 
     async def _renew(self, timeout: float) -> float:
         """Returns the time from which the TTL counts."""
-        target, sent = replace(self._target, partition=self._key, timeout=timeout), time.monotonic()
-        request = pb.KeepAliveRequest(group_id=target.group, session=pb.Session(client_id=target.session.id))
-        response = await target.call("Kv/KeepAlive", request, pb.OwnedResponse)
-        check(response.code, f"renew {self._key!r}")
-        if response.count != self._node_count:
+        sent, self._target.session.renewed_ttl = time.monotonic(), self._ttl
+        if not await self._extend(timeout):
             raise Fenced("FENCED", f"{self._key!r} has expired or was removed")
         return sent
+
+    async def _extend_node(self, key: str, timeout: float) -> bool:
+        request = pb.UpdateTtlRequest(key=encode(key), ttl_ms=to_ms(self._ttl))
+        response = await self._target.renew("UpdateTtl", request, pb.WriteResponse, timeout)
+        check(response.code, f"renew {key!r}", pb.NOT_FOUND, pb.NOT_OWNER, pb.NOT_TEMP_NODE)
+        return response.code == pb.SUCCESS
 
     async def _drop(self) -> None:
         # Its number also makes the store refuse late copies of this owner's earlier writes.
@@ -156,17 +168,26 @@ class Registration(Hold):
     def __init__(self, scope: Scope, target: Target, put: pb.PutRequest, wait: float | None) -> None:
         super().__init__(scope, target, decode(put.key), put.ttl_ms / 1000, wait)
         self._request, self._guard = put, target.guard
+        self._target.session.registered.add(self._key)
 
     async def wait_held(self, timeout: float | None = None) -> bool:
         """Waits until it is registered again. Returns False after `timeout` seconds, or once it is closed."""
         await self._until(lambda: self.held, timeout)
         return self.held
 
+    def _fits(self, spare: Session) -> bool:
+        # After a restore, an earlier value of the same owner at this key would pass for this one.
+        is_new = self._key not in spare.registered and len(spare.registered) < KEYS_OF_SESSION_MAX
+        return is_new and super()._fits(spare)
+
     async def _take(self) -> None:
         target = replace(self._target, guard=self._guard)
         response = await target.write("Put", self._request, pb.WriteResponse)
         self._is_guard_lost = response.code == pb.FENCED
         check(response.code, f"register {self._key!r}", pb.SUCCESS_OVERWRITE)
+
+    async def _extend(self, timeout: float) -> bool:
+        return await self._extend_node(self._key, timeout)
 
     async def _run(self) -> None:
         await self._acquire()
@@ -216,6 +237,13 @@ class Lock(Hold):
         check(response.code, f"lock {self._key!r}", pb.LOCK_BY_SELF)
         self.token = response.fencing_token
 
+    async def _extend(self, timeout: float) -> bool:
+        # Without a guard, which would need the right to read.
+        request = pb.UpdateLeaseRequest(key=encode(self._key), hold_ms=to_ms(self._ttl))
+        response = await self._target.renew("UpdateLease", request, pb.LockResponse, timeout)
+        check(response.code, f"renew {self._key!r}", pb.NOT_FOUND, pb.LOCK_BY_OTHER, pb.NOT_LOCK_NODE)
+        return response.code == pb.SUCCESS and response.fencing_token == self.token
+
     async def _wait_for_turn(self, seconds: float) -> None:
         entry = pb.WatchedKey(key=encode(f"{self._key}.{self._target.session.id.hex()}"))
         request = pb.WatchStateRequest(group_id=self._target.group, keys=[entry])
@@ -234,7 +262,6 @@ class Lock(Hold):
 class Leadership(Lock):
     """The lock `KEY.lock` of an election, together with the leader's value in `KEY.leader-TOKEN`."""
 
-    _node_count = 2
     _announced = ""
 
     def __init__(
@@ -249,10 +276,15 @@ class Leadership(Lock):
         await super()._take()
         node = f"{self._election}.leader-{self.token}"
         if self._announced not in ("", node):
-            # The node of an expired grant would be renewed too, and the wrong count would look like a loss.
+            # The node of an expired grant must not show a leader.
             removed = await self._target.write("Remove", txn.remove(self._announced).remove, pb.WriteResponse)
             check(removed.code, f"remove {self._announced!r}", pb.NOT_FOUND)
         self._announced = node
         request = txn.put(node, self._value, ttl=self._ttl).put
         response = await replace(self._target, guard=self.guard).write("Put", request, pb.WriteResponse)
         check(response.code, f"lead {self._election!r}", pb.SUCCESS_OVERWRITE)
+
+    async def _extend(self, timeout: float) -> bool:
+        deadline = time.monotonic() + timeout
+        has_lock = await super()._extend(timeout)
+        return has_lock and await self._extend_node(self._announced, deadline - time.monotonic())

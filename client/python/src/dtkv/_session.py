@@ -1,6 +1,7 @@
 """Numbers writes, so that the store applies each one once."""
 
 import asyncio
+import math
 import uuid
 from collections import OrderedDict
 
@@ -13,6 +14,10 @@ class Session:
 
     def __init__(self) -> None:
         self.id = b""
+        self.registered: set[str] = set()
+        """The keys at which this owner has had a registration."""
+        self.renewed_ttl = math.inf
+        """The TTL of its last renewal, which is the shortest."""
         self._next = 1
         self._is_settled: OrderedDict[int, bool] = OrderedDict()
         self._room = asyncio.Semaphore(WINDOW)

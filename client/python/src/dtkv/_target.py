@@ -5,7 +5,7 @@ import logging
 import random
 import time
 from collections.abc import AsyncGenerator, Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -95,6 +95,11 @@ class Target:
             # a number that it has used would get its answer.
             lowest = response.lowest_sequence + random.randrange(1 << 16, 1 << 20)
 
+    async def renew(self, method: str, request: Any, kind: type[Answer], timeout: float) -> Answer:
+        """A renewal is harmless to repeat, so it needs no number."""
+        request.group_id, request.session.client_id = self.group, self.session.id
+        return await replace(self, timeout=timeout).call(f"Kv/{method}", request, kind)
+
     async def call(
         self,
         method: str,
@@ -147,6 +152,7 @@ class Target:
                         response = await call.read()
                     if not isinstance(response, kind):
                         raise _broken("the watch has ended early")
+                    self.connection.follow_cluster(await call.initial_metadata())
                     silence = max(2 * response.progress_interval_ms / 1000, ATTEMPT_SECONDS)
                     yield response
             except TimeoutError:

@@ -25,6 +25,8 @@ pub struct Catalog {
     /// The nodes of the cluster that answer, by id.
     pub(super) nodes: Vec<IdentityResponse>,
     pub(super) silent: Vec<u64>,
+    /// The nodes that answer, but belong to no cluster.
+    pub(super) empty: Vec<u64>,
     /// By id. They are older than the entries, so a shard without an entry is not a new one.
     pub(super) groups: Vec<GroupInfo>,
     pub(super) listed: ListKeyspacesResponse,
@@ -54,9 +56,12 @@ impl Catalog {
             }
         }
         let (mut nodes, mut silent, mut replicas) = (Vec::new(), Vec::new(), Vec::new());
+        let mut empty = Vec::new();
         for answer in join_all(asked).await {
             match answer {
-                Ok((node, _)) if node.cluster_id.is_empty() => {}
+                Ok((node, _)) if node.cluster_id.is_empty() => {
+                    empty.extend(Some(node.node_id).filter(|id| !admin.lost.contains(id)));
+                }
                 Ok((node, listed)) => {
                     check_epoch(&node, admin.epoch)?;
                     replicas.extend(listed.groups);
@@ -68,7 +73,7 @@ impl Catalog {
         }
         let groups = merge_groups(replicas, &nodes.iter().map(|node| node.node_id).collect());
         let cluster_id = nodes.first().map(|node| node.cluster_id.clone()).unwrap_or_default();
-        Ok(Catalog { admin, cluster_id, nodes, silent, groups, listed: Default::default(), via: 0 })
+        Ok(Catalog { admin, cluster_id, nodes, silent, empty, groups, listed: Default::default(), via: 0 })
     }
 
     pub(super) async fn read(mut self) -> Result<Catalog, Error> {
@@ -104,6 +109,9 @@ impl Catalog {
     /// `Precondition` if they exceed a limit, the nodes cannot have keyspaces, or the catalog has lost one of these names.
     pub fn check_new(&self, new: &[Keyspace]) -> Result<(), Error> {
         self.check_nodes()?;
+        if !new.is_empty() && self.is_revived() {
+            self.check_all_answer("may have keys that the revived catalog does not know of")?;
+        }
         let mut lost = unlisted(&self.listed, &self.groups)
             .filter(|group| !group.replicas.iter().all(is_empty))
             .filter_map(GroupInfo::shard);
@@ -224,7 +232,10 @@ impl Catalog {
 
     /// Destroys the shards of abandoned creates, which never have keys. What it cannot destroy stays for the next time.
     pub(super) async fn sweep(&self) {
-        let _ = self.destroy(&self.abandoned()).await;
+        // A revived catalog may have lost their entry, and a silent node may have their keys.
+        if self.silent.is_empty() || !self.is_revived() {
+            let _ = self.destroy(&self.abandoned()).await;
+        }
     }
 
     fn abandoned(&self) -> Vec<GroupInfo> {
@@ -245,7 +256,7 @@ impl Catalog {
 pub(super) fn is_empty(replica: &GroupStatus) -> bool {
     replica.failure.is_empty()
         && replica.tree_nodes <= 1
-        && replica.last_index <= replica.applied_index.max(1)
+        && replica.last_index <= replica.applied_index.max(replica.first_index + 1)
 }
 
 pub(super) async fn run_all(steps: Vec<impl Future<Output = Result<(), Error>>>) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use super::{Run, not_yet, refused, shards_of};
 use crate::admin::Admin;
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
-use crate::placement::{GroupPlacement, NodeLoad, place_shards};
+use crate::placement::{GroupPlacement, NodeLoad, first_index, place_shards};
 use crate::text;
 use crate::v1::keyspace::State;
 use crate::v1::{DefineShardRequest, FirstMembers, Keyspace, NodeAddress};
@@ -46,7 +46,8 @@ impl NewKeyspace {
         self
     }
 
-    /// Sets the number of voters of each shard. The default is 3, or all nodes if there are fewer.
+    /// Sets the number of voters of each shard. The default is 3, or all nodes if there are fewer. A keyspace that
+    /// exists grows to that number, and is refused if it has more.
     pub fn replicas(mut self, replicas: usize) -> NewKeyspace {
         self.replicas = Some(replicas);
         self
@@ -78,7 +79,7 @@ impl Admin {
     ///
     /// # Errors
     /// - `InvalidArgument`: name, depth or shards break their rules, or too few nodes can take a replica.
-    /// - `Precondition`: the name is taken, the cluster is at a limit, or an operator manages it. For the first keyspace,
+    /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, or an operator manages it. For the first keyspace,
     ///   every node must also answer and run 0.22.0 or later.
     pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
         let Keyspace { name, partition_depth, shards, .. } = &new.entry;
@@ -86,7 +87,12 @@ impl Admin {
         let (mut run, mut is_new) = (Run::new(self, format!("keyspace {name} is not ready")), false);
         loop {
             match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {
-                Ok(keyspace) => return Ok((keyspace, is_new)),
+                Ok(keyspace) => {
+                    let grown = Box::pin(self.grow_keyspace(&keyspace, new.replicas, is_new)).await;
+                    let is_ready = |error: Error| error.after(format!("keyspace {name} is ready"));
+                    grown.map_err(|error| if run.has_written { is_ready(error) } else { error })?;
+                    return Ok((keyspace, is_new));
+                }
                 Err(error) => run.pause_after(error).await?,
             }
         }
@@ -104,6 +110,10 @@ impl Admin {
         found.map_or(Ok(()), |found| new.check_same(found))?;
         let entry = match found {
             Some(ready) if ready.state() == State::Ready => {
+                // The replicas were listed before the entries, and another caller may have created some since.
+                if catalog.check_whole(ready).is_err() {
+                    Catalog::survey(self).await?.check_whole(ready)?;
+                }
                 catalog.publish().await;
                 return Ok(ready.clone());
             }
@@ -149,6 +159,7 @@ impl Catalog {
         let ready = Keyspace {
             state: State::Ready.into(),
             first_members: Vec::new(),
+            first_index: 0,
             backup: String::new(),
             ..entry.clone()
         };
@@ -170,7 +181,9 @@ impl Catalog {
             nodes.sort_by_key(|node| *node != preferred_leader);
             FirstMembers { nodes }
         };
-        Ok(Keyspace { first_members: layout.groups.into_iter().map(leader_first).collect(), ..entry })
+        let first_members = layout.groups.into_iter().map(leader_first).collect();
+        let first_index = first_index::choose(self.nodes.iter().map(|node| node.next_first_index));
+        Ok(Keyspace { first_members, first_index, ..entry })
     }
 
     /// Includes the shards that other callers are about to create.
@@ -217,19 +230,19 @@ impl Catalog {
             entry
                 .group_ids()
                 .zip(&entry.first_members)
-                .map(|(id, first)| self.start_shard(id, &first.nodes))
+                .map(|(id, first)| self.start_shard(id, &first.nodes, entry.first_index))
                 .collect(),
         )
         .await
     }
 
     /// Creates the group of a shard, and waits for its leader.
-    async fn start_shard(&self, group_id: u32, nodes: &[u64]) -> Result<(), Error> {
+    async fn start_shard(&self, group_id: u32, nodes: &[u64], first_index: u64) -> Result<(), Error> {
         let mut group = GroupPlacement { group_id, members: nodes.to_vec(), preferred_leader: nodes[0] };
         group.members.sort_unstable();
         // The leader comes last, so that it wins its first election.
         for node in nodes.iter().rev() {
-            self.bootstrap(*node, &group, 0).await?;
+            self.bootstrap(*node, &group, 0, first_index).await?;
         }
         // Saves asking every node for all its groups.
         self.admin

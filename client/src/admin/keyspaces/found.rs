@@ -10,6 +10,7 @@ use crate::admin::Admin;
 use crate::admin::init::LIVES_MAX;
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, DATA_FORMAT};
+use crate::placement::first_index::beginning_at;
 use crate::placement::{GroupPlacement, keyspace_layout_hash};
 use crate::v1::IdentityResponse;
 use crate::v1::failure::Reason;
@@ -68,7 +69,7 @@ impl Catalog {
             let placement = GroupPlacement { group_id: CATALOG_GROUP, members, preferred_leader };
             let life = self.announce(&placement).await?;
             for node in &group.missing {
-                self.bootstrap(*node, &placement, life).await?;
+                self.bootstrap(*node, &placement, life, 0).await?;
             }
         }
         Ok(self)
@@ -78,7 +79,7 @@ impl Catalog {
     async fn announce(&self, group: &GroupPlacement) -> Result<u32, Error> {
         let mut life = 0;
         loop {
-            match self.bootstrap(group.preferred_leader, group, life).await {
+            match self.bootstrap(group.preferred_leader, group, life, 0).await {
                 Err(error) if error.reason() == Reason::GroupDestroyed && life < LIVES_MAX => life += 1,
                 // Another caller was first, with other members.
                 Err(error) if error.reason() == Reason::Precondition => return Err(not_yet(error.message())),
@@ -87,8 +88,15 @@ impl Catalog {
         }
     }
 
-    pub(super) async fn bootstrap(&self, node: u64, group: &GroupPlacement, life: u32) -> Result<(), Error> {
-        let (hash, at) = (keyspace_layout_hash(&self.cluster_id, group, life), self.admin.node(node));
+    pub(super) async fn bootstrap(
+        &self,
+        node: u64,
+        group: &GroupPlacement,
+        life: u32,
+        first_index: u64,
+    ) -> Result<(), Error> {
+        let hash = beginning_at(keyspace_layout_hash(&self.cluster_id, group, life), first_index);
+        let at = self.admin.node(node);
         let created = at.bootstrap(
             &self.cluster_id,
             group.group_id,

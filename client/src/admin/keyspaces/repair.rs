@@ -23,20 +23,23 @@ impl Admin {
     pub async fn catalog_repair(&self) -> Result<Vec<Keyspace>, Error> {
         let (mut run, mut written) =
             (Run::new(self, "the catalog is only partly repaired".into()), Vec::new());
-        while let Err(error) = Box::pin(self.try_repair(&mut written)).await {
-            run.has_written = !written.is_empty();
+        while let Err(error) = Box::pin(self.try_repair(&mut run, &mut written)).await {
+            run.has_written |= !written.is_empty();
             run.pause_after(error).await?;
         }
         Ok(written)
     }
 
-    async fn try_repair(&self, written: &mut Vec<Keyspace>) -> Result<(), Error> {
+    async fn try_repair(&self, run: &mut Run, written: &mut Vec<Keyspace>) -> Result<(), Error> {
         let catalog = Catalog::survey(self).await?;
-        catalog.check_all_answer("may have shards or the catalog")?;
+        catalog
+            .check_all_answer("may have shards or the catalog (--lost removes a node whose data is gone)")?;
         if !catalog.is_known() {
             return Ok(());
         }
-        catalog.remove_twin().await?;
+        catalog.remove_twin(run).await?;
+        catalog.check_nodes()?;
+        run.has_written |= catalog.group().is_none();
         let catalog = catalog.found(true).await?;
         written.extend(catalog.refill().await?);
         let catalog = catalog.read().await?;
@@ -84,7 +87,7 @@ fn name_conflict(name: &str, shards: &[GroupInfo]) -> Error {
 
 impl Catalog {
     /// Of several catalogs, destroys the empty one with the fewest replicas.
-    async fn remove_twin(&self) -> Result<(), Error> {
+    async fn remove_twin(&self, run: &mut Run) -> Result<(), Error> {
         let (Some(group), Err(twice)) = (self.group(), self.check_single()) else { return Ok(()) };
         let of =
             |generation: u64| group.replicas.iter().filter(move |replica| replica.generation == generation);
@@ -95,6 +98,7 @@ impl Catalog {
             .min_by_key(|it| of(*it).count());
         let both = "two catalogs have entries; stop the nodes of the outdated one, and name them as lost";
         let generation = unused.ok_or_else(|| refused(both))?;
+        run.has_written = true;
         for replica in &group.replicas {
             self.admin
                 .node(replica.node_id)

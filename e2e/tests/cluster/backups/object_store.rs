@@ -7,6 +7,7 @@ use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::s3::S3;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -15,7 +16,10 @@ use tokio::net::{TcpListener, TcpStream};
 const PAGE: &str = include_str!("../../../../node/docs/recovery.md");
 const UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-/// Passes one request on. Of every six, one fails before the server has it, and one afterwards.
+/// These requests fail in a row. They are all attempts of the first one.
+const OUTAGE: Range<usize> = 0..12;
+
+/// Passes one request on. Of every six, one fails before the server has it, and one afterwards. Early on, all do.
 async fn relay(client: TcpStream, server: SocketAddr, number: usize) -> Result<()> {
     let (mut client, mut head) = (BufReader::new(client), String::new());
     while client.read_line(&mut head).await? > "\r\n".len() {}
@@ -30,7 +34,9 @@ async fn relay(client: TcpStream, server: SocketAddr, number: usize) -> Result<(
             .await?;
         server.read_to_end(&mut answer).await?;
     }
-    Ok(client.write_all(if number % 3 == 2 { UNAVAILABLE } else { &answer }).await?)
+    Ok(client
+        .write_all(if number % 3 == 2 || OUTAGE.contains(&number) { UNAVAILABLE } else { &answer })
+        .await?)
 }
 
 /// Returns the endpoint of a server that fails every third request, and their number.

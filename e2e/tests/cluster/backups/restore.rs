@@ -1,6 +1,7 @@
 //! Restores of clusters, groups and keys.
 
 use super::command::{Shell, fill, finish, value};
+use crate::cluster::http::curl::Curl;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code};
@@ -40,6 +41,25 @@ async fn numbered(cluster: &Cluster, sequence: u64, generation: u64) -> Result<(
     Ok((answer.code(), answer.index))
 }
 
+const SERVICE: [u8; 16] = [0x44; 16];
+
+/// `SERVICE` has a temporary node and a lock from the backup, and has named neither since.
+async fn heartbeats_leave_out_what_is_inherited(cluster: &Cluster) -> Result<()> {
+    let session = Some(v1::Session { client_id: SERVICE.to_vec().into(), ..Default::default() });
+    // Two of the nodes forward the calls.
+    for node in cluster.node_ids() {
+        let path = format!("/v1/groups/2/owners/{}", "44".repeat(16));
+        let answer = Curl::new(cluster, node).await?.expect("-X PATCH", &path, 200).await?;
+        promise!(answer.json["count"] == 1, "HTTP has renewed {}", answer.json);
+        let request = v1::KeepAliveRequest { group_id: 2, session: session.clone() };
+        let mut request = tonic::Request::new(request);
+        request.metadata_mut().insert("dtkv-forward", "on".parse()?);
+        let count = cluster.kv(node).await?.keep_alive(request).await?.into_inner().count;
+        promise!(count == 0, "a library of 0.24.0 would take {count} nodes for its lock");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let options = ClusterOptions::new(3, 2).in_plaintext().with("node.awaits_restore", true);
@@ -52,10 +72,15 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let (first, held) = (numbered(&cluster, 1, generation).await?, group.lock("held")?);
     let token = held.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
     group.put("key", "kept").await?;
+    let service = cluster.builder().client_id(SERVICE).connect(cluster.endpoints()).await?.group(2);
+    service.put_temp("service", "up", HOUR).await?;
+    let released = service.lock("released")?;
+    released.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
 
     // What is acknowledged after a backup is lost, and no history could go on then.
     let pause = workload.pause().await;
     shell.run("dtkv backup create b").await?;
+    released.unlock().await?;
     let (lost, lock) = (group.put("key", "lost").await?.index, group.lock("lost")?);
     let lost_token = lock.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
     numbered(&cluster, 2, generation).await?;
@@ -91,6 +116,8 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
         held.update_lease(HOUR).await? == token && lock.update_lease(HOUR).await.is_err(),
         "the wrong locks are held"
     );
+    promise!(service.keep_alive().await?.count == 1, "a heartbeat keeps a released lock");
+    heartbeats_leave_out_what_is_inherited(&cluster).await?;
     let other = cluster.new_client().await?.group(2);
     promise!(other.lock("held")?.try_lock(HOUR, Duration::ZERO).await?.is_none(), "a lock has two holders");
     let again = other.lock("lost")?.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
@@ -109,6 +136,24 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     promise!(
         refused.is_err_and(|error| error.reason() == Reason::ClusterMismatch),
         "a copy serves old clients"
+    );
+
+    // In parts, the clients wait until the cluster has all groups, or a person does without the rest.
+    let old_client = cluster.builder().cluster_id(cluster.cluster_id());
+    lose_everything(&mut cluster).await?;
+    ensure!(shell.json("dtkv backup restore b/latest -g 1").await?["lacking"]["groups"][0] == 2);
+    shell.fails("dtkv status", 1, "the clients of the old cluster wait").await?;
+    shell.fails("dtkv backup create b", 3, "would not be whole").await?;
+    shell.fails("dtkv backup finish-restore", 1, "--without-groups 2").await?;
+    ensure!(shell.json("dtkv backup restore b/latest -g 2").await?["replaced"] == cluster.cluster_id());
+    let second = shell.json("dtkv backup create b").await?["cluster_id"].clone();
+    lose_everything(&mut cluster).await?;
+    shell.run("dtkv backup restore b/latest -g 2").await?;
+    ensure!(shell.json("dtkv backup finish-restore --without-groups 1").await?["replaced"] == second);
+    let group = old_client.connect(cluster.endpoints()).await?.group(2);
+    promise!(
+        value(&group, "key").await?.as_deref() == Some("kept"),
+        "a client of the first cluster is not served"
     );
     cluster.finish()
 }
@@ -153,6 +198,13 @@ async fn a_restore_is_repeated_after_a_kill_at_every_step() -> Result<()> {
         promise!(cluster.same_digest(id, &[1, 2, 3]).await?.digest == digest, "g{id} differs after {step}");
         ensure!(cluster.client().admin().group_status(id, true).await?.voters == [1, 2, 3]);
     }
+
+    // The certificates of the nodes still name the lost cluster.
+    lose_everything(&mut cluster).await?;
+    for mode in ["", "--copy", "-g 1"] {
+        shell.fails(&format!("dtkv backup restore b/latest {mode}"), 1, "--cluster-id").await?;
+    }
+    promise!(shell.json("dtkv nodes").await?[0]["cluster_id"] == "", "a refused restore has changed a node");
     cluster.finish()
 }
 
@@ -186,6 +238,21 @@ async fn backups_of_format_1_are_restored_and_put_back_and_bad_ones_change_nothi
     ] {
         shell.fails(&format!("dtkv backup restore {arguments}"), 1, words).await?;
     }
+    let look = |line: &str| format!("DTKV_ENDPOINTS=127.0.0.1:1 dtkv backup {line}");
+    let keys = shell.run(&look("ls-keys encrypted/latest --key-file key")).await?;
+    ensure!(keys.lines().eq(FIRST.map(|(key, _)| key)), "{keys}");
+    let listed = shell.json(&look("ls-keys plain/latest --prefix user.bob")).await?;
+    ensure!(listed[0]["temp"] == true && listed[1].is_null(), "{listed}");
+    ensure!(shell.run(&look("get encrypted/latest --key-file key user.alice")).await? == "hello\n");
+    ensure!(shell.json(&look("get plain/latest user.bytes")).await?["value"]["hex"] == "00ff");
+    for (line, words) in [
+        ("get plain/latest user.al", "has no key user.al"),
+        ("get plain/latest user", "is a directory"),
+        ("ls-keys plain/latest --prefix use", "has no key use"),
+        ("ls-keys cut/latest -g 2", "is damaged"),
+    ] {
+        shell.fails(&look(line), 1, words).await?;
+    }
     for (reserve, is_full) in [("1000000GiB", true), ("1MiB", false)] {
         cluster.node(1).set("node.disk_reserve_bytes", reserve)?;
         cluster.node_mut(1).kill()?;
@@ -217,6 +284,8 @@ async fn backups_of_format_1_are_restored_and_put_back_and_bad_ones_change_nothi
     let group = cluster.new_client().await?.group(1);
     let mut events = group.watch_events("user.bytes").start();
     events.begun().await?;
+    let said = shell.run("dtkv backup put-back plain/latest --prefix user --overwrite --dry-run").await?;
+    ensure!(said.starts_with("user.alice: would be replaced\nuser.bytes: would be created\n"), "{said}");
     let said = shell.run("dtkv backup put-back plain/latest --prefix .").await?;
     ensure!(
         said == "user.alice: exists\n1 value and 2 directories put back, 1 existing kept, 3 temporary left out\n",
@@ -237,7 +306,9 @@ async fn backups_of_format_1_are_restored_and_put_back_and_bad_ones_change_nothi
         listed.contains("a.b.alice") && listed.contains("a.b.empty") && !listed.contains("bob"),
         "{listed}"
     );
-    shell.fails(&format!("{put_back} user --to user.alice"), 1, "4 refused").await?;
+    for mode in ["--dry-run", ""] {
+        shell.fails(&format!("{put_back} user --to user.alice {mode}"), 1, "4 refused").await?;
+    }
     shell.fails(&format!("{put_back} use"), 1, "has no key use").await?;
     cluster.finish()
 }

@@ -13,8 +13,11 @@ async fn a_recreated_group_has_no_data_of_the_old_one() -> Result<()> {
         Cluster::start("destroy", "the test kills all nodes", ClusterOptions::new(3, 2)).await?;
     let admin = cluster.client().admin();
     let group = cluster.client().group(2);
+    let mut last_index = 0;
     for round in 0..3 {
-        group.put("old", format!("round {round}")).await?;
+        let index = group.put("old", format!("round {round}")).await?.index;
+        promise!(index > last_index, "index {index} is not above {last_index} of the destroyed group");
+        last_index = index;
         let destroyed = admin.group_destroy(2).await?;
         ensure!(destroyed == 3, "{destroyed} of 3 replicas destroyed");
         ensure!(admin.group_destroy(2).await? == 0, "destroyed twice");

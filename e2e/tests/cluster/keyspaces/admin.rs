@@ -112,7 +112,8 @@ async fn interrupted_steps_are_finished_and_a_name_is_free_only_without_replicas
     begin_group(&cluster, CATALOG_GROUP, &[2, 3, 4]).await?;
     let (old, _) = admin.keyspace_create(&NewKeyspace::new("old").replicas(4)).await?;
     promise!(cluster.status(1, CATALOG_GROUP).await.is_err(), "n1 has a second catalog");
-    shell.run("dtkv -K old put secret 1; dtkv keyspace create early --replicas 4").await?;
+    let old_index = cluster.client().keyspace("old").put("secret", "1").await?.index;
+    shell.run("dtkv keyspace create early --replicas 4").await?;
     shell.fails("dtkv node tombstone 4", 1, "still a member of the catalog").await?;
 
     let (kept, moved) = (
@@ -139,6 +140,8 @@ async fn interrupted_steps_are_finished_and_a_name_is_free_only_without_replicas
     shell.fails("dtkv status", 1, "The catalog has no keyspace for").await?;
 
     shell.run("dtkv keyspace destroy old --yes; dtkv keyspace create old").await?;
+    let index = cluster.client().keyspace("old").put("new", "1").await?.index;
+    promise!(index > old_index, "index {index} is not above {old_index} of the destroyed keyspace");
     promise!(shards(&cluster, &old).await?.is_empty(), "a replica is left");
     promise!(value(&cluster.client().keyspace("old"), "secret").await?.is_none(), "the old key is back");
     cluster.finish()

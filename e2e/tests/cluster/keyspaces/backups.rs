@@ -3,13 +3,14 @@
 use super::admin::{admin, shards, wait_healthy};
 use crate::cluster::backups::command::Shell;
 use crate::cluster::security::callers::rules;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::{Catalog, ClusterInit};
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use std::time::Duration;
 
 const FILL: &str = "
     dtkv keyspace create gone; dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB
@@ -68,7 +69,13 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     shell.run("dtkv -K carts put cart.newer 1").await?;
     let other = carts.shard_of(b"cart.newer").unwrap_or(0) ^ 1;
     old.admin(1).destroy_group(carts.group_id(other), old.cluster_id()).await?;
-    shell.run("dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB").await?;
+    shell
+        .fails(
+            "dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB",
+            1,
+            "no node has its shard",
+        )
+        .await?;
     shell.fails("dtkv status", 1, "1 of 4 shards of keyspace carts").await?;
     ensure!(shell.json("dtkv backup restore b/latest -K carts").await?["restored_shards"] == 1);
     shell.run("dtkv -K carts rm cart.newer; dtkv keyspace destroy config -y; dtkv backup restore b/latest -K config").await?;
@@ -90,6 +97,35 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         )
         .await?;
     ensure!(shell.run("dtkv -K carts get cart.old.pen; dtkv -K config get cart.7.book").await? == "7\n7\n");
+
+    // Under another name, no index or token of the backup is valid, and what was temporary stays so.
+    shell
+        .run("dtkv -K carts mkdir cart.guest --ttl 1h --owner app; dtkv -K carts put cart.guest.pen 1")
+        .await?;
+    let (running, lock) = (old.client().keyspace("carts"), "cart.7.lock");
+    let token = running.lock(lock)?.try_lock(PATIENCE, Duration::ZERO).await?.context("the lock is free")?;
+    let last = running.put("cart.7.book", "old").await?.index;
+    shell.run("dtkv backup create one -K carts").await?;
+    running.put("cart.7.book", "new").await?;
+    let restore = "dtkv backup restore one/*/* -K carts --as monday";
+    ensure!(
+        shell.json(restore).await?["restored_shards"] == 4
+            && shell.json(restore).await?["restored_earlier"] == 4
+    );
+    let read = "dtkv -K monday get cart.7.book; dtkv -K carts get cart.7.book; dtkv backup get one/*/* -K carts cart.7.book";
+    promise!(shell.run(read).await? == "old\nnew\nold\n", "the keyspaces are mixed up");
+    let renamed = old.client().keyspace("monday");
+    promise!(
+        renamed.get("cart.7.book").await?.is_some_and(|node| node.update_index > last),
+        "an index was used again"
+    );
+    promise!(renamed.guarded(&token).put("cart.7.book", "v").await.is_err(), "a token was used again");
+    ensure!(shell.run("dtkv backup ls-keys one/*/* -K carts --prefix cart | grep -c book").await? == "40\n");
+    let back = shell
+        .json("dtkv backup put-back one/*/* -K config --from-keyspace carts --prefix cart.guest.pen")
+        .await?;
+    promise!(back["values"] == 0 && back["temporary"] == 1, "a temporary key has become permanent: {back}");
+
     // A newer backup, which the interrupted restore must not switch to.
     shell.run("dtkv backup create b").await?;
     let backup = format!("{}/{}", old.cluster_id(), whole["id"].as_str().unwrap_or_default());
@@ -149,5 +185,25 @@ async fn a_backup_of_format_2_is_restored_under_an_operator_and_without_a_lost_n
         .await?;
     promise!(values.replace('\n', "") == "12345678here", "{values}");
     ensure!(shell.json("dtkv keyspace show carts").await?["quota_bytes"] == 1 << 30);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_to_too_few_nodes_says_so_and_a_repetition_grows_the_catalog_too() -> Result<()> {
+    let options = ClusterOptions::new(3, 0).in_plaintext();
+    let mut cluster = Cluster::start("keyspace-fewer", "the test destroys all nodes", options).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv cluster init --groups 0; dtkv keyspace create config; dtkv backup create b").await?;
+    cluster.kill_all()?;
+    cluster.node_ids().into_iter().try_for_each(|node| cluster.node(node).wipe())?;
+    cluster.restart_all().await?;
+    let [first, second, third] = [1, 2, 3].map(|node| cluster.node(node).client_address());
+    let said = shell.run(&format!("dtkv -e {first} backup restore b/latest")).await?;
+    ensure!(said.contains("1 group with 1 of 3 voters\nthere are too few nodes (n1)"), "{said}");
+    shell.run(&format!("dtkv -e {first} cluster add-nodes {second} {third}")).await?;
+    ensure!(shell.run("dtkv backup restore b/latest").await?.contains("1 group with 3 voters"));
+    let catalog =
+        cluster.new_client().await?.admin().group_status(dtkv_client::keyspace::CATALOG_GROUP, true).await?;
+    promise!(catalog.voters == [1, 2, 3], "the catalog has the voters {:?}", catalog.voters);
     cluster.finish()
 }

@@ -69,6 +69,10 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     shell.fails(&destroy(new.group_id(0)), 2, "dtkv keyspace destroy").await?;
     shell.run(&destroy(1_000_004_000)).await?;
     shell.run("dtkv keyspace repair").await?;
+    shell.fails("dtkv status", 1, "1 of 3 voters").await?;
+    shell.fails("dtkv group grow", 1, "too few nodes take replicas").await?;
+    let ids: String = admin.groups().await?.groups.iter().map(|it| format!(" {}", it.group_id)).collect();
+    shell.run(&format!("dtkv group grow{ids} --replicas 1")).await?;
     wait_healthy(&shell).await?;
     ensure!(shell.json("dtkv backup create backups").await?["keyspaces"] == 3);
     cluster.finish()

@@ -81,7 +81,8 @@ fn paths() -> Result<Vec<(String, bool)>> {
                 file.message_type.iter().find(|m| method.input_type() == format!(".dtkv.v1.{}", m.name()));
             let has_epoch = request.context("a request")?.field.iter().any(|field| field.name() == "epoch");
             let is_for_people =
-                ["RepairReplica", "RemoveSetAside", "RestoreGroup", "RecordRestore"].contains(&method.name());
+                ["RepairReplica", "RemoveSetAside", "RestoreGroup", "SetRestoreState", "RecordRestore"]
+                    .contains(&method.name());
             paths
                 .push((format!("/dtkv.v1.{}/{}", service.name(), method.name()), has_epoch || is_for_people));
         }

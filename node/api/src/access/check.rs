@@ -5,6 +5,7 @@ use super::{Need, Pass, Realm};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{Mode, Verb};
+use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::owner;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::audit::{Line, shortened};
@@ -150,6 +151,13 @@ impl<'p> Check<'p> {
     }
 }
 
+/// The cluster of this node, if the caller has the administrator's certificate of another one, as after a restore.
+fn other_cluster_than_of_operator(pass: &Pass) -> Option<String> {
+    let name = Name::parse(pass.identity().strip_prefix("cert:")?)?;
+    let own = pass.control.entrance.tls.state().cluster;
+    (name.role == Role::Operator && name.cluster != own).then_some(own)
+}
+
 impl Denial {
     #[cold]
     fn new(pass: &Pass, realm: &Realm, need: Need<'_>) -> Denial {
@@ -187,9 +195,13 @@ impl Denial {
         let is_refused = pass.mode == Mode::Enforce || (need == Need::Operate && !pass.may_operate());
         let outcome = if is_refused { "forbidden" } else { "logged" };
         let detail = pass.nameless_certificate();
-        let message = match &detail {
-            Some(cause) => format!("{cause}. Without one, it may not {what}"),
-            None => format!("{who} may not {what}"),
+        let message = match (&detail, other_cluster_than_of_operator(pass)) {
+            (Some(cause), _) => format!("{cause}. Without one, it may not {what}"),
+            (None, Some(own)) => format!(
+                "{who} is the administrator of another cluster; make a certificate for this one with dtkv cert operator \
+                 DIR --ca CA --cluster-id {own}. Without one, it may not {what}"
+            ),
+            (None, None) => format!("{who} may not {what}"),
         };
         let line = Line { key, outcome, detail, ..pass.line(verb) };
         let line = if matches!(need, Need::AnyRule | Need::Operate) { line } else { realm.add_to(line) };

@@ -32,6 +32,8 @@ pub struct Pass {
     pub(super) bar: Option<Bar>,
     /// The name and the host that the caller has given.
     pub(super) claims: Option<Arc<v1::OwnerLabel>>,
+    /// Whether the call has entered through the HTTP API.
+    pub(super) is_http: bool,
     pub(super) authorization: Option<HeaderValue>,
     /// When the token expires, in seconds since the Unix epoch.
     pub(super) not_after: Option<u64>,
@@ -66,9 +68,20 @@ impl AccessControl {
             identity != ANYONE && self.entrance.tls.loaded().is_some_and(|tls| tls.is_insider(identity));
         let holder = if is_insider { policy.insider(identity) } else { policy.holder(identity) };
         let (control, mode) = (self.clone(), policy.mode);
-        let (origin, bar, claims, authorization, not_after) = Default::default();
-        let pass =
-            Pass { control, call, mode, holder, origin, bar, claims, authorization, not_after, policies };
+        let (origin, bar, claims, is_http, authorization, not_after) = Default::default();
+        let pass = Pass {
+            control,
+            call,
+            mode,
+            holder,
+            origin,
+            bar,
+            claims,
+            is_http,
+            authorization,
+            not_after,
+            policies,
+        };
         (pass.barred(if is_insider { Bar::of_insider(self, identity) } else { None }), policy)
     }
 
@@ -128,6 +141,16 @@ impl Pass {
     /// The pass that the gate has attached to a request.
     pub fn of<T>(request: &tonic::Request<T>) -> Pass {
         request.extensions().get().cloned().expect("the gate lets no call of the contract in without a pass")
+    }
+
+    /// The same caller, of the HTTP API or not.
+    pub fn over_http(self, is_http: bool) -> Pass {
+        Pass { is_http, ..self }
+    }
+
+    /// Whether the call has entered through the HTTP API.
+    pub fn is_http(&self) -> bool {
+        self.is_http
     }
 
     /// Like `token:legacy`.
@@ -227,7 +250,7 @@ impl Pass {
             }
             None => self.control.vouched(self.call, self.identity()),
         };
-        *self = Pass { claims: self.claims.take(), ..renewed };
+        *self = Pass { claims: self.claims.take(), is_http: self.is_http, ..renewed };
         Ok(true)
     }
 

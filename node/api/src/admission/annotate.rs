@@ -2,7 +2,7 @@
 
 use crate::access::Pass;
 use bytes::Bytes;
-use dtkv_contract::packed::{self, Kind};
+use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_machine::tree::Annotation;
 
@@ -10,11 +10,21 @@ use dtkv_node_machine::tree::Annotation;
 const LENGTH_BYTES: usize = 4;
 
 /// Annotates well-formed writes, within `bytes_max` for all of them. Labels that do not fit are left out.
-pub(crate) fn annotate(ops: &mut Bytes, pass: &Pass, group: u32, bytes_max: usize) -> Result<(), Failure> {
+///
+/// The keep-alive of a plain gRPC call does not count inherited temporary nodes. The libraries for Go and Python up to 0.24.0
+/// use owners again, and take the right number of nodes for proof that they still hold a lock.
+pub(crate) fn annotate(
+    ops: &mut Bytes,
+    pass: &Pass,
+    group: u32,
+    is_grpc_call: bool,
+    bytes_max: usize,
+) -> Result<(), Failure> {
     if packed::ops(ops).flatten().all(|op| Annotation::taken_by(&op).is_none()) {
         return Ok(());
     }
-    *ops = annotated(ops, &pass.label(), pass.writable_prefixes(group).as_deref(), bytes_max).ok_or_else(|| {
+    let prefixes = pass.writable_prefixes(group);
+    *ops = annotated(ops, &pass.label(), prefixes.as_deref(), is_grpc_call, bytes_max).ok_or_else(|| {
         Failure::invalid(format!(
             "with the prefixes of the caller's rules, the request is larger than the limit of {bytes_max} bytes \
              (limits.request_bytes_max); renew or drop fewer owners at a time"
@@ -23,7 +33,13 @@ pub(crate) fn annotate(ops: &mut Bytes, pass: &Pass, group: u32, bytes_max: usiz
     Ok(())
 }
 
-fn annotated(ops: &[u8], label: &[u8], prefixes: Option<&[u8]>, bytes_max: usize) -> Option<Bytes> {
+fn annotated(
+    ops: &[u8],
+    label: &[u8],
+    prefixes: Option<&[u8]>,
+    is_grpc_call: bool,
+    bytes_max: usize,
+) -> Option<Bytes> {
     let (mut all, mut room) =
         (Vec::with_capacity(ops.len() + LENGTH_BYTES + label.len()), bytes_max.saturating_sub(ops.len()));
     let mut renewed = None;
@@ -42,6 +58,7 @@ fn annotated(ops: &[u8], label: &[u8], prefixes: Option<&[u8]>, bytes_max: usize
             Annotation::Prefixes => prefixes,
         };
         room = room.checked_sub(annotation.map_or(0, |bytes| LENGTH_BYTES + bytes.len()))?;
+        let op = Op { recursive: op.recursive || is_renewal && is_grpc_call, ..op };
         Annotation::add(op, annotation).pack(&mut all);
     }
     Some(all.into())
@@ -51,7 +68,6 @@ fn annotated(ops: &[u8], label: &[u8], prefixes: Option<&[u8]>, bytes_max: usize
 mod tests {
     use super::*;
     use dtkv_contract::check::check_options;
-    use dtkv_contract::packed::Op;
 
     #[test]
     fn labels_give_way_to_the_limit_but_prefixes_do_not() {
@@ -59,7 +75,7 @@ mod tests {
         let mut ops = Vec::new();
         [keep_alive, put, keep_alive, Op { ttl_ms: Some(1), ..put }].iter().for_each(|op| op.pack(&mut ops));
         let lengths = |room: usize| {
-            let all = annotated(&ops, b"label", Some(b"a b"), ops.len() + room)?;
+            let all = annotated(&ops, b"label", Some(b"a b"), false, ops.len() + room)?;
             let is_refused = |op: Op<'_>| op.expect.is_none() || check_options(&op).is_err();
             assert!(packed::ops(&all).flatten().all(is_refused), "clients cannot send annotations");
             Some(Vec::from_iter(packed::ops(&all).flatten().map(|op| op.expect.map(<[u8]>::len))))

@@ -4,15 +4,19 @@
 use crate::caller::Caller;
 use crate::errors;
 use crate::service::Service;
-use axum::http::{HeaderMap, Response};
+use axum::http::{HeaderMap, HeaderValue, Response};
 use dtkv_contract::cluster_id::{METADATA, RESTORED_FROM, mismatch, to_metadata};
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
+use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_raft::group::Group;
 use tonic::Status;
 use tonic::body::Body;
 
 /// When a client should ask again whether the cluster has been restored.
 const RESTORE_RETRY_AFTER_MS: u32 = 1_000;
+const BEING_RESTORED: &str = "this cluster is being restored from a backup";
 
 /// Whether a node of cluster `own` serves a client of cluster `wanted`.
 fn is_accepted(own: &str, wanted: &str, is_admin: bool) -> bool {
@@ -43,22 +47,48 @@ impl Service {
         if is_accepted(&own, wanted, is_admin) {
             return None;
         }
-        let backups = self.0.store.backups();
-        if self.0.options.awaits_restore && backups.restored_from.is_empty() && backups.restored_at_ms == 0 {
-            // For most other reasons, clients would conclude that their groups do not exist.
-            let waiting =
-                Failure::overloaded("this cluster is being restored from a backup", RESTORE_RETRY_AFTER_MS);
-            return Some(self.failure(waiting));
+        if self.0.store.has_replaced(wanted) {
+            return None;
         }
-        (backups.restored_from != wanted).then(|| mismatch(&own, wanted))
+        if self.awaits_restore() || self.0.store.clusters_to_replace().iter().any(|id| id == wanted) {
+            // For most other reasons, clients would conclude that their groups do not exist.
+            return Some(self.failure(Failure::overloaded(BEING_RESTORED, RESTORE_RETRY_AFTER_MS)));
+        }
+        Some(mismatch(&own, wanted))
     }
 
-    /// Adds this node's cluster to a response, so that clients stay with it.
-    pub(crate) fn name_cluster(&self, mut response: Response<Body>) -> Response<Body> {
+    fn awaits_restore(&self) -> bool {
+        let store = &self.0.store;
+        // The setting stays on a cluster that has found no backup. A restore gives every numbered group an origin.
+        let began_empty = |group: &Group| group.id().0 < CATALOG_GROUP && group.status_now().origin.is_none();
+        self.0.options.awaits_restore
+            && store.backups().restored_at_ms == 0
+            && !store.groups().iter().any(began_empty)
+    }
+
+    /// What to answer in place of "there is no such group or keyspace", if a restore may yet bring it.
+    pub(crate) fn not_restored_yet(&self) -> Option<Failure> {
+        let store = &self.0.store;
+        // The setting may stay on a cluster that has begun empty after all.
+        let is_due = self.awaits_restore() && store.groups().is_empty() && !store.knows_catalog();
+        (is_due || store.restore_state().unfinished.is_some()).then(|| Failure {
+            retry_after_ms: Some(RESTORE_RETRY_AFTER_MS),
+            ..Failure::new(Reason::GroupNotReady, BEING_RESTORED)
+        })
+    }
+
+    /// Adds this node's cluster to a response, so that clients stay with it. `wanted` is the one that the request has named.
+    pub(crate) fn name_cluster(
+        &self,
+        mut response: Response<Body>,
+        wanted: Option<HeaderValue>,
+    ) -> Response<Body> {
         if let Some(id) = to_metadata(&self.0.store.cluster_id()) {
             response.headers_mut().insert(METADATA, id);
         }
-        if let Some(id) = to_metadata(&self.0.store.restored_from()) {
+        // A client moves on if it finds its own id here, and it may have missed several restores.
+        let former = wanted.filter(|id| id.to_str().is_ok_and(|id| self.0.store.has_replaced(id)));
+        if let Some(id) = former.or_else(|| to_metadata(&self.0.store.restored_from())) {
             response.headers_mut().insert(RESTORED_FROM, id);
         }
         response

@@ -85,6 +85,7 @@ impl Service {
                         identity: pass.identity(),
                         label: if needs == Needs::Write { pass.label() } else { Bytes::new() },
                         group,
+                        is_http: pass.is_http(),
                         once: caller.once,
                         stamp: caller.stamp,
                         is_write: needs == Needs::Write,

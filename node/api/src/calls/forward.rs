@@ -31,6 +31,7 @@ pub(crate) struct Hop<'a> {
     pub identity: &'a str,
     /// For a write: its encoded label.
     pub label: Bytes,
+    pub is_http: bool,
     pub group: GroupId,
     pub once: Once,
     pub stamp: u64,
@@ -51,6 +52,7 @@ impl Hop<'_> {
             method,
             identity: "",
             label: Bytes::new(),
+            is_http: false,
             group,
             once: None,
             stamp: 0,
@@ -86,6 +88,7 @@ impl Service {
             request: request.encode_to_vec().into(),
             identity: hop.identity.to_owned(),
             owner_label: hop.label,
+            is_http: hop.is_http,
             shard_stamp: hop.stamp,
             once: hop.once.into_iter().flatten().collect(),
             timeout_us: hop.timeout.as_micros() as u64,

@@ -136,6 +136,7 @@ impl Service {
                         identity,
                         label,
                         group,
+                        is_http: false,
                         once: None,
                         // The frame has its own.
                         stamp: 0,

@@ -25,12 +25,13 @@ const ROWS: &[(&str, Row, &[&str])] = &[
     ("dtkv.v1.Admin", Row::AnyRule, &[
         "Identity", "WhoAmI", "Limits", "ListGroups", "GroupStatus", "ListNodes", "ListExternalAddresses", "TreeDigest",
         "ListSetAside", "ReadSetAside", "BackupGroup", "RecordBackup", "GetKeyspace", "ListKeyspaces",
+        "ListDestroyed",
     ]),
     ("dtkv.v1.Admin", Row::Operate, &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
-        "AcceptLoss", "RepairReplica", "RemoveSetAside", "RestoreGroup", "ReviveGroup", "DestroyGeneration",
-        "RecordRestore", "TombstoneLost", "DefineShard",
+        "RecordGroups", "AcceptLoss", "RepairReplica", "RemoveSetAside", "RestoreGroup", "ReviveGroup", "DestroyGeneration",
+        "RecordRestore", "SetRestoreState", "TombstoneLost", "DefineShard",
     ]),
     ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
     ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
@@ -108,8 +109,9 @@ mod tests {
                 let input = method.input_type().rsplit('.').next().unwrap();
                 let request = file.message_type.iter().find(|message| message.name() == input).unwrap();
                 let has_epoch = request.field.iter().any(|field| field.name() == "epoch");
-                let is_for_people = ["RepairReplica", "RemoveSetAside", "RestoreGroup", "RecordRestore"]
-                    .contains(&method.name());
+                let is_for_people =
+                    ["RepairReplica", "RemoveSetAside", "RestoreGroup", "SetRestoreState", "RecordRestore"]
+                        .contains(&method.name());
                 let expected = if has_epoch || is_for_people { Row::Operate } else { Row::AnyRule };
                 let path = format!("/dtkv.v1.{}/{}", service.name(), method.name());
                 assert_eq!(row(&path), Some((method.name(), expected)), "{path}");

@@ -103,7 +103,8 @@ impl Service {
                 Checked::All => &mut submission.ops,
                 Checked::Partly(partly) => &mut partly.ops,
             };
-            annotate(proceeding, pass, group.id().0, self.0.options.request_bytes_max)?;
+            let is_grpc_call = matches!(submission.judged, Judged::AsCall) && !pass.is_http();
+            annotate(proceeding, pass, group.id().0, is_grpc_call, self.0.options.request_bytes_max)?;
         }
         let hold = self.reserve(submission, &checked, &group)?;
         Ok(Admitted { checked, group, note, hold, forbidden })

@@ -200,6 +200,18 @@ impl Admin for Service {
             .await
     }
 
+    async fn record_groups(
+        &self,
+        request: Request<v1::RecordGroupsRequest>,
+    ) -> CallResult<v1::RecordGroupsResponse> {
+        self.ask_store(
+            "RecordGroups",
+            request,
+            |store, request| async move { store.record_groups(request).await },
+        )
+        .await
+    }
+
     async fn accept_loss(
         &self,
         request: Request<v1::AcceptLossRequest>,
@@ -323,6 +335,18 @@ impl Admin for Service {
         .await
     }
 
+    async fn list_destroyed(
+        &self,
+        request: Request<v1::ListDestroyedRequest>,
+    ) -> CallResult<v1::ListDestroyedResponse> {
+        self.ask_store(
+            "ListDestroyed",
+            request,
+            |store, request| async move { store.list_destroyed(&request) },
+        )
+        .await
+    }
+
     async fn record_backup(
         &self,
         request: Request<v1::RecordBackupRequest>,
@@ -378,6 +402,13 @@ impl Admin for Service {
     ) -> CallResult<v1::DefineShardResponse> {
         self.ask_leader("DefineShard", request.get_ref().group_id, request, |store, request| async move {
             store.define_shard(request).await
+        })
+        .await
+    }
+
+    async fn set_restore_state(&self, request: Request<v1::RestoreState>) -> CallResult<v1::RestoreState> {
+        self.ask_store("SetRestoreState", request, |store, state| async move {
+            store.set_restore_state(state).await
         })
         .await
     }

@@ -151,7 +151,7 @@ impl Exchange {
 fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, ProblemDetails> {
     let origin = head.extensions.remove::<Arc<Origin>>();
     let origin = origin.ok_or_else(|| Failure::internal("the request has not come through a client port"))?;
-    let pass = service.0.access.pass(route.name, origin, head.headers.remove(AUTHORIZATION))?;
+    let pass = service.0.access.pass(route.name, origin, head.headers.remove(AUTHORIZATION))?.over_http(true);
     pass.require(0, Need::AnyRule).map_err(|failure| match pass.identity() {
         ANYONE => {
             let detail =

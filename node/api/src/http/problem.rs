@@ -79,6 +79,12 @@ impl ProblemDetails {
         ProblemDetails { detail: format!("{}. {hint}", self.detail).into(), ..self }
     }
 
+    pub fn lacks_group_or_keyspace(&self) -> bool {
+        [Reason::GroupNotFound, Reason::KeyspaceNotFound]
+            .iter()
+            .any(|reason| reason.as_str_name() == self.code)
+    }
+
     /// Whether the same request may succeed later.
     pub fn may_pass(&self) -> bool {
         matches!(self.status, 429 | 500 | 503 | 504)

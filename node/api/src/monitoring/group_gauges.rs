@@ -48,6 +48,7 @@ pub struct GroupGauges {
     damaged: IntGauge,
     disputed: IntGauge,
     set_aside: IntGauge,
+    newest_backup: IntGauge,
     info: IntGaugeVec,
     shard_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
@@ -88,6 +89,10 @@ impl GroupGauges {
                 "dtkv_node_states_set_aside",
                 "States of replicas that this node has replaced, and keeps until a person removes them.",
             ),
+            newest_backup: gauge(
+                "dtkv_backup_newest_timestamp_seconds",
+                "When the newest whole backup began, as far as this node knows; 0: none.",
+            ),
             info: vector("dtkv_node_info", "Always 1.", &["node", "cluster", "version", "durability"]),
             shard_bytes: vector(
                 "dtkv_keyspace_shard_bytes",
@@ -121,6 +126,7 @@ impl GroupGauges {
         self.damaged.set(count(|status| status.integrity() == Integrity::Damaged));
         self.disputed.set(count(|status| status.integrity() == Integrity::Disputed));
         self.set_aside.set(identity.states_set_aside.into());
+        self.newest_backup.set(identity.backups.as_ref().map_or(0, |it| (it.newest_at_ms / 1_000) as i64));
         self.info.reset();
         let node = identity.node_id.to_string();
         let labels = [&*node, &identity.cluster_id, &identity.version, &identity.durability];
@@ -158,13 +164,15 @@ impl GroupGauges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dtkv_contract::v1::PeerProgress;
+    use dtkv_contract::v1::{BackupHistory, PeerProgress};
     use dtkv_node_base::telemetry::render;
 
     fn look(per_group: bool, looks: &[Vec<GroupStatus>]) -> String {
         let registry = Registry::new();
         let metrics = GroupGauges::register(&registry, per_group);
-        let identity = IdentityResponse { node_id: 3, durability: "fsync".to_owned(), ..Default::default() };
+        let backups = Some(BackupHistory { newest_at_ms: 5_000, ..Default::default() });
+        let identity =
+            IdentityResponse { node_id: 3, durability: "fsync".to_owned(), backups, ..Default::default() };
         let texts = looks
             .iter()
             .map(|groups| metrics.scrape(&identity, groups, &Catalog::default(), || render(&registry)));
@@ -188,6 +196,7 @@ mod tests {
         let text = look(true, &[vec![leader(1), leader(2)], vec![leader(2), GroupStatus::default()]]);
         for line in [
             "dtkv_node_groups 2",
+            "dtkv_backup_newest_timestamp_seconds 5",
             "dtkv_node_leaders 1",
             "dtkv_node_groups_not_ready 1",
             "dtkv_group_is_leader{group=\"2\"} 1",

@@ -14,6 +14,7 @@ impl Service {
             access: Some(self.0.access.state()),
             health: Some(health),
             unoptimized: cfg!(debug_assertions),
+            awaits_restore: self.0.options.awaits_restore,
             ..self.0.store.identity()
         }
     }

@@ -12,6 +12,7 @@ use crate::grpc::unbuffered;
 use crate::service::Service;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use axum::http::{HeaderMap, Request, Response};
+use dtkv_contract::cluster_id;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -51,9 +52,10 @@ impl Gate {
             return (false, service.answer_http(request, self.is_late).boxed().left_future());
         }
         let (caller, invalid) = Caller::read(request.headers());
+        let wanted = request.headers().get(cluster_id::METADATA).cloned();
         let Some((name, row)) = rights::row(request.uri().path()) else {
             let unknown =
-                service.name_cluster(Status::unimplemented("this node has no such call").into_http());
+                service.name_cluster(Status::unimplemented("this node has no such call").into_http(), wanted);
             return (false, ready(unknown).boxed().left_future());
         };
         // Health and reflection have the errors that their standards prescribe.
@@ -74,7 +76,8 @@ impl Gate {
             let response = response
                 .and_then(|response| if is_ours { service.check_response(response) } else { Ok(response) });
             let response = response.unwrap_or_else(|failure| service.status(caller, failure).into_http());
-            service.name_cluster(service.count_unsent(response, Some(origin), name.starts_with("Watch")))
+            service
+                .name_cluster(service.count_unsent(response, Some(origin), name.starts_with("Watch")), wanted)
         });
         (calls::is_light(name), response.right_future())
     }

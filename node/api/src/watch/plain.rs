@@ -204,6 +204,7 @@ impl<W: Plain> Watcher<W> {
                     identity: &self.identity,
                     label: Bytes::new(),
                     group: self.request.group(),
+                    is_http: false,
                     once: None,
                     stamp: self.caller.stamp,
                     is_write: false,

@@ -129,7 +129,7 @@ mod tests {
                 generation: 2,
                 config_index: 8,
                 destroyed_generations,
-                era: 0,
+                ..Default::default()
             },
             "0108011002180822020304",
         );

@@ -54,10 +54,16 @@ impl Tree {
         match (holder, own) {
             (None, _) => Ok((Code::Success, self.enter_free_lock(at, lock, &name, held))),
             (Some(holder), Some((slot, entry))) if holder == slot => {
-                // The client keeps its grant and fencing token; only the hold time restarts.
+                // The client keeps its grant and fencing token; only the hold time restarts. But if the grant is
+                // inherited, higher tokens may have been given out since.
+                let (code, token) = match self.is_inherited(at, slot) {
+                    true => (Code::Success, self.next_token(at)),
+                    false => (Code::LockBySelf, entry.token),
+                };
                 let hold_ms = hold_ms.max(self.least_hold_ms(at, slot, wait_ms));
-                self.replace_entry(at, slot, LockEntry { hold_ms, ..entry }, Ttl { ttl_ms: hold_ms, ..held });
-                Ok((Code::LockBySelf, entry.token))
+                let entry = LockEntry { hold_ms, token, ..entry };
+                self.replace_entry(at, slot, entry, Ttl { ttl_ms: hold_ms, ..held });
+                Ok((code, token))
             }
             (Some(_), _) if wait_ms == 0 => Err(Code::LockByOther),
             (Some(_), own) => {
@@ -193,11 +199,10 @@ impl Tree {
     fn grant(&mut self, at: ApplyContext, slot: Slot) {
         let node = &self.slab[slot];
         let (Some(entry), Some(ttl)) = (node.lock_entry(), &node.ttl) else { return };
-        let owner = ttl.owner;
+        let (owner, ttl_index) = (ttl.owner, ttl.next_index(at));
         self.ttls.end_wait(&owner, slot);
         let token = self.next_token(at);
-        let held =
-            Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index: at.index, label: None };
+        let held = Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index, label: None };
         self.replace_entry(at, slot, LockEntry { token, ..entry }, held);
     }
 

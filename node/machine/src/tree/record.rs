@@ -103,6 +103,11 @@ impl NodeRecord {
         bytes.get(1).is_some_and(|flags| flags & DIR != 0)
     }
 
+    /// Whether a record is that of a temporary node or a lock entry.
+    pub fn has_ttl(bytes: &[u8]) -> bool {
+        bytes.get(1).is_some_and(|flags| flags & TTL_FLAG != 0)
+    }
+
     /// The length of the value in a record.
     pub(super) fn value_len(bytes: &[u8]) -> Option<usize> {
         let ttl = if bytes.get(1)? & TTL_FLAG == 0 { 0 } else { TTL_BYTES };

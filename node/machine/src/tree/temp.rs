@@ -81,7 +81,7 @@ impl Tree {
         Ok(Code::Success)
     }
 
-    /// Removes the named nodes whose TTL has expired, and returns their number.
+    /// Removes the named nodes whose TTL has expired, and returns their number. Starts the TTL of those that wait for it.
     pub(super) fn expire(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<u32, Code> {
         let named = expired(op.value).map_err(|_| Code::ClientReqError)?;
         let mut removed = 0;
@@ -89,7 +89,11 @@ impl Tree {
         for named in named.chunks(LOOKED_UP_AT_ONCE) {
             self.look_up(named.iter().map(|named| named.key));
             for named in named {
-                if let Some(slot) = self.find_expired(at, named) {
+                let Some(slot) = self.find(named.key) else { continue };
+                let Some(ttl) = &self.slab[slot].ttl else { continue };
+                if !ttl.has_started() {
+                    self.renew(at, slot);
+                } else if is_expired(at, ttl, named) {
                     self.remove_expired(at, slot);
                     removed += 1;
                 }
@@ -97,14 +101,6 @@ impl Tree {
         }
         self.removal = EventKind::Remove;
         Ok(removed)
-    }
-
-    /// Finds the node, unless it was renewed or created again after the leader saw it expire.
-    fn find_expired(&self, at: ApplyContext, named: &Expired<'_>) -> Option<Slot> {
-        let slot = self.find(named.key)?;
-        let ttl = self.slab[slot].ttl.as_ref()?;
-        let is_meant = ttl.ttl_index == named.ttl_index && ttl.is_over(at.clock_ms);
-        (is_meant || planted::has(Mistake::ExpiryUnguarded)).then_some(slot)
     }
 
     /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it.
@@ -116,4 +112,9 @@ impl Tree {
         let below = self.below(slot);
         self.remove_subtree(at, slot, below);
     }
+}
+
+/// False if the node was renewed or created again after the leader saw it expire.
+fn is_expired(at: ApplyContext, ttl: &Ttl, named: &Expired<'_>) -> bool {
+    ttl.ttl_index == named.ttl_index && ttl.is_over(at.clock_ms) || planted::has(Mistake::ExpiryUnguarded)
 }

@@ -5,6 +5,7 @@ pub(crate) mod cost;
 mod detached;
 mod events;
 mod guards;
+mod inherited;
 mod locks;
 pub(crate) mod model;
 mod owners;

@@ -2,6 +2,7 @@
 //! the nodes and never stored.
 
 pub(super) mod annotation;
+pub(super) mod inherited;
 pub(super) mod owner;
 
 use super::slab::Slot;
@@ -33,7 +34,7 @@ pub struct Ttl {
     pub ttl_ms: u64,
     /// Time at which the TTL was set or last renewed, in ms.
     pub start_ms: u64,
-    /// Log index of the operation that set or last renewed the TTL.
+    /// Log index of the operation that set or last renewed the TTL; 0 while it is inherited from an earlier generation.
     pub ttl_index: u64,
     /// Who the owner is: an encoded `OwnerLabel` of at most 255 bytes.
     pub label: Option<Arc<[u8]>>,
@@ -109,8 +110,8 @@ pub(super) struct Ttls {
     pub(super) queues: BTreeSet<(Slot, u64, Slot)>,
     /// The entries of each client that wait for their lock.
     waiting: BTreeMap<ClientId, BTreeSet<Slot>>,
-    /// The clients whose keep-alive the current log entry has applied, with the number of nodes that it has left out.
-    pub(super) renewed: BTreeMap<ClientId, usize>,
+    /// The clients whose keep-alive the current log entry has applied, with what it has found.
+    pub(super) renewed: BTreeMap<ClientId, owner::Exceptions>,
 }
 
 impl Ttls {
@@ -179,6 +180,10 @@ impl Tree {
             true => Bound::Included((last.deadline_ms + 1, Slot(0))),
             false => Bound::Excluded((last.deadline_ms, last.slot)),
         });
+        self.due_from(from, clock_ms, limit)
+    }
+
+    fn due_from(&self, from: Bound<(u64, Slot)>, clock_ms: u64, limit: usize) -> Vec<Due> {
         let (mut due, mut weight) = (Vec::new(), 0);
         for (deadline_ms, slot) in self.ttls.deadlines.range((from, Bound::Unbounded)) {
             if weight >= limit || !is_behind(clock_ms, *deadline_ms) {
@@ -253,7 +258,7 @@ impl Tree {
     /// Restarts the TTL of a node with the same length.
     pub(super) fn renew(&mut self, at: ApplyContext, slot: Slot) {
         if let Some(ttl) = &self.slab[slot].ttl {
-            let renewed = Ttl { start_ms: at.clock_ms, ttl_index: at.index, label: None, ..**ttl };
+            let renewed = Ttl { start_ms: at.clock_ms, ttl_index: ttl.next_index(at), label: None, ..**ttl };
             self.set_ttl(slot, renewed);
         }
     }

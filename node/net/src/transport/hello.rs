@@ -2,7 +2,7 @@
 
 use super::book::{AddressBook, NodeAddress};
 use dtkv_node_base::disk_format::{
-    FORMAT_ANNOTATIONS, FORMAT_KEYSPACES, FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY,
+    FORMAT_ANNOTATIONS, FORMAT_EMPTY_VALUES, FORMAT_KEYSPACES, FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY,
     FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
 };
 use dtkv_node_base::ids::NodeId;
@@ -111,7 +111,8 @@ pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
         FORMAT_PINNED_SESSIONS => "0.15.0",
         FORMAT_ANNOTATIONS => "0.21.0",
         FORMAT_KEYSPACES => "0.22.0",
-        _ => "0.23.0",
+        FORMAT_EMPTY_VALUES => "0.23.0",
+        _ => "0.25.0",
     };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
@@ -212,15 +213,21 @@ mod tests {
     fn an_earlier_release_is_refused_once_the_log_may_be_too_new_for_it() {
         let new = hello(&identity(1), NodeId(2), pb::Lane::Append);
         let knowing = |data_format| pb::Hello { data_format, ..new.clone() };
-        for (format, release) in
-            [(3, "0.9.0"), (4, "0.10.0"), (5, "0.15.0"), (6, "0.21.0"), (7, "0.22.0"), (8, "0.23.0")]
-        {
+        for (format, release) in [
+            (3, "0.9.0"),
+            (4, "0.10.0"),
+            (5, "0.15.0"),
+            (6, "0.21.0"),
+            (7, "0.22.0"),
+            (8, "0.23.0"),
+            (9, "0.25.0"),
+        ] {
             let old = knowing(format - 1);
             assert_eq!((knows_format(format - 1, &old), knows_format(format, &new)), (Ok(()), Ok(())));
             let refusal = knows_format(format, &old).unwrap_err().message;
             assert!(refusal.contains(&format!("format {format} of this cluster; run {release} or later")));
         }
-        assert_eq!(FORMAT_VERSION, 8, "name the first release of the new format in the refusal");
+        assert_eq!(FORMAT_VERSION, 9, "name the first release of the new format in the refusal");
     }
 
     #[test]

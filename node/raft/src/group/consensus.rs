@@ -1,6 +1,7 @@
 //! Runs openraft: its types and runtime, its connections to the network and the state machine, membership changes and
 //! transfers of leadership.
 
+mod catch_up;
 pub mod fatal;
 pub mod inbound;
 pub mod membership;

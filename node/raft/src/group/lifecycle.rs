@@ -62,10 +62,14 @@ pub struct GroupParts {
     pub node_id: NodeId,
     /// Distinguishes this group from earlier groups with the same id.
     pub generation: u64,
+    /// The index at which the group was bootstrapped.
+    pub first_index: u64,
     /// None if the group began empty.
     pub origin: Option<dtkv_contract::v1::GroupOrigin>,
     /// Whether it is a shard or the catalog.
     pub is_of_keyspaces: bool,
+    /// Whether the clients of its previous generation can reach it.
+    pub admits_owners: Box<dyn Fn() -> bool + Send + Sync>,
     /// Earlier epochs belong to earlier replicas of this group on this node.
     pub first_epoch: u64,
     /// The same for every replica of a node.
@@ -92,11 +96,12 @@ impl Group {
         let (first_epoch, watch, metrics) =
             (parts.first_epoch, parts.options.watch.clone(), parts.metrics.clone());
         let (set_aside, memory) = (parts.set_aside.clone(), parts.options.memory.clone());
+        let first_index = parts.first_index;
         let opened = dtkv_host::thread::spawn_blocking(move || {
             let replica = Replica::open(engine.clone(), id, first_epoch, &watch, memory, metrics)?;
             let log = LogStore::open(engine.clone(), id, log_budget)?;
             log.fit_to_stored_state(replica.applied_state().0)?;
-            let is_new = log.last_index() == 0 && replica.applied_index() == 0;
+            let is_new = log.last_index() <= first_index && replica.applied_index() <= first_index;
             let integrity = Integrity::open(engine, set_aside, &replica, is_new)?;
             Ok::<_, io::Error>((replica, log, integrity))
         });
@@ -167,8 +172,10 @@ impl Group {
             id,
             node_id: parts.node_id,
             generation: parts.generation,
+            first_index,
             origin: parts.origin.map(Box::new),
             is_of_keyspaces: parts.is_of_keyspaces,
+            admits_owners: parts.admits_owners,
             shard: OnceLock::new(),
             is_reviving: false.into(),
             proposals: Arc::new(Proposals::new(id, raft.clone(), replica.clone(), parts.metrics.clone())),
@@ -211,14 +218,22 @@ impl Group {
         self.watch_raft();
     }
 
-    /// Writes the first configuration into an empty replica. Does nothing if the replica has one, may have had one
-    /// before its disk went back in time, or was created for a group that already works.
+    /// Whether the replica has its first configuration from a seed, and has seen no election yet.
+    pub(super) fn awaits_first_leader(&self) -> bool {
+        self.0.first_index > 0 && self.last_index() == self.0.first_index && !self.0.log.has_vote()
+    }
+
+    /// Writes the first configuration into an empty replica, and begins the first election. Does nothing if the replica
+    /// has seen one, may have seen one before its disk went back in time, or was created for a group that already works.
     ///
     /// # Errors
     /// When the members are invalid or the replica stops.
     pub async fn initialize(&self, members: BTreeSet<NodeId>) -> Result<(), Failure> {
+        if self.awaits_first_leader() {
+            self.elect().await;
+        }
         // A replica with entries may rest, and then openraft takes no calls.
-        if !self.may_campaign() || self.0.log.last_index() > 0 {
+        if !self.may_campaign() || self.0.first_index > 0 || self.0.log.last_index() > 0 {
             return Ok(());
         }
         let members: std::collections::BTreeMap<_, _> =

@@ -94,6 +94,7 @@ impl Group {
             // A replica that has restarted without a quorum has not applied its log.
             changed_at_ms: changed_at_ms.max(self.0.log.written_at_ms()),
             generation: self.generation(),
+            first_index: self.0.first_index,
             origin: self.0.origin.as_deref().cloned(),
             history_bytes: self.0.replica.hub().history_bytes(),
             peers: leader.map(|_| self.peers(&metrics)).unwrap_or_default(),
@@ -125,14 +126,11 @@ impl Group {
 
     fn peers(&self, metrics: &RaftMetrics<TypeConfig>) -> Vec<v1::PeerProgress> {
         let Some(replication) = &metrics.replication else { return Vec::new() };
-        let others = replication.iter().filter(|(node, _)| **node != self.node_id());
-        // A leader that was woken may park again before openraft has found the end of every follower's log.
-        let committed = metrics.local_committed.filter(|_| self.is_parked()).map_or(0, |id| id.index());
-        let known = |node| self.0.quorum.told(node, metrics.current_term).min(committed);
+        let others = replication.keys().filter(|node| **node != self.node_id());
         others
-            .map(|(node, matched)| v1::PeerProgress {
+            .map(|node| v1::PeerProgress {
                 node_id: node.0,
-                match_index: matched.map_or(0, |id| id.index()).max(known(*node)),
+                match_index: self.stored_by(*node),
                 last_contact_ms: self.0.transport.last_contact(*node).map_or(u64::MAX, millis),
                 snapshot_in_flight: self.0.transport.is_sending_snapshot(*node, self.id()),
             })

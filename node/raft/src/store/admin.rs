@@ -3,10 +3,10 @@
 use crate::group::Group;
 use crate::group::integrity::rollback_guard;
 use crate::group::lifecycle;
-use crate::store::{Store, identity, records};
+use crate::store::{Store, first_index, identity, records};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::disk_format::FORMAT_KEYSPACES;
+use dtkv_node_base::disk_format::{FORMAT_KEYSPACES, FORMAT_STATE_DATABASE};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as peer;
@@ -191,7 +191,7 @@ impl Store {
         }
         let _changing = self.0.changing.lock().await;
         let id = GroupId(request.group_id);
-        let wanted = descriptor_of(&request, &members);
+        let wanted = descriptor_of(&request, &members)?;
         let existing = records::descriptor(&self.0.engine, id).map_err(io_failure)?;
         let created = match &existing {
             Some(existing) if existing.generation != wanted.generation => {
@@ -203,6 +203,7 @@ impl Store {
             Some(_) => false,
             None => {
                 self.check_kind(id, is_of_keyspaces)?;
+                self.check_not_ended(&wanted).await?;
                 self.create(&wanted, 0, None, self.may_have_lost(&wanted).await?).await?;
                 true
             }
@@ -267,6 +268,10 @@ impl Store {
             check_tombstone(&tombstone, &descriptor, config_index)?;
             descriptor.first_epoch = self.0.engine.sequence() << EPOCH_BITS;
         }
+        if let Some(seed) = &mut descriptor.seed {
+            self.reach_format(FORMAT_STATE_DATABASE)?;
+            seed.epoch = seed.epoch.max(descriptor.first_epoch);
+        }
         let era = if may_be_lost { 0 } else { self.0.transport.disks().era() };
         let ops = vec![records::descriptor_op(&descriptor), rollback_guard::counted_op(id, era, committed)];
         self.0.engine.write(ops).await.map_err(io_failure)?;
@@ -308,6 +313,7 @@ impl Store {
             })
             .collect();
         self.learn_nodes(&nodes).await?;
+        self.learn_restore_state(&create.restore_state).await?;
         if create.restored_at_ms > 0 && self.backups().restored_at_ms == 0 {
             self.record_restore(v1::RecordRestoreRequest {
                 at_ms: create.restored_at_ms,
@@ -388,6 +394,7 @@ impl Store {
             layout_hash: descriptor.layout_hash,
             restored_from: self.restored_from(),
             restored_at_ms: self.backups().restored_at_ms,
+            restore_state: prost::Message::encode_to_vec(&self.restore_state()).into(),
         };
         let message = peer::Message {
             group_id: group.id().0,
@@ -420,7 +427,7 @@ impl Store {
         let learners: BTreeSet<NodeId> = request.learners.iter().map(|id| NodeId(*id)).collect();
         self.check_quorum_alive(&group, &voters)?;
         if group.is_leader() && !voters.contains(&self.node_id()) {
-            group.check_before_change(request.expected_config_index, &voters, &learners)?;
+            group.check_before_change(request.expected_config_index, &voters, &learners).await?;
             return self.leave_to_successor(&group, &voters).await;
         }
         let config_index =
@@ -584,7 +591,9 @@ impl Store {
         let stays = (names_me && status.config_index >= removed_at) || group.is_member_after(removed_at);
         // The indexes of such a replica are not those of its group.
         let stays = stays && !group.is_contradicted();
-        if removed_at == 0 || stays || group.is_leader() {
+        // The first configuration has index 0. It cannot have removed a replica, but an attempt to add one may have failed.
+        let is_blank = status.voters.is_empty() && status.last_index == 0 && status.term == 0;
+        if (removed_at == 0 && !is_blank) || stays || group.is_leader() {
             return Err(Failure::precondition(format!(
                 "the configuration of {} at index {} contains {me}: remove it from the group first, and pass the index of that change",
                 group.id(),
@@ -604,11 +613,12 @@ impl Store {
     ) -> Result<v1::DestroyGroupResponse, Failure> {
         self.check_epoch(request.epoch).await?;
         self.check_cluster(&request.cluster_id)?;
+        self.record_destroyed(request.group_id).await?;
         let _changing = self.0.changing.lock().await;
         let descriptor =
             records::descriptor(&self.0.engine, GroupId(request.group_id)).map_err(io_failure)?;
         let Some(descriptor) = descriptor else { return Ok(v1::DestroyGroupResponse { destroyed: false }) };
-        self.destroy(&descriptor, 0, true).await?;
+        self.end_generation(&descriptor).await?;
         Ok(v1::DestroyGroupResponse { destroyed: true })
     }
 
@@ -624,15 +634,18 @@ impl Store {
         let group = self.0.groups.write().remove(&id);
         self.0.peers.note_role();
         self.0.failed.write().remove(&id);
-        if let Some(group) = group {
+        if let Some(group) = &group {
             group.shutdown().await;
         }
         let mut tombstone = self.tombstone_of(id)?;
+        self.note_destroyed_index(&mut tombstone, group.map_or(0, |group| group.last_index()));
         if is_gone {
             tombstone.destroyed_generations.push(descriptor.generation);
         } else {
+            let earlier =
+                if tombstone.generation == descriptor.generation { tombstone.config_index } else { 0 };
             tombstone.generation = descriptor.generation;
-            tombstone.config_index = removed_at;
+            tombstone.config_index = removed_at.max(earlier);
             tombstone.era = self.0.transport.disks().era();
         }
         let mut ops = lifecycle::delete_ops(id);
@@ -707,14 +720,17 @@ fn check_tombstone(
 pub(super) const EPOCH_BITS: u32 = 16;
 
 /// The same request leads to the same generation on every member.
-fn descriptor_of(request: &v1::BootstrapRequest, members: &BTreeSet<NodeId>) -> pb::Descriptor {
+fn descriptor_of(
+    request: &v1::BootstrapRequest,
+    members: &BTreeSet<NodeId>,
+) -> Result<pb::Descriptor, Failure> {
     let members: Vec<u64> = members.iter().map(|node| node.0).collect();
     let text = format!("{}/{}/{}/{members:?}", request.cluster_id, request.group_id, request.layout_hash);
-    pb::Descriptor {
-        group_id: request.group_id,
-        generation: xxhash_rust::xxh3::xxh3_64(text.as_bytes()),
-        layout_hash: request.layout_hash.clone(),
-        members,
-        ..Default::default()
-    }
+    let layout_hash = request.layout_hash.clone();
+    let mut descriptor =
+        pb::Descriptor { group_id: request.group_id, layout_hash, members, ..Default::default() };
+    // A node of an earlier release would begin at 0, so it must not get the same generation.
+    descriptor.generation = xxhash_rust::xxh3::xxh3_64(text.as_bytes()) ^ first_index::of(&descriptor);
+    descriptor.seed = first_index::empty_seed(&descriptor)?;
+    Ok(descriptor)
 }

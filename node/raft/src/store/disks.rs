@@ -168,7 +168,7 @@ impl Store {
     pub(super) fn answer_history(&self, question: &peer::Message, reply: &ReplySender) {
         let id = GroupId(question.group_id);
         let has_history = match self.group(id) {
-            Ok(group) => group.generation() == question.generation && group.status_now().last_index > 0,
+            Ok(group) => group.generation() == question.generation && group.status_now().last_term > 0,
             Err(_) => self.0.failed.read().contains_key(&id),
         };
         reply.send(peer::Message { body: Some(Body::HasHistory(has_history)), ..*question });

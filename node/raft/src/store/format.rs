@@ -103,12 +103,12 @@ impl Store {
             && self.other_nodes().any(|node| self.0.transport.data_format(node) == 0)
     }
 
-    fn other_nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn other_nodes(&self) -> impl Iterator<Item = NodeId> {
         let nodes = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
         nodes.map(|entry| entry.node).filter(|node| *node != self.node_id())
     }
 
-    async fn format_known_to_all(&self) -> u32 {
+    pub(super) async fn format_known_to_all(&self) -> u32 {
         // A node that is joining has its cluster id before it knows the other nodes.
         let _changing = self.0.changing.lock().await;
         // Asks all of them, because the first question connects to a node.

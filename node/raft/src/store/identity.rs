@@ -2,9 +2,11 @@
 
 use crate::store::StoreError;
 use crate::store::records;
+use dtkv_contract::v1;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_engine::Engine;
+use prost::Message;
 
 /// The identity on disk.
 #[derive(Clone, Debug)]
@@ -21,10 +23,14 @@ pub struct NodeIdentity {
     pub draining: bool,
     /// What the node knows about backups.
     pub backups: pb::Backups,
+    /// How far the restore of the cluster has come.
+    pub restore: v1::RestoreState,
     /// Whether enforced rules apply to loopback by default. They do not on the disks of earlier releases.
     pub guards_loopback: bool,
     /// What the other nodes have last reported about access.
     pub access: pb::KnownAccess,
+    /// The groups of the cluster, by id.
+    pub known_groups: Vec<pb::KnownGroup>,
 }
 
 /// Reads the identity, or creates one if the disk is empty. It is durable on return.
@@ -47,8 +53,10 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
             operator_epoch: record.operator_epoch,
             draining: record.draining,
             backups: record.backups.unwrap_or_default(),
+            restore: v1::RestoreState::decode(&record.restore_state[..]).map_err(std::io::Error::other)?,
             guards_loopback: record.guards_loopback,
             access: record.access.unwrap_or_default(),
+            known_groups: record.known_groups,
         });
     }
     let identity = NodeIdentity {
@@ -58,8 +66,10 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
         operator_epoch: 0,
         draining: false,
         backups: pb::Backups::default(),
+        restore: v1::RestoreState::default(),
         guards_loopback: true,
         access: pb::KnownAccess::default(),
+        known_groups: Vec::new(),
     };
     save(engine, &identity).await?;
     Ok(identity)
@@ -77,8 +87,10 @@ pub async fn save(engine: &Engine, identity: &NodeIdentity) -> std::io::Result<(
         operator_epoch: identity.operator_epoch,
         draining: identity.draining,
         backups: Some(identity.backups.clone()).filter(|known| *known != pb::Backups::default()),
+        restore_state: identity.restore.encode_to_vec(),
         guards_loopback: identity.guards_loopback,
         access: Some(identity.access.clone()),
+        known_groups: identity.known_groups.clone(),
     };
     engine.write(vec![records::identity_op(&record)]).await
 }

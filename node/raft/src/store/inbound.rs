@@ -42,6 +42,13 @@ impl Inbound for StoreInbound {
         if let Some(pb::message::Body::HistoryQuery(_)) = message.body {
             return store.answer_history(&message, &reply);
         }
+        if let Some(pb::message::Body::GroupEnd(end)) = message.body {
+            return drop(tokio::spawn(store.note_end(end)));
+        }
+        if let Some(pb::message::Body::FateQuery(query)) = &message.body {
+            let body = Some(pb::message::Body::Fates(store.fates(query)));
+            return reply.send(pb::Message { call: message.call, body, ..Default::default() });
+        }
         if let Some(pb::message::Body::CreateReplica(create)) = message.body {
             tokio::spawn(async move {
                 store.create_replica(message.group_id, message.generation, message.call, create, reply).await

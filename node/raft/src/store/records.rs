@@ -51,12 +51,11 @@ pub(super) fn replica_tombstone(engine: &Engine, group: GroupId) -> io::Result<O
     get(engine, MetaKey::ReplicaTombstone(group))
 }
 
-/// The groups of which this node has destroyed replicas.
-pub(super) fn replica_tombstones(engine: &Engine) -> io::Result<Vec<GroupId>> {
+/// Those of all groups.
+pub(super) fn replica_tombstones(engine: &Engine) -> io::Result<Vec<pb::ReplicaTombstone>> {
     let (from, to) = disk_format::replica_tombstones_range();
     let records = engine.scan(Family::Meta, &from, &to);
-    let group = |record: pb::ReplicaTombstone| GroupId(record.group_id);
-    records.map(|item| disk_format::decode_record(&item?.1).map(group)).collect()
+    records.map(|item| disk_format::decode_record(&item?.1)).collect()
 }
 
 pub(super) fn replica_tombstone_op(record: &pb::ReplicaTombstone) -> WriteOp {

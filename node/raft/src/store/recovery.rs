@@ -2,6 +2,8 @@
 
 pub(super) mod backup;
 pub(super) mod origin;
+mod owners;
 mod restore;
+mod restore_state;
 mod revive;
 mod seed;

@@ -1,12 +1,18 @@
 //! Creates shards, and keeps them apart from numbered groups. Those may have any id until the cluster has a catalog.
 
 use super::Store;
+use bytes::Bytes;
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_contract::records::{Hasher, head};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::ShardNote;
+use dtkv_node_machine::machine::Machine;
+use futures::stream::{self, BoxStream, StreamExt};
+use prost::Message;
 use std::time::Duration;
 
 const DEFINE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,6 +31,20 @@ pub(super) fn check_id(id: GroupId, shard: &v1::Shard) -> Result<(), Failure> {
     Err(Failure::invalid(format!(
         "{id} cannot be shard {number} of {keyspace:.128}; create or restore the keyspace as a whole"
     )))
+}
+
+/// What a backup of this shard would contain if it had no keys.
+pub(super) fn empty_records(
+    shard: &v1::Shard,
+) -> (BoxStream<'static, Result<Bytes, Failure>>, v1::RecordsSum) {
+    let (mut machine, mut hasher, mut chunks) = (Machine::default(), Hasher::default(), Vec::new());
+    machine.note_shard(Some(&ShardNote { level: shard.level, definition: shard.encode_to_vec().into() }));
+    for (key, record) in machine.records() {
+        let chunk = Bytes::from([&head(&key, &record)[..], &key, &record].concat());
+        hasher.add_chunk(&chunk, 1);
+        chunks.push(Ok(chunk));
+    }
+    (stream::iter(chunks).boxed(), hasher.sum())
 }
 
 impl Store {

@@ -18,7 +18,8 @@ pub(super) async fn run(store: Weak<Inner>) {
 
 impl Store {
     async fn sweep(&self) -> io::Result<()> {
-        for group in records::replica_tombstones(&self.0.engine)? {
+        for tombstone in records::replica_tombstones(&self.0.engine)? {
+            let group = GroupId(tombstone.group_id);
             let _changing = self.0.changing.lock().await;
             let is_restoring = self.0.restoring.lock().contains(&group);
             if !is_restoring

@@ -1,7 +1,9 @@
 //! Groups on real engines and a real transport, with several nodes in one process.
 
+mod catch_up;
 mod cost;
 mod expiry;
+mod first_index;
 mod format;
 mod harness;
 mod leadership;

@@ -74,10 +74,15 @@ async fn evict_leaders(store: Store) {
     let has_rules =
         |node: &NodeId| transport.options().entrance.peers.has_rules(*node) && transport.is_connected(*node);
     let hand_over = async |group: Group| {
-        if store.evicts_to_any_voter() {
-            // While the disk is stalled, a group may not even notice that another node leads it.
+        if store.is_disk_stalled() {
+            // Any voter is better. The group may not even notice that another node leads it.
             let _ = tokio::time::timeout(EVICTION_TIMEOUT, group.hand_over(EVICTION_TIMEOUT)).await;
-        } else if store.is_evicting_leaders()
+            return;
+        }
+        if store.is_asked_to_evict() {
+            let _ = tokio::time::timeout(EVICTION_TIMEOUT, group.hand_over_to_taker(EVICTION_TIMEOUT)).await;
+        }
+        if store.lacks_rules()
             && group.is_leader()
             && let Some(to) = group.successors().into_iter().find(has_rules)
         {

@@ -1,15 +1,17 @@
 //! Creating a cluster, and adding nodes to it.
 
 use super::report::{Confirmation, InitTable};
-use super::{cluster_id, external, loss, patient};
+use super::{check_all, cluster_id, external, loss, patient};
 use crate::args::ClusterCommand;
 use crate::context::Context;
 use crate::output::nodes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Admin, ClusterInit, InitProgress, NodeInfo};
-use dtkv_client::v1::NodeAddress;
+use dtkv_client::admin::{ClusterInit, InitProgress, NodeAdmin, NodeInfo};
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{IdentityResponse, NodeAddress};
+use futures::TryFutureExt;
 use futures::future::join_all;
 use serde_json::json;
 
@@ -74,12 +76,14 @@ fn progress_line(step: &InitProgress) -> String {
 async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
-    let old: Vec<_> = admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
+    let (removed, old): (Vec<_>, Vec<_>) = admin.nodes().await?.into_iter().partition(|node| node.tombstone);
+    let removed: Vec<u64> = removed.iter().map(|node| node.address.node_id).collect();
     let mut all: Vec<NodeAddress> = old.iter().map(|node| node.address.clone()).collect();
     let mut new = Vec::new();
     for address in &addresses {
         let identity =
             admin.node(address.as_str()).identity().await.map_err(|e| CommandError::from(e).at(address))?;
+        check_new(address, &identity, &cluster_id, &removed)?;
         let mut node = identity.address.unwrap_or_default();
         node.node_id = identity.node_id;
         if node.client_address.is_empty() {
@@ -98,27 +102,65 @@ async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, Co
         all.push(node.clone());
         new.push(node);
     }
-    for (address, node) in addresses.iter().zip(&new) {
-        let joined = admin.node(address.as_str()).join_cluster(&cluster_id, all.clone()).await;
-        joined.map_err(|e| CommandError::from(e).at(format!("n{}", node.node_id)))?;
-    }
-    let informed = join_all(old.iter().map(|node| async {
-        let place = format!("n{} does not know the new nodes yet; repeat the command", node.address.node_id);
-        introduce(&admin, node, &new).await.map_err(|e| CommandError::from(e).at(place))
-    }));
-    if let Some(error) = informed.await.into_iter().filter_map(Result::err).max_by_key(|error| error.exit) {
-        return Err(error);
-    }
+    let joins = addresses.iter().zip(&new).map(|(address, node)| {
+        join(admin.node(address.as_str()).expecting(node.node_id), &cluster_id, &all, &removed)
+            .map_err(move |error| error.context(format!("n{}", node.node_id)))
+    });
+    check_all(join_all(joins).await, "only some of the nodes have joined; repeat the command")?;
     let ids: Vec<u64> = new.iter().map(|node| node.node_id).collect();
     let text = format!("{} joined cluster {cluster_id}", nodes(&ids));
-    context.print(&Confirmation::new(text, json!({ "cluster_id": cluster_id, "nodes": ids })))?;
+    let (answering, silent): (Vec<_>, Vec<_>) = old.iter().partition(|node| node.identity.is_ok());
+    for NodeInfo { address, .. } in answering {
+        admin.node(address.client_address.as_str()).add_nodes(new.clone()).await.map_err(|error| {
+            CommandError::after(
+                &error,
+                format!("{text}, but n{} does not know that; repeat the command", address.node_id),
+            )
+        })?;
+    }
+    admin.share_groups().await;
+    let silent: Vec<u64> = silent.iter().map(|node| node.address.node_id).collect();
+    context.print(&Confirmation::new(
+        text,
+        json!({ "cluster_id": cluster_id, "nodes": ids, "silent": silent }),
+    ))?;
+    for id in silent {
+        eprintln!(
+            "dtkv: note: n{id} does not answer; if it comes back, repeat the command to tell it of the new nodes"
+        );
+    }
     Ok(Exit::Done)
 }
 
-async fn introduce(admin: &Admin, node: &NodeInfo, new: &[NodeAddress]) -> Result<(), Error> {
-    // Do not wait again for a node that has just failed to answer.
-    node.identity.as_ref().map_err(Error::clone)?;
-    admin.node(node.address.client_address.as_str()).add_nodes(new.to_vec()).await
+fn check_new(
+    address: &str,
+    node: &IdentityResponse,
+    cluster_id: &str,
+    removed: &[u64],
+) -> Result<(), CommandError> {
+    let why = if removed.contains(&node.node_id) {
+        format!("has the node id {}, which was removed for good", node.node_id)
+    } else if !node.cluster_id.is_empty() && node.cluster_id != cluster_id {
+        format!("belongs to cluster {}", node.cluster_id)
+    } else {
+        return Ok(());
+    };
+    Err(CommandError::refused(format!(
+        "{address} {why}; start it with a new id and an empty data directory; nothing was changed"
+    )))
+}
+
+/// The new node must refuse the removed ones too.
+async fn join(node: NodeAdmin, cluster_id: &str, all: &[NodeAddress], removed: &[u64]) -> Result<(), Error> {
+    node.join_cluster(cluster_id, all.to_vec()).await?;
+    for id in removed {
+        match node.tombstone(*id).await {
+            // It has joined earlier, and is in a group with that node.
+            Err(error) if error.reason() == Reason::Precondition => {}
+            outcome => outcome.map_err(|error| error.after("it has joined; repeat the command"))?,
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! The addresses of nodes for clients outside the nodes' network.
 
-use super::patient;
 use super::report::Confirmation;
+use super::{check_all, patient};
 use crate::context::Context;
 use crate::output::count;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::Error;
 use dtkv_client::admin::{Admin, NodeInfo};
 use dtkv_client::v1::ExternalAddress;
 use futures::future::join_all;
@@ -42,16 +43,12 @@ pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exi
         addresses.into_iter().map(|(node_id, address)| ExternalAddress { node_id, address }).collect();
     let (admin, wanted) = (&admin, &wanted);
     let sent = join_all(nodes.iter().map(|node| async move {
-        let at = format!("n{} still has the old addresses; repeat the command", node.address.node_id);
-        let call = async {
-            node.identity.as_ref().map_err(dtkv_client::Error::clone)?;
-            admin.node(&*node.address.client_address).set_external_addresses(wanted.clone()).await
-        };
-        call.await.map_err(|error| CommandError::from(error).at(at))
+        let at = |error: &Error| error.context(format!("n{}", node.address.node_id));
+        node.identity.as_ref().map_err(at)?;
+        let set = admin.node(&*node.address.client_address).set_external_addresses(wanted.clone()).await;
+        set.map(drop).map_err(|error| at(&error))
     }));
-    if let Some(error) = sent.await.into_iter().filter_map(Result::err).max_by_key(|error| error.exit) {
-        return Err(error);
-    }
+    check_all(sent.await, "only some nodes have the new addresses; repeat the command")?;
     let text = match wanted.len() {
         0 => format!("external addresses removed from {}", count(nodes.len(), "node")),
         some => {

@@ -15,6 +15,7 @@ use dtkv_client::admin::{KeyspaceView, NewKeyspace};
 use dtkv_client::keyspace::check_name;
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::keyspace::State;
 use serde_json::{Value, json};
 
 type Outcome = Result<Confirmation, CommandError>;
@@ -44,7 +45,9 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
         KeyspaceCommand::Destroy { name, yes, despite_operator } => {
             destroy(context, &name, yes, despite_operator).await?
         }
-        KeyspaceCommand::Repair { lost } => repair(context, &lost).await?,
+        KeyspaceCommand::Repair { lost, accept_loss, shard } => {
+            repair(context, &lost, accept_loss.as_deref(), &shard).await?
+        }
     };
     context.print(&report)?;
     Ok(Exit::Done)
@@ -95,15 +98,54 @@ async fn destroy(context: &Context, name: &str, yes: bool, despite_operator: boo
     }
 }
 
-async fn repair(context: &Context, lost: &[u64]) -> Outcome {
+async fn repair(context: &Context, lost: &[u64], accept_loss: Option<&str>, shards: &[u32]) -> Outcome {
+    if let Some(name) = accept_loss {
+        // A mistyped name must not cost any node.
+        find(context, name).await?;
+    }
     let admin = overruling(context).await?;
     if !lost.is_empty() {
-        admin.remove_lost(lost).await?;
+        super::node::remove_lost(&admin, lost).await?;
     }
-    let written = admin.catalog_repair().await.map_err(explained)?;
-    let lines: String = written.iter().map(|entry| repaired(entry) + "\n").collect();
-    let json = json!({ "repaired": written.iter().map(json_of).collect::<Value>() });
-    Ok(Confirmation::new(lines + "the catalog lists every keyspace that the nodes have", json))
+    let failed = |error: Error| match lost {
+        [] => explained(error),
+        _ => explained(error.after("the lost nodes are removed for good")),
+    };
+    let written = admin.catalog_repair().await.map_err(failed)?;
+    let mut lines: Vec<String> = written.iter().map(repaired).collect();
+    lines.push("the catalog lists every keyspace that the nodes have".into());
+    let mut json = json!({ "repaired": written.iter().map(json_of).collect::<Value>() });
+    if let Some(name) = accept_loss {
+        let given_up = admin.keyspace_give_up_shards(name, shards).await;
+        let given_up = given_up.map_err(|error| match written.is_empty() {
+            true => failed(error),
+            false => explained(error.after("the catalog is repaired")),
+        })?;
+        lines.extend(
+            given_up.iter().map(|shard| format!("shard {shard} of {name} starts again without keys")),
+        );
+        lines.extend(given_up.is_empty().then(|| format!("no shard of {name} had to be given up")));
+        json["given_up_shards"] = given_up.into();
+    }
+    note_lost_shards(context).await;
+    Ok(Confirmation::new(lines.join("\n"), json))
+}
+
+/// The repair has succeeded, whatever becomes of this.
+async fn note_lost_shards(context: &Context) {
+    let admin = context.admin().with_shards();
+    let Ok((report, listed)) = tokio::try_join!(admin.groups(), admin.keyspaces(false)) else { return };
+    let is_lost = |id: u32| report.groups.binary_search_by_key(&id, |group| group.group_id).is_err();
+    for entry in listed.keyspaces.iter().filter(|entry| entry.state() == State::Ready) {
+        let (name, lost) = (&entry.name, entry.group_ids().filter(|id| is_lost(*id)).count());
+        if lost > 0 {
+            eprintln!(
+                "dtkv: note: {name} has lost {}; restore them with dtkv backup restore URL --keyspaces {name}, or give \
+                 up their keys with --accept-loss {name}",
+                count(lost, "shard")
+            );
+        }
+    }
 }
 
 /// Describes an entry that a repair has written.

@@ -49,13 +49,16 @@ pub async fn accept(
         // This is always a human decision, even if an operator manages the cluster.
         let epochs = known.into_iter().filter_map(|node| node.identity.ok());
         let admin = admin.with_epoch(epochs.map(|identity| identity.operator_epoch).max().unwrap_or(0));
-        for (group, (newest, nodes)) in &calls {
-            for node in nodes {
-                let accepted = admin.node(*node).accept_loss(*group, &cluster_id, *newest).await;
-                accepted.map_err(|e| {
-                    CommandError::from(e).at(format!("g{group} on n{node}; repeat the command"))
-                })?;
-            }
+        let steps = calls
+            .iter()
+            .flat_map(|(group, (newest, nodes))| nodes.iter().map(move |node| (group, newest, node)));
+        for (done, (group, newest, node)) in steps.enumerate() {
+            let accepted = admin.node(*node).accept_loss(*group, &cluster_id, *newest).await;
+            let at = format!("g{group} on n{node}; repeat the command");
+            accepted.map_err(|error| match done {
+                0 => CommandError::from(error).at(at),
+                _ => CommandError::after(&error, format!("the loss is partly accepted, but not for {at}")),
+            })?;
         }
     }
     let mut lines: Vec<String> = plan

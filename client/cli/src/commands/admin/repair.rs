@@ -42,7 +42,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
     let sent = join_all(others.iter().map(async |&node| {
         let at =
             format!("the repair has begun, but n{node} has not confirmed it; see dtkv group members {id}");
-        admin.node(node).repair_replica(id, from).await.map_err(|error| CommandError::from(error).at(at))
+        admin.node(node).repair_replica(id, from).await.map_err(|error| CommandError::after(&error, at))
     }));
     sent.await.into_iter().collect::<Result<(), CommandError>>()?;
     let repaired: Vec<u64> = others.iter().copied().chain([from]).collect();

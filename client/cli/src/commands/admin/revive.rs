@@ -1,10 +1,14 @@
 //! `group revive`: the way back for groups that have lost their quorum for good.
 
+mod compare;
+
 use super::report::Confirmation;
 use super::{belongs, keyspace, overruling, patient, step_timeout};
 use crate::args::ReviveArgs;
+use crate::commands::backup::open_backup;
 use crate::context::Context;
 use crate::output::{count, nodes};
+use compare::Comparison;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
@@ -17,19 +21,33 @@ use serde_json::{Value, json};
 
 pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, CommandError> {
     let admin = patient(context);
-    let proposal = admin.propose_revival(&args.lost, &args.ids).await?;
+    let mut proposal = admin.propose_revival(&args.lost, &args.ids).await?;
+    let compared = match &args.backup {
+        Some(url) => {
+            Comparison::new(&open_backup(&context.settings, url, &args.storage).await?, &mut proposal)?
+        }
+        None => Comparison::default(),
+    };
+    let mut missing = admin.endangered_by(&args.lost).await?.missing;
+    missing.retain(|(id, _)| !proposal.unusable.contains(id));
     let (hash, is_empty) = (proposal.hash(), proposal.revivals.is_empty());
     let mut lines: Vec<String> = proposal.revivals.iter().map(describe).collect();
+    lines.extend(compared.lines);
     lines.extend(
         proposal
             .unusable
             .iter()
             .map(|id| format!("g{id}: no usable replica is left; restore it from a backup.")),
     );
+    lines.extend(missing.iter().map(|(id, name)| match *id {
+        CATALOG_GROUP => format!("No replica is left of {name}; rebuild it with dtkv keyspace repair."),
+        _ => format!("No replica is left of {name}; restore it from a backup."),
+    }));
+    let needs_restore = !proposal.unusable.is_empty() || !compared.outdated.is_empty();
     let is_done = match args.approve.map(|typed| typed.to_ascii_lowercase()) {
         None if is_empty => {
             lines.push("There is no group to revive.".into());
-            proposal.unusable.is_empty()
+            !needs_restore && missing.is_empty()
         }
         None => {
             let lost = nodes(&proposal.lost_nodes);
@@ -41,10 +59,14 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
         }
         Some(approved) => {
             check_approval(&admin, &proposal, &approved).await?;
-            let carried_out = carry_out(context, &proposal, &mut lines).await;
-            let is_repaired = carried_out
-                .map_err(|error| error.then("Some groups may have been revived. Repeat the command."))?;
-            is_repaired && proposal.unusable.is_empty()
+            admin.remove_lost(&proposal.lost_nodes).await?;
+            let removed = format!("Removed for good: {}.", nodes(&proposal.lost_nodes));
+            lines.push(removed.clone());
+            let is_repaired = carry_out(context, &proposal, &mut lines).await.map_err(|error| {
+                let advice = "Repeat the command. Groups that are not revived yet may need a new approval.";
+                CommandError::unfinished(error.message()).then(removed).then(advice)
+            })?;
+            is_repaired && !needs_restore
         }
     };
     let entry = |revival: &Revival| {
@@ -55,7 +77,11 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
         })
     };
     let groups: Value = proposal.revivals.iter().map(entry).collect();
-    let json = json!({ "proposal": (!is_empty).then_some(hash), "groups": groups, "unusable": proposal.unusable, "done": is_done });
+    let missing: Vec<u32> = missing.iter().map(|(id, _)| *id).collect();
+    let json = json!({
+        "proposal": (!is_empty).then_some(hash), "groups": groups, "unusable": proposal.unusable, "missing": missing,
+        "older_than_backup": compared.outdated, "done": is_done,
+    });
     context.print(&Confirmation::new(lines.join("\n"), json))?;
     Ok(if is_done { Exit::Done } else { Exit::Refused })
 }
@@ -81,16 +107,10 @@ async fn check_approval(admin: &Admin, proposal: &Proposal, approved: &str) -> R
 }
 
 /// Returns false if the catalog still needs a repair.
-async fn carry_out(
-    context: &Context,
-    proposal: &Proposal,
-    lines: &mut Vec<String>,
-) -> Result<bool, CommandError> {
+async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<String>) -> Result<bool, Error> {
     let admin = patient(context);
     let (lost, mut left) = (&proposal.lost_nodes, admin.nodes().await?);
     left.retain(|node| belongs(node) && !lost.contains(&node.address.node_id));
-    admin.remove_lost(lost).await?;
-    lines.push(format!("Removed for good: {}.", nodes(lost)));
     admin.revive(proposal).await?;
     let groups = admin.groups().await?.groups;
     let revived = groups.iter().filter(|group| !group.is_numbered() && revived_by(proposal, group).is_some());

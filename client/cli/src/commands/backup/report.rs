@@ -1,25 +1,26 @@
 //! The output of the commands for backups.
 
-use crate::output::{count, count_of, pairs, show, size, table};
+use super::ERROR_CHARS_MAX;
+use super::prune::Pruned;
+use crate::output::{count, pairs, show_short, size, table};
 use dtkv_backup::catalog::{Catalog, Listed};
-use dtkv_backup::manifest::{Group, Keyspace, Manifest};
-use dtkv_backup::put_back::Outcome;
-use dtkv_backup::{Backup, Location, restore};
+use dtkv_backup::manifest::{Group, Keyspace, Manifest, Missing, some_of};
+use dtkv_backup::{Backup, Location};
 use dtkv_cli::report::Confirmation;
-use dtkv_client::explain;
-use dtkv_client::v1::Code;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 fn summary(location: &Location, manifest: &Manifest, groups: usize, bytes: u64) -> Value {
     json!({
         "id": manifest.id, "cluster_id": manifest.cluster_id, "url": location.to_string(), "groups": groups,
         "whole": manifest.whole, "bytes": bytes, "key_id": manifest.key_id, "version": manifest.version,
         "began_at": manifest.began_at, "ended_at": manifest.ended_at, "keyspaces": manifest.keyspaces.len(),
+        "missing": manifest.missing.len(),
     })
 }
 
 /// A text, and as JSON the summary of the backup with further fields.
-fn about<const N: usize>(backup: &Backup, text: &str, fields: [(&str, Value); N]) -> Confirmation {
+pub fn about<const N: usize>(backup: &Backup, text: &str, fields: [(&str, Value); N]) -> Confirmation {
     let Backup { location, manifest, .. } = backup;
     let mut json = summary(location, manifest, manifest.groups.len(), manifest.stored_bytes());
     json["manifest_sha256"] = json!(backup.manifest_sha256);
@@ -36,7 +37,7 @@ fn extent(manifest: &Manifest) -> String {
 }
 
 /// `8 groups`, `2 keyspaces`, or both.
-fn groups_and(groups: usize, others: usize, noun: &str) -> String {
+pub fn groups_and(groups: usize, others: usize, noun: &str) -> String {
     match (groups, others) {
         (_, 0) => count(groups, "group"),
         (0, _) => count(others, noun),
@@ -44,45 +45,51 @@ fn groups_and(groups: usize, others: usize, noun: &str) -> String {
     }
 }
 
-pub fn created(backup: &Backup, pruned: Result<usize, String>) -> Confirmation {
-    let pruning = match &pruned {
-        Ok(0) => String::new(),
-        Ok(removed) => format!("{} removed", count(*removed, "old backup")),
-        Err(error) => format!("old backups were not removed: {error}"),
+pub fn created(backup: &Backup, pruned: &Pruned) -> Confirmation {
+    let (manifest, lack) = (&backup.manifest, lack(&backup.manifest));
+    let state = if lack.is_some() { "is usable, but not whole" } else { "is complete" };
+    let mut lines = vec![format!("{} {state}: {}", backup.location, extent(manifest))];
+    lines.extend(lack.clone());
+    lines.extend(destroyed(manifest));
+    if !pruned.removed.is_empty() {
+        lines.push(format!("{} removed", count(pruned.removed.len(), "old backup")));
+    }
+    lines.extend(pruned.error.iter().map(|error| format!("old backups were not removed: {error}")));
+    let short = |text: Option<String>| json!(text.map(|text| show_short(text.as_bytes(), ERROR_CHARS_MAX)));
+    let fields = [
+        ("pruned", json!(pruned.removed.len())),
+        ("prune_error", short(pruned.error.clone())),
+        ("not_whole", short(lack)),
+        ("destroyed", json!(manifest.destroyed.len())),
+    ];
+    about(backup, &lines.join("\n"), fields)
+}
+
+/// What a backup of the cluster lacks, why, and what to do.
+fn lack(manifest: &Manifest) -> Option<String> {
+    let mut by_cause = BTreeMap::<_, Vec<&String>>::new();
+    for Missing { name, is_lost, why, .. } in &manifest.missing {
+        by_cause.entry((*is_lost, why)).or_default().push(name);
+    }
+    let line = |((is_lost, why), names): ((bool, &String), Vec<&String>)| {
+        let advice =
+            if is_lost { "; restore that, or name it with dtkv backup create --accept-loss" } else { "" };
+        format!("it lacks {}: {why}{advice}", some_of(names.into_iter()))
     };
-    let text = format!("{} is complete: {}\n{pruning}", backup.location, extent(&backup.manifest));
-    about(
-        backup,
-        &text,
-        [("pruned", json!(pruned.as_ref().unwrap_or(&0))), ("prune_error", json!(pruned.err()))],
-    )
+    (!by_cause.is_empty()).then(|| Vec::from_iter(by_cause.into_iter().map(line)).join("\n"))
+}
+
+fn destroyed(manifest: &Manifest) -> Option<String> {
+    let names = some_of(manifest.destroyed.iter());
+    (!names.is_empty()).then(|| format!("left out, because destroyed during the backup: {names}"))
 }
 
 pub fn verified(backup: &Backup) -> Confirmation {
     about(backup, &format!("{} is undamaged: {}", backup.location, extent(&backup.manifest)), [])
 }
 
-pub fn restored(
-    backup: &Backup,
-    &restore::Outcome { groups, shards, earlier }: &restore::Outcome,
-) -> Confirmation {
-    let mut text = format!("{} restored from {}", groups_and(groups, shards, "shard"), backup.location);
-    if earlier > 0 {
-        text += &format!("\n{} left unchanged, restored from it by an earlier run", count(earlier, "group"));
-    }
-    about(
-        backup,
-        &text,
-        [
-            ("restored", json!(groups)),
-            ("restored_shards", json!(shards)),
-            ("restored_earlier", json!(earlier)),
-        ],
-    )
-}
-
 pub fn list(catalog: &Catalog) -> Confirmation {
-    let row = |Listed { location, manifest, groups, bytes }: &Listed| {
+    let row = |Listed { location, manifest, groups, bytes, .. }: &Listed| {
         let groups = format!("{} {}", if manifest.whole { "all" } else { "only" }, groups.len());
         let key = manifest.key_id.clone().unwrap_or("-".into());
         [
@@ -115,6 +122,7 @@ pub fn details(backup: &Backup) -> Confirmation {
         ("key", manifest.key_id.clone().unwrap_or("not encrypted".into())),
         ("version", manifest.version.clone()),
     ]);
+    text.extend(lack(manifest).into_iter().chain(destroyed(manifest)).map(|line| line + "\n"));
     let row = |group: &Group| {
         let numbers = [group.id.into(), group.index, group.voters.into(), group.records]
             .map(|number| number.to_string());
@@ -123,11 +131,25 @@ pub fn details(backup: &Backup) -> Confirmation {
     let header = ["GROUP", "INDEX", "VOTERS", "RECORDS", "MEMORY", "SIZE"];
     if !manifest.keyspaces.is_empty() {
         text += &format!("\n{}", keyspaces_table(&manifest.keyspaces));
+        text += &format!("\n{}", shards_table(&manifest.keyspaces));
     }
     if !manifest.groups.is_empty() {
         text += &format!("\n{}", table(&header, &[0, 1, 2, 3, 4, 5], manifest.groups.iter().map(row)));
     }
     about(backup, &text, [("manifest", json!(manifest))])
+}
+
+fn shards_table(keyspaces: &[Keyspace]) -> String {
+    let mut rows = Vec::new();
+    for Keyspace { name, shards, .. } in keyspaces {
+        for (shard, number) in shards.iter().zip(0..) {
+            let numbers = [number, shard.id.into(), shard.index, shard.voters.into(), shard.records];
+            rows.push(Vec::from_iter(
+                [name.clone()].into_iter().chain(numbers.map(|it: u64| it.to_string())),
+            ));
+        }
+    }
+    table(&["KEYSPACE", "SHARD", "GROUP", "INDEX", "VOTERS", "RECORDS"], &[1, 2, 3, 4, 5], rows)
 }
 
 fn keyspaces_table(keyspaces: &[Keyspace]) -> String {
@@ -146,38 +168,4 @@ fn keyspaces_table(keyspaces: &[Keyspace]) -> String {
     };
     let header = ["KEYSPACE", "DEPTH", "SHARDS", "QUOTA", "RECORDS", "MEMORY", "SIZE"];
     table(&header, &[1, 2, 3, 4, 5, 6], keyspaces.iter().map(row))
-}
-
-pub fn pruned(folders: &[Location], is_dry: bool) -> Confirmation {
-    let urls: Vec<String> = folders.iter().map(Location::to_string).collect();
-    let total =
-        format!("{} {}", count(urls.len(), "backup"), if is_dry { "would be removed" } else { "removed" });
-    Confirmation::new(
-        [&urls[..], &[total]].concat().join("\n"),
-        json!({ "removed": urls, "dry_run": is_dry }),
-    )
-}
-
-pub fn put_back(outcome: &Outcome) -> Confirmation {
-    let Outcome { values, directories, temporary, existing, refused, left } = outcome;
-    let why = |code: Code| if code == Code::CasMismatch { "exists" } else { explain(code) };
-    let mut text: String =
-        left.iter().map(|(key, code)| format!("{}: {}\n", show(key), why(*code))).collect();
-    text += &format!(
-        "{} and {} put back",
-        count_of(*values, "value", "values"),
-        count_of(*directories, "directory", "directories")
-    );
-    for (number, what) in
-        [(existing, "existing kept"), (refused, "refused"), (temporary, "temporary left out")]
-    {
-        text.extend((*number > 0).then(|| format!(", {number} {what}")));
-    }
-    let left: Value =
-        left.iter().map(|(key, code)| json!({ "key": show(key), "code": code.as_str_name() })).collect();
-    let json = json!({
-        "values": values, "directories": directories, "temporary": temporary, "existing": existing, "refused": refused,
-        "left": left,
-    });
-    Confirmation::new(text, json)
 }

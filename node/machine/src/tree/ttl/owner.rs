@@ -23,6 +23,14 @@ pub struct OwnedQuery<'a> {
     pub keys_only: bool,
 }
 
+/// The numbers of an owner's nodes that a keep-alive has not treated as usual.
+#[derive(Clone, Copy, Default)]
+pub(in crate::tree) struct Exceptions {
+    forbidden: usize,
+    inherited_locks: usize,
+    inherited_nodes: usize,
+}
+
 impl Tree {
     /// Lists one page of the client's temporary nodes and lock entries, sorted by key.
     ///
@@ -41,7 +49,8 @@ impl Tree {
     }
 
     /// Restarts the TTLs of the client's temporary nodes and held locks, and returns their number.
-    /// Entries that wait for a lock keep their original time limit.
+    /// Entries that wait for a lock keep their original time limit, and so do [inherited](super::inherited) locks.
+    /// With the flag `recursive`, which only leaders set, the number also leaves out inherited temporary nodes.
     ///
     /// The code is `FORBIDDEN` if the caller may not write some of them, so that it does not rely on those.
     pub(in crate::tree) fn keep_alive(
@@ -55,13 +64,29 @@ impl Tree {
         // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
         // is set after the first one begins with this entry anyway.
         if !self.ttls.renewed.contains_key(&owner) {
-            let mut owned = self.writable_slots(at, op, &owner);
-            owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
-            owned.iter().for_each(|slot| self.renew(at, *slot));
-            self.ttls.renewed.insert(owner, held.saturating_sub(owned.len()));
+            let exceptions = self.renew_owned(at, op, &owner);
+            self.ttls.renewed.insert(owner, exceptions);
         }
-        let left_out = self.ttls.renewed[&owner];
-        (if left_out == 0 { Code::Success } else { Code::Forbidden }, held.saturating_sub(left_out) as u32)
+        let Exceptions { forbidden, inherited_locks, inherited_nodes } = self.ttls.renewed[&owner];
+        let left_out = forbidden + inherited_locks + if op.recursive { inherited_nodes } else { 0 };
+        (if forbidden == 0 { Code::Success } else { Code::Forbidden }, held.saturating_sub(left_out) as u32)
+    }
+
+    fn renew_owned(&mut self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Exceptions {
+        let mut owned = self.writable_slots(at, op, owner);
+        owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
+        let forbidden = self.ttls.held_count(owner).saturating_sub(owned.len());
+        let mut exceptions = Exceptions { forbidden, ..Exceptions::default() };
+        for slot in owned {
+            let is_inherited = self.is_inherited(at, slot);
+            if is_inherited && self.slab[slot].lock {
+                exceptions.inherited_locks += 1;
+            } else {
+                exceptions.inherited_nodes += usize::from(is_inherited);
+                self.renew(at, slot);
+            }
+        }
+        exceptions
     }
 
     /// Removes everything that the client owns, in key order, and returns the number of nodes. A

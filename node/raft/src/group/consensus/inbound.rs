@@ -206,6 +206,7 @@ where
 }
 
 /// A request inside openraft. Its answer is sent after the answers of all requests before it.
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for every answer")]
 enum Step {
     Asked(BoxFuture<'static, ReadyReply>),
     Answered(ReadyReply),

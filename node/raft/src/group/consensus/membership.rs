@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 /// A learner may become a voter if it is at most this many entries behind.
 pub(super) const PROMOTION_LAG_ENTRIES_MAX: u64 = 1000;
-/// How long a change waits for the first entry to reach new voters that its quorum needs.
-const FIRST_ENTRY_WITHIN: Duration = Duration::from_secs(3);
+/// How long a change waits for its new voters to catch up.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(3);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
 type ChangeResult =
@@ -76,7 +76,7 @@ impl Group {
     ///
     /// # Errors
     /// NOT_LEADER, INVALID_ARGUMENT or PRECONDITION, as a change would return it.
-    pub fn check_before_change(
+    pub async fn check_before_change(
         &self,
         expected_config_index: u64,
         voters: &BTreeSet<NodeId>,
@@ -84,14 +84,15 @@ impl Group {
     ) -> Result<(), Failure> {
         let current = self.effective_config()?;
         self.check_config_index(&current, expected_config_index)?;
-        self.check_change(&current, voters, learners)
+        self.check_change(&current, voters, learners)?;
+        self.wait_for_new_voters(&current, voters).await
     }
 
     /// Changes the configuration by joint consensus, provided that it is still `expected_config_index`.
     /// Returns the index of the new configuration, which is committed.
     ///
     /// # Errors
-    /// NOT_LEADER, PRECONDITION (wrong index, unknown node, or a new voter that is far behind), or a timeout
+    /// NOT_LEADER, PRECONDITION (wrong index, unknown node, or a new voter that has not caught up), or a timeout
     /// with an unknown outcome.
     pub async fn change_membership(
         &self,
@@ -106,8 +107,7 @@ impl Group {
         if current.voters == voters && current.learners == learners && current.is_uniform {
             return Ok(current.log_id.index());
         }
-        self.check_before_change(expected_config_index, &voters, &learners)?;
-        self.wait_for_new_quorum(&current, &voters).await?;
+        self.check_before_change(expected_config_index, &voters, &learners).await?;
         let changed = self.change_in_steps(&current, voters, learners, clock::now() + timeout).await;
         changed.map_err(|failure| match self.config_log_id() == Some(current.log_id) {
             true => failure,
@@ -116,29 +116,20 @@ impl Group {
         })
     }
 
-    /// A learner may have no replica at all. If the new voters need it, the change could never be committed or taken back.
-    async fn wait_for_new_quorum(&self, current: &Config, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
-        let deadline = clock::now() + FIRST_ENTRY_WITHIN;
-        loop {
-            let empty: Vec<_> =
-                voters.difference(&current.voters).filter(|node| self.matched(**node).is_none()).collect();
-            let is_useless = |node: &&NodeId| empty.contains(node) || self.0.peers.is_lost(**node);
-            if empty.is_empty() || 2 * voters.iter().filter(is_useless).count() < voters.len() {
-                return Ok(());
-            }
-            if !self.is_leader() {
-                return Err(Failure::not_leader(self.id(), self.leader()));
-            }
-            if clock::now() >= deadline {
-                return Err(Failure::precondition(format!(
-                    "{} has not stored any entry of {}, and the new voters would need it; nothing was changed. Add it as a \
-                     learner, which creates its replica, and retry when it has caught up",
-                    empty[0],
-                    self.id()
-                )));
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    /// A voter without the data must not take the place of one that has it. And if the new quorum needed it, the change
+    /// could be neither committed nor taken back.
+    async fn wait_for_new_voters(&self, current: &Config, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
+        let new: Vec<NodeId> = voters.difference(&current.voters).copied().collect();
+        let deadline = clock::now() + CATCH_UP_WITHIN;
+        let Some(node) = self.find_laggard(&new, PROMOTION_LAG_ENTRIES_MAX, deadline).await? else {
+            return Ok(());
+        };
+        let (id, lag) = (self.id(), self.describe_lag(node));
+        Err(Failure::precondition(format!(
+            "a new voter of {id} must have caught up, but {lag}; nothing was changed. Run `dtkv group add-learner {} {}`, \
+             which creates its replica and waits for it, and retry",
+            id.0, node.0
+        )))
     }
 
     fn config_log_id(&self) -> Option<LogId> {
@@ -179,6 +170,10 @@ impl Group {
         at: LogId,
         deadline: Instant,
     ) -> Result<LogId, Failure> {
+        if let Change::AddNodes(nodes) = &change {
+            // An earlier replica on such a node may have had the log.
+            nodes.keys().for_each(|node| self.0.contact.forget_told(*node));
+        }
         let guard = [Precondition::LastMembershipLogId { last_membership_log_id: Some(at) }];
         let raft = self.raft();
         let change = raft.change_membership_if(change, retain, guard);
@@ -246,49 +241,24 @@ impl Group {
                 self.id()
             )));
         }
-        for node in voters.difference(&current.voters) {
-            if !current.members.contains(node) {
-                return Err(Failure::precondition(format!(
-                    "{node} must be a learner of {} first",
-                    self.id()
-                )));
+        match voters.difference(&current.members).next() {
+            Some(node) => {
+                Err(Failure::precondition(format!("{node} must be a learner of {} first", self.id())))
             }
-            let behind = self.entries_behind(*node);
-            if behind > PROMOTION_LAG_ENTRIES_MAX {
-                return Err(Failure::precondition(format!(
-                    "{node} is {behind} entries behind in {}; a new voter may be at most {PROMOTION_LAG_ENTRIES_MAX}",
-                    self.id()
-                )));
-            }
+            None => Ok(()),
         }
-        Ok(())
-    }
-
-    pub(super) fn entries_behind(&self, node: NodeId) -> u64 {
-        let last = self.0.raft.metrics().borrow_watched().last_log_index;
-        last.unwrap_or(0).saturating_sub(self.matched(node).map_or(0, |id| id.index()))
-    }
-
-    /// The last entry that the leader knows a member to have.
-    fn matched(&self, node: NodeId) -> Option<LogId> {
-        *self.0.raft.metrics().borrow_watched().replication.as_ref()?.get(&node)?
     }
 
     async fn wait_caught_up(&self, node: NodeId, timeout: Duration) -> Result<(), Failure> {
         let deadline = clock::now() + timeout;
-        while self.entries_behind(node) > PROMOTION_LAG_ENTRIES_MAX / 10 {
-            if !self.is_leader() {
-                return Err(Failure::not_leader(self.id(), self.leader()));
-            }
-            if clock::now() >= deadline {
-                let behind = self.entries_behind(node);
-                let message =
-                    format!("{node} was added to {} but is still {behind} entries behind", self.id());
-                return Err(Failure::new(Reason::Timeout, message).unknown());
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        if node == self.node_id()
+            || self.find_laggard(&[node], PROMOTION_LAG_ENTRIES_MAX / 10, deadline).await?.is_none()
+        {
+            return Ok(());
         }
-        Ok(())
+        let (id, lag) = (self.id(), self.describe_lag(node));
+        let message = format!("{node} was added to {id}, but {lag}; add it again to keep waiting");
+        Err(Failure::new(Reason::Timeout, message).unknown())
     }
 
     pub(super) fn effective_config(&self) -> Result<Config, Failure> {

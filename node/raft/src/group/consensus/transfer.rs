@@ -54,7 +54,7 @@ impl Group {
                 }
             }
             Some(node) => Err(Failure::precondition(format!("{node} is not a voter of {}", self.id()))),
-            None => self.offer_leadership_around(deadline).await,
+            None => self.offer_leadership_around(|_| true, deadline).await,
         }
     }
 
@@ -77,13 +77,37 @@ impl Group {
         self.offer_leadership(to, deadline).await.map(drop)
     }
 
-    /// Offers leadership to each voter for a slice of the time. Voters that do not answer get another turn after the
-    /// others. A leader that hands over takes no writes and sends no heartbeats, so it must not wait long for a node that
-    /// has just been started.
-    async fn offer_leadership_around(&self, deadline: Instant) -> Result<(NodeId, u64), Failure> {
+    /// Hands leadership over to a voter on a node that takes leaders. Without one, the leader stays and a parked group
+    /// keeps sleeping: a node that evicts its own leaders would only pass the group on, without end.
+    pub async fn hand_over_to_taker(&self, timeout: Duration) {
+        let takes = |node: &NodeId| self.0.peers.takes_leaders(*node);
+        if !self.is_leader() || !self.successors().iter().any(takes) {
+            return;
+        }
+        let deadline = clock::now() + timeout;
+        self.touch();
+        let transfer = async {
+            self.check_quorum()?;
+            self.write_clock().await;
+            self.offer_leadership_around(takes, deadline).await
+        };
+        if let Err(failure) = transfer.await {
+            tracing::warn!(group = %self.id(), %failure, "cannot hand over leadership");
+        }
+    }
+
+    /// Offers leadership to each voter that `may_lead` for a slice of the time. Voters that do not answer get another
+    /// turn after the others. A leader that hands over takes no writes and sends no heartbeats, so it must not wait long
+    /// for a node that has just been started.
+    async fn offer_leadership_around(
+        &self,
+        may_lead: impl Fn(&NodeId) -> bool,
+        deadline: Instant,
+    ) -> Result<(NodeId, u64), Failure> {
         let mut offered: Vec<NodeId> = Vec::new();
         loop {
             let mut candidates = self.successors();
+            candidates.retain(&may_lead);
             candidates.sort_by_key(|node| offered.iter().rposition(|earlier| earlier == node));
             let count = candidates.len() as u32;
             let target = match (self.choose_successor(candidates, deadline).await, offered.last()) {
@@ -170,13 +194,6 @@ impl Group {
                 return Ok(found);
             }
             tokio::time::sleep(PROGRESS_INTERVAL).await;
-        }
-    }
-
-    fn describe_lag(&self, node: NodeId) -> String {
-        match self.0.transport.is_sending_snapshot(node, self.id()) {
-            true => format!("{node} is receiving a snapshot"),
-            false => format!("{node} is not up to date (entries behind: {})", self.entries_behind(node)),
         }
     }
 

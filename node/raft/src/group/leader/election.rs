@@ -278,8 +278,9 @@ impl Group {
     fn next_attempt(&self, attempt: u32) -> Instant {
         let voted = self.0.search.last_vote.lock().map(|(_, at)| at + TURN);
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
-        let later =
-            Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
+        // In a new group, the preferred leader goes first.
+        let defers = self.is_damaged() || (attempt == 0 && self.awaits_first_leader());
+        let later = Duration::from_millis(if defers { self.0.options.election_timeout_max_ms } else { 0 });
         // A leader that has given up has the longest log, so it would win again unless it left the others some time.
         let offered = self.0.quorum.offered_at().filter(|_| self.0.raft.is_leader());
         let earliest = [voted, offered.map(|at| at + self.0.options.silence_max())].into_iter().flatten();

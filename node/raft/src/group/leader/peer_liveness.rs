@@ -291,6 +291,11 @@ impl PeerLiveness {
         Candidacy::rank(self.watch(node).candidacy.lock().as_ref())
     }
 
+    /// Whether the node takes leaders, or has not reported on that yet.
+    pub fn takes_leaders(&self, node: NodeId) -> bool {
+        self.rank(node).0
+    }
+
     /// Restarts the silence timers of all nodes, because this process itself was paused.
     pub fn excuse(&self) {
         let is_there = |peer: &&Arc<Peer>| peer.silence().is_some() && !peer.is_mute.load(Ordering::Relaxed);

@@ -10,6 +10,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::LogId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
+use dtkv_node_machine::machine::Inheritance;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -69,8 +70,8 @@ impl Group {
         )))
     }
 
-    /// Stops the replica, and writes the state at the end of its log under an epoch of its own. What the replica has
-    /// stored stays as it is, so it can be started again.
+    /// Stops the replica, and writes the state at the end of its log for the next generation, under an epoch of its own.
+    /// What the replica has stored stays as it is, so it can be started again.
     ///
     /// # Errors
     /// When the log ends elsewhere, the replica is damaged, or memory or the engine fails.
@@ -83,11 +84,12 @@ impl Group {
         self.check_log_end(end)?;
         let stored = dtkv_host::thread::spawn_blocking(move || {
             let machine = replica.final_machine(&log)?;
-            stored_state::store(
-                log.engine(),
-                (replica.id(), Database::State, epoch),
-                machine.records().map(Ok),
-            )
+            let mut inheritance = Inheritance::new(log.engine().format(), machine.tree.counters().clock_ms);
+            let records = machine.records().map(|(key, record)| {
+                let record = inheritance.pass_on(&key, &record).unwrap_or(record);
+                Ok((key, record))
+            });
+            stored_state::store(log.engine(), (replica.id(), Database::State, epoch), records)
         });
         stored.await.map_err(io::Error::other).flatten().map_err(internal)
     }

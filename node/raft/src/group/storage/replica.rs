@@ -407,6 +407,16 @@ impl Replica {
         due.unwrap_or_default()
     }
 
+    /// The nodes for one log entry whose TTL has not started.
+    pub fn not_started(&self) -> Vec<Due> {
+        self.state().map(|state| state.machine.tree.not_started(self.expiry_pace.nodes())).unwrap_or_default()
+    }
+
+    /// Whether there are any such nodes.
+    pub fn has_not_started(&self) -> bool {
+        self.state().is_ok_and(|state| !state.machine.tree.not_started(1).is_empty())
+    }
+
     /// Time until the next node expires; None if no node has a TTL.
     pub fn until_deadline(&self) -> Option<Duration> {
         let deadline_ms = self.state().ok()?.machine.tree.next_deadline()?;

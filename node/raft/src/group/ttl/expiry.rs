@@ -14,6 +14,8 @@
 //! If many nodes expire at once, each entry removes as many as replicas apply in about a millisecond (see
 //! `expiry_pace`), and the next entry is on its way while the previous one is replicated. The writes of clients
 //! take their turns in between, so a renewal still saves what no entry names yet.
+//!
+//! The same entries start the TTLs that a restored or revived group has inherited, once their owners can renew them.
 
 use crate::group::consensus::types::TypeConfig;
 use crate::group::requests::propose::WriteFrame;
@@ -53,6 +55,8 @@ const FIRST_TICK_AFTER: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Time between two checks in a parked group whose next deadline is far off. A node may have thousands of those.
 const CHECK_INTERVAL_IDLE: Duration = Duration::from_secs(15);
+/// How often a leader with TTLs that have not started checks whether their owners can reach it.
+const OWNERS_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a leader that hands over waits for its clock to be in the log.
 const LAST_TICK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Nothing to do until something changes.
@@ -177,12 +181,15 @@ impl Group {
     async fn expire(&self, tick_after: Duration) -> Duration {
         let Some(wait) = self.0.replica.until_deadline() else { return NEVER };
         let tick = self.0.replica.until_idle_for(tick_after);
+        let awaits_owners = self.0.replica.has_not_started();
         let done = if wait.is_zero() {
             self.remove_expired().await
+        } else if awaits_owners && (self.0.admits_owners)() {
+            self.start_inherited().await
         } else if tick.is_zero() {
             self.await_quorum().and_then(|()| self.record_clock()).await
         } else {
-            return wait.min(tick);
+            return wait.min(tick).min(if awaits_owners { OWNERS_INTERVAL } else { NEVER });
         };
         match done {
             Ok(()) => Duration::ZERO,
@@ -210,6 +217,14 @@ impl Group {
 
     async fn record_clock(&self) -> Result<(), Failure> {
         self.confirm(self.propose_expiry(Vec::new())).await
+    }
+
+    /// Starts as many inherited TTLs as fit into one entry.
+    async fn start_inherited(&self) -> Result<(), Failure> {
+        self.await_quorum().await?;
+        let proposed = self.propose_expiry(self.0.replica.not_started());
+        // They do not count as expiries.
+        self.confirm(Proposed { due: Vec::new(), ..proposed }).await
     }
 
     /// Removes everything that has expired by now. What an entry fails to remove is due again the next time.

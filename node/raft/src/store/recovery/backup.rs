@@ -1,6 +1,7 @@
 //! Opens replicas for backups, and remembers when the cluster was last backed up and restored.
 
 use crate::store::Store;
+use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -11,6 +12,8 @@ use dtkv_node_net::transport::Chunks;
 
 /// Longest id of a backup or a cluster.
 const ID_BYTES_MAX: usize = 256;
+/// Most groups in one `ListDestroyed`.
+const GROUPS_MAX: usize = 1_000;
 
 pub(in crate::store) fn history(stored: &pb::Backups) -> v1::BackupHistory {
     let pb::Backups { newest_id, newest_at_ms, restored_at_ms, restored_from } = stored.clone();
@@ -49,6 +52,31 @@ impl Store {
             shard,
         };
         Ok((header, self.0.transport.chunks(records)))
+    }
+
+    /// The generations of these groups whose backups may be pruned.
+    ///
+    /// # Errors
+    /// INVALID_ARGUMENT for too many groups.
+    pub fn list_destroyed(
+        &self,
+        request: &v1::ListDestroyedRequest,
+    ) -> Result<v1::ListDestroyedResponse, Failure> {
+        if request.group_ids.len() > GROUPS_MAX {
+            return Err(Failure::invalid(format!("ask for at most {GROUPS_MAX} groups at a time")));
+        }
+        let mut generations = Vec::new();
+        for id in &request.group_ids {
+            let pb::ReplicaTombstone { ended_generations: ended, destroyed_generations: gone, .. } =
+                self.tombstone_of(GroupId(*id))?;
+            // `gone` also has those that revivals have replaced, which count once their successor is destroyed. Releases up
+            // to 0.24.0 recorded nothing else; for shards, the catalog shows the difference.
+            if gone.last().is_some_and(|last| ended.contains(last)) || numbers_of(*id).is_some() {
+                generations.extend(gone.into_iter().filter(|generation| !ended.contains(generation)));
+            }
+            generations.extend(ended);
+        }
+        Ok(v1::ListDestroyedResponse { generations })
     }
 
     /// What this node knows about backups.

@@ -5,6 +5,8 @@ use crate::store::admin::io_failure;
 use crate::store::shards;
 use crate::store::{Store, records};
 use bytes::Bytes;
+use dtkv_contract::first_index::INDEX_MAX;
+use dtkv_contract::keyspace::GIVEN_UP;
 use dtkv_contract::records::{Hasher, unpack};
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, FORMAT_VERSION, Family};
@@ -12,13 +14,12 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::tally::Tally;
 use dtkv_node_engine::WriteOp;
+use dtkv_node_machine::machine::Inheritance;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 
 /// Longest name of a backup.
 const NAME_BYTES_MAX: usize = 1_024;
-/// JSON numbers are exact up to here.
-const INDEX_MAX: u64 = 1 << 53;
 
 type Arriving = BoxStream<'static, Result<Bytes, Failure>>;
 
@@ -59,6 +60,10 @@ impl Store {
             return Err(Failure::invalid(message));
         }
         let id = GroupId(id);
+        let (chunks, sum) = match &state.shard {
+            Some(shard) if origin.backup == GIVEN_UP => shards::empty_records(shard),
+            _ => (chunks, sum),
+        };
         self.reach_format_of(&state).await?;
         let changing = self.0.changing.lock().await;
         state.shard.iter().try_for_each(|shard| shards::check_id(id, shard))?;
@@ -97,7 +102,9 @@ impl Store {
                 self.node_id()
             )));
         }
-        self.reach_format_with_all(needed).await
+        self.reach_format_with_all(needed).await?;
+        // A new cluster may not have moved on yet, and restored TTLs can wait for their owners only in a newer format.
+        self.reach_format(self.format_known_to_all().await)
     }
 
     fn reserve(&self, id: GroupId, memory_bytes: u64, disk_bytes: u64) -> Result<Reserved<'_>, Failure> {
@@ -124,6 +131,7 @@ impl Store {
     ) -> Result<Tally, Failure> {
         let (mut hasher, mut tally, mut bytes) = (Hasher::default(), Tally::default(), 0);
         let mut ops = vec![Database::State.delete_op(id, epoch)];
+        let mut inheritance = Inheritance::new(self.0.engine.format(), 0);
         while bytes <= expected.bytes
             && let Some(chunk) = chunks.try_next().await?
         {
@@ -132,6 +140,7 @@ impl Store {
             hasher.add_chunk(&chunk, records.len() as u64);
             bytes += chunk.len() as u64;
             for (key, record) in records {
+                let record = inheritance.pass_on(&key, &record).map_or(record, Bytes::from);
                 tally.add(&key, &record);
                 ops.push(WriteOp::put(Family::State, disk_format::state_key(id, epoch, &key), record));
             }

@@ -9,15 +9,15 @@ use crate::group::lifecycle;
 use crate::group::storage::replica::read_back;
 use crate::group::storage::stored_state::{Database, Loaded, StoredState};
 use crate::store::admin::{EPOCH_BITS, io_failure};
-use crate::store::{SPACE_RETRY_AFTER_MS, Store, records};
+use crate::store::{SPACE_RETRY_AFTER_MS, Store, first_index, records};
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1::{GroupOrigin, Shard};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::memory::DataAccount;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::tally::Tally;
-use dtkv_node_base::{clock, peer_v1 as peer, storage_v1 as pb};
 use dtkv_node_machine::tree::Spares;
 use std::io;
 
@@ -70,10 +70,8 @@ impl Store {
             }
         });
         let (last_token, shard) = load.await.map_err(|_| Failure::stopping(group))??;
-        // No group commits an entry in every µs. So this is above all indexes and fencing tokens that were given out after
-        // this state, also by an earlier restore of it.
-        let now_us = if planted::has(Mistake::IndexesUsedAgain) { 0 } else { clock::wall_ms() * 1_000 };
-        let index = now_us.max(last_index.max(last_token).saturating_add(1));
+        let last = last_index.max(last_token);
+        let index = if planted::has(Mistake::IndexesUsedAgain) { last + 1 } else { self.index_after(last) };
         Ok((Seed { group, epoch, tally, index }, shard))
     }
 
@@ -115,10 +113,8 @@ impl Store {
         let (id, replaced) = (seed.group, Some(origin.replaced_generation).filter(|old| *old != 0));
         tracing::info!(group = %id, index = seed.index, "switching to a new generation");
         let kept = replaced.filter(|_| planted::has(Mistake::GenerationKept));
-        let (members, log_id) = (vec![self.node_id().0], Some(peer::LogId { term: 0, index: seed.index }));
-        let configs = vec![peer::NodeSet { nodes: members.clone() }];
-        let membership = Some(peer::Membership { configs, learners: Vec::new() });
-        let membership = Some(peer::StoredMembership { log_id, membership });
+        let members = vec![self.node_id().0];
+        let progress = first_index::seed_record(seed.epoch, seed.index, &members, seed.tally);
         let descriptor = pb::Descriptor {
             group_id: id.0,
             members,
@@ -126,7 +122,7 @@ impl Store {
                 .concat(),
             generation: kept.unwrap_or_else(|| rand::random_range(1..=u64::MAX)),
             first_epoch: seed.epoch,
-            seed: Some(pb::Applied { epoch: seed.epoch, log_id, membership, tally: Some(seed.tally.into()) }),
+            seed: Some(progress),
         };
         let mut tombstone = self.tombstone_of(id)?;
         tombstone.destroyed_generations.extend(replaced);
@@ -148,7 +144,11 @@ impl Store {
         if let Some(seed) = &descriptor.seed
             && StoredState::find(engine, id, descriptor.first_epoch)?.progress.is_none()
         {
-            engine.settle(engine.write_state(vec![Database::State.progress_op(id, seed)]).await?).await?;
+            let mark = engine.write_state(vec![Database::State.progress_op(id, seed)]).await?;
+            // Many new groups are created at once, and the next start would write their empty seeds again.
+            if first_index::of(descriptor) == 0 {
+                engine.settle(mark).await?;
+            }
         }
         Ok(())
     }

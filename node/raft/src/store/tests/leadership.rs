@@ -315,3 +315,28 @@ async fn a_group_that_was_never_completed_does_not_keep_a_node_from_being_ready(
     assert!(!cluster.status(2, 1).ready);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_stays_while_all_voters_evict_their_leaders() {
+    let cluster = Cluster::start(3, Options::no_elections()).await;
+    cluster.disable_balancing().await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    assert_eq!(cluster.leader(1).await, 1);
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let evict = async |node: u64, ttl_ms: u64| {
+        let request = v1::SetLeaderEvictionRequest { epoch: 0, ttl_ms };
+        cluster.store(node).set_leader_eviction(request).await.unwrap();
+    };
+    for node in [2, 3] {
+        evict(node, 3_600_000).await;
+        eventually("n1 knows", || async { !cluster.store(1).0.peers.takes_leaders(NodeId(node)) }).await;
+    }
+    let term = cluster.status(1, 1).term;
+    evict(1, 3_600_000).await;
+    // Several rounds of the eviction.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(cluster.status(1, 1).term, term);
+    evict(3, 0).await;
+    eventually("n3 leads", || async { cluster.leader(1).await == 3 }).await;
+    cluster.stop().await;
+}

@@ -3,14 +3,17 @@
 use super::harness::{Cluster, Options};
 use bytes::Bytes;
 use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::records::{Hasher, head, unpack};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
-use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::Mistake;
 use futures::{StreamExt, stream};
+use std::time::Duration;
 
 /// The header that restores these records as g2.
 fn header(state: &v1::BackupHeader, records: &Bytes) -> v1::RestoreHeader {
@@ -60,6 +63,42 @@ async fn a_restored_group_has_the_last_write_and_new_indexes() {
 }
 
 #[tokio::test]
+async fn restored_ttls_start_in_full_once_the_old_clients_are_admitted() {
+    const TTL: Duration = Duration::from_millis(300);
+    let mut cluster = one_node().await;
+    let temporary = |key, ttl: Duration| Op {
+        session: Some(([1; 16], 0)),
+        ttl_ms: Some(ttl.as_millis() as u64),
+        ..Op::new(Kind::Put, key, b"v")
+    };
+    let exists = async |cluster: &Cluster, key| {
+        cluster.get(cluster.leader(2).await, 2, key, Consistency::Linearizable).await.unwrap().is_some()
+    };
+    // On a slow machine, it may expire before the backup.
+    let (state, records) = loop {
+        cluster.write(1, 1, temporary(b"restored", TTL)).await.unwrap();
+        let (state, records) = back_up(&cluster).await;
+        if unpack(records.clone()).unwrap().iter().any(|(key, _)| key == "restored") {
+            break (state, records);
+        }
+    };
+    let unfinished = Some(v1::UnfinishedRestore { replaces: vec!["old".into()], ..Default::default() });
+    let waiting = v1::RestoreState { revision: 1, unfinished, ..Default::default() };
+    cluster.store(1).set_restore_state(waiting).await.unwrap();
+    restore(&cluster, header(&state, &records), records).await.unwrap();
+    cluster.restart(1).await;
+
+    cluster.write(cluster.leader(2).await, 2, temporary(b"new", 2 * TTL)).await.unwrap();
+    eventually("a new TTL expires", || async { !exists(&cluster, "new").await }).await;
+    assert!(exists(&cluster, "restored").await, "its owner could not renew it");
+    let admitted = clock::now();
+    cluster.store(1).set_restore_state(v1::RestoreState { revision: 2, ..Default::default() }).await.unwrap();
+    eventually("the restored TTL expires", || async { !exists(&cluster, "restored").await }).await;
+    assert!(admitted.elapsed() >= TTL);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_restore_that_is_refused_leaves_nothing() {
     let cluster = one_node().await;
     let (state, good) = back_up(&cluster).await;
@@ -103,6 +142,11 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
     cluster.bootstrap(1, &[1, 2, 3]).await;
     cluster.lead(1).await;
     cluster.put(1, 1, "key", "in the log").await.unwrap();
+    let owned = |op| Op { session: Some(([1; 16], 0)), ..op };
+    let lock = Op { ttl_ms: Some(3_600_000), ..Op::new(Kind::TryLock, b"lock", &[0; 8]) };
+    cluster.write(1, 1, owned(lock)).await.unwrap();
+    eventually("n1 has the newest format", || async { cluster.store(1).0.engine.format() == FORMAT_VERSION })
+        .await;
     let request = |cluster: &Cluster| {
         let v1::GroupStatus { generation, last_term, last_index, .. } = cluster.status(1, 1);
         let (cluster_id, lost_nodes, proposal) = ("c".into(), vec![2, 3], "ab".into());
@@ -137,6 +181,8 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
 
     assert!(cluster.store(1).revive_group(right.clone()).await.unwrap().revived);
     assert_eq!(value(&cluster, 1).await.unwrap(), "in the log");
+    let renewed = cluster.write(1, 1, owned(Op::new(Kind::KeepAlive, b"", b""))).await.unwrap();
+    assert_eq!(renewed.results[..], [0; 5], "the lock is inherited");
     cluster.put(1, 1, "key", "new").await.unwrap();
     cluster.restart(1).await;
     let late = v1::DestroyGenerationRequest {

@@ -152,3 +152,17 @@ async fn a_leader_without_a_quorum_has_replicas_created_only_for_members() {
     drop(group);
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_replica_that_never_became_a_learner_is_destroyed_under_the_first_configuration() {
+    let cluster = Cluster::start(3, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    cluster.lead(1).await;
+    cluster.wait_equal(1, &[1, 2]).await;
+    create_replica(&cluster, 1, 3).await;
+    let request = v1::DestroyReplicaRequest { epoch: 0, group_id: 1, removed_at_config_index: 0 };
+    assert!(cluster.store(2).destroy_replica(request).await.is_err(), "n2 is a voter");
+    assert!(cluster.store(3).destroy_replica(request).await.unwrap().destroyed);
+    create_replica(&cluster, 1, 3).await;
+    cluster.stop().await;
+}

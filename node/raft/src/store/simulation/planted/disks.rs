@@ -7,6 +7,8 @@ use crate::store::simulation::nemesis::set_members;
 use crate::store::simulation::network::{Fate, Flow};
 use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::FateQuery;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::Mistake;
 use dtkv_node_engine::crash::copy_unsynced_lost;
@@ -359,5 +361,63 @@ fn a_copy_with_an_old_configuration_does_not_lead_when_its_loss_is_accepted() {
         assert!(!cluster.group(2).expect("it runs").is_leader());
         play.restart(1).await;
         play.expect("key", "kept").await;
+    });
+}
+
+async fn destroy_group(cluster: &Cluster, nodes: &[u64]) {
+    let request = v1::DestroyGroupRequest { group_id: GROUP.0, cluster_id: "c".into(), epoch: 0 };
+    for id in nodes {
+        let store = cluster.store(*id).expect("it runs");
+        let generation = cluster.group(*id).expect("it runs").generation();
+        cluster.network.audit.destroyed(generation, *id, true);
+        assert!(store.destroy_group(request.clone()).await.expect("an answer").destroyed);
+    }
+}
+
+#[test]
+fn an_older_copy_does_not_bring_back_a_destroyed_group() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.lead(2).await;
+        // So only its peers can remember the destroy.
+        set_members(cluster, &[2]).await;
+        let copy = play.copy_disk(2).await;
+        cluster.put_somewhere("key", b"destroyed").await;
+        let generation = cluster.group(2).expect("it runs").generation();
+        destroy_group(cluster, &[2]).await;
+        let query = FateQuery { generations: [(GROUP.0, generation)].into() };
+        let peer = cluster.store(1).expect("it runs");
+        eventually("n1 has heard of it", || async { !peer.fates(&query).ended.is_empty() }).await;
+        play.restore_disk(2, &copy).await;
+        eventually("n2 drops its replica", || async { cluster.group(2).is_none() }).await;
+    });
+}
+
+#[test]
+fn an_older_copy_keeps_a_replica_that_was_only_moved_or_that_others_still_hold() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        let copy = play.copy_disk(3).await;
+        cluster.lead(2).await;
+        set_members(cluster, &[2, 4]).await;
+        for id in [2, 4] {
+            cluster.crash(id).await;
+        }
+        play.restore_disk(3, &copy).await;
+        eventually("n3 has gone back", || async { has_gone_back(cluster, 3) }).await;
+        let store = cluster.store(3).expect("it runs");
+        store.drop_destroyed().await;
+        assert!(cluster.group(3).is_some(), "the tombstone of a move has counted as a destroy");
+
+        for id in [2, 4] {
+            play.restart(id).await;
+        }
+        let is_connected = |id: u64| store.0.transport.is_connected(NodeId(id));
+        eventually("n3 reaches both", || async { is_connected(2) && is_connected(4) }).await;
+        destroy_group(cluster, &[4]).await;
+        store.drop_destroyed().await;
+        assert!(cluster.group(3).is_some(), "n2 still has the group");
+        destroy_group(cluster, &[2]).await;
+        eventually("n3 drops its replica", || async { cluster.group(3).is_none() }).await;
     });
 }

@@ -24,6 +24,7 @@ import java.util.function.Consumer;
 /** One gRPC call: a request, and its responses or the reason why there are none. */
 final class Attempt<R> extends ClientCall.Listener<R> {
   private static final Metadata.Key<String> CLUSTER_ID = header("dtkv-cluster-id");
+  private static final Metadata.Key<String> RESTORED_FROM = header("dtkv-restored-from");
   private static final Set<Reason> TRANSIENT = Set.of(Reason.NOT_LEADER, Reason.GROUP_NOT_READY, Reason.OVERLOADED,
       Reason.STOPPING, Reason.TIMEOUT, Reason.UNAUTHENTICATED, Reason.CLUSTER_MISMATCH);
 
@@ -92,7 +93,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
 
   @Override
   public void onHeaders(Metadata headers) {
-    connection.clusterId.compareAndSet(null, headers.get(CLUSTER_ID));
+    connection.followCluster(headers.get(CLUSTER_ID), headers.get(RESTORED_FROM));
   }
 
   @Override

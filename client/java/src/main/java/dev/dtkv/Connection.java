@@ -60,6 +60,13 @@ final class Connection {
     return link;
   }
 
+  /** Stays with the first cluster that answers, and moves on only to one that was restored from it. */
+  void followCluster(String theirs, String restoredFrom) {
+    if (theirs != null) {
+      clusterId.updateAndGet(own -> own == null || own.equals(restoredFrom) ? theirs : own);
+    }
+  }
+
   /** A Service chooses a node for each connection, so a new one helps even if there is only one address. */
   synchronized void leave(Link failed, String problem) {
     if (link == failed && !isClosed) {

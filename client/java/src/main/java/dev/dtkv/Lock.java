@@ -30,7 +30,7 @@ public final class Lock implements AutoCloseable {
   private Lock(Owner owner, long token, long sentAt) {
     this.owner = owner;
     this.token = token;
-    renewal = owner.renewFrom(sentAt);
+    renewal = owner.renewFrom(sentAt, owner.lockRenewal(token));
     // Not before the TTL is over: the holder may need the rest of it to stop.
     renewal.lost.thenRun(() -> Tasks.after(owner.ttl / 10, () -> owner.release(true)));
   }
@@ -109,7 +109,7 @@ public final class Lock implements AutoCloseable {
     var guard = Guard.newBuilder().setLock(Keys.encode(key())).setFencingToken(token).build();
     try {
       Tasks.await(owner.put(put, Optional.of(guard)));
-      renewal.addNode();
+      renewal.add(owner.nodeRenewal(put.wire.getPut().getKey()));
       return isHeld();
     } catch (DtkvException error) {
       boolean isLost = !isHeld() || error instanceof RefusedException refusal && refusal.code() == Code.FENCED;

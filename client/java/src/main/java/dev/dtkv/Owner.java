@@ -3,14 +3,15 @@ package dev.dtkv;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static java.util.concurrent.CompletableFuture.failedFuture;
 
+import com.google.protobuf.ByteString;
 import dev.dtkv.v1.Code;
 import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.Failure.Reason;
 import dev.dtkv.v1.Guard;
-import dev.dtkv.v1.KeepAliveRequest;
 import dev.dtkv.v1.KvGrpc;
-import dev.dtkv.v1.OwnedResponse;
 import dev.dtkv.v1.Session;
+import dev.dtkv.v1.UpdateLeaseRequest;
+import dev.dtkv.v1.UpdateTtlRequest;
 import io.grpc.MethodDescriptor;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -19,6 +20,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 
 /**
@@ -76,23 +78,38 @@ final class Owner {
     });
   }
 
-  synchronized Renewal renewFrom(long sentAt) {
+  synchronized Renewal renewFrom(long sentAt, Renewal.Step step) {
     if (isReleased()) {
       throw DidNotHappenException.closed();
     }
-    renewal = new Renewal(ttl, this::keepAlive);
+    renewal = new Renewal(ttl, step);
     renewal.start(sentAt);
     return renewal;
   }
 
-  private synchronized CompletableFuture<Answer<OwnedResponse>> keepAlive(long timeout) {
+  /** Compares the token itself, because a guard would need the right to read. */
+  Renewal.Step lockRenewal(long token) {
+    var request = UpdateLeaseRequest.newBuilder()
+        .setGroupId(target.group).setSession(session).setKey(Keys.encode(key)).setHoldMs(ttl).build();
+    return timeout -> renew(KvGrpc.getUpdateLeaseMethod(), request, timeout,
+        response -> response.getCode() == Code.SUCCESS && response.getFencingToken() == token);
+  }
+
+  Renewal.Step nodeRenewal(ByteString node) {
+    var request =
+        UpdateTtlRequest.newBuilder().setGroupId(target.group).setSession(session).setKey(node).setTtlMs(ttl).build();
+    return timeout ->
+        renew(KvGrpc.getUpdateTtlMethod(), request, timeout, response -> response.getCode() == Code.SUCCESS);
+  }
+
+  private synchronized <Q, R> CompletableFuture<Answer<Boolean>> renew(
+      MethodDescriptor<Q, R> method, Q request, long timeout, Predicate<R> isKept) {
     if (isReleased()) {
       return failedFuture(DidNotHappenException.closed());
     }
     var call = call(timeout);
     renewing = call;
-    var request = KeepAliveRequest.newBuilder().setGroupId(target.group).setSession(session).build();
-    return call.send(KvGrpc.getKeepAliveMethod(), request).thenApply(response -> new Answer<>(response, call.sentAt()));
+    return call.send(method, request).thenApply(response -> new Answer<>(isKept.test(response), call.sentAt()));
   }
 
   /** Removes all that this id owns. The future never fails, because what remains will expire. */

@@ -46,7 +46,7 @@ public final class Registration implements AutoCloseable {
 
   private CompletableFuture<Void> register() {
     return owner.put(put, owner.settings.guard()).thenAccept(sentAt -> {
-      renewal = owner.renewFrom(sentAt);
+      renewal = owner.renewFrom(sentAt, owner.nodeRenewal(Keys.encode(owner.key)));
       renewal.lost.thenRun(() -> registerAgain(0, "it is lost"));
     });
   }

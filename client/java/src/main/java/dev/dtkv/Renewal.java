@@ -1,25 +1,27 @@
 package dev.dtkv;
 
-import dev.dtkv.v1.Code;
-import dev.dtkv.v1.OwnedResponse;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
-import java.util.function.Function;
 
 /** Renews the nodes of an owner, and reports their loss before the store can have let them expire. */
 final class Renewal {
   final CompletableFuture<Void> lost = new CompletableFuture<>();
   private final long ttl;
-  private final Function<Long, CompletableFuture<Owner.Answer<OwnedResponse>>> keepAlive;
+  private final List<Step> steps = new ArrayList<>();
   private List<Future<?>> timers = List.of();
-  private int nodes = 1;
   private long safeUntil;
   private boolean isOver;
 
-  Renewal(long ttl, Function<Long, CompletableFuture<Owner.Answer<OwnedResponse>>> keepAlive) {
+  /** Renews one lock or node by its name, and answers whether the owner still has it. */
+  interface Step {
+    CompletableFuture<Owner.Answer<Boolean>> send(long timeout);
+  }
+
+  Renewal(long ttl, Step first) {
     this.ttl = ttl;
-    this.keepAlive = keepAlive;
+    steps.add(first);
   }
 
   synchronized void start(long sentAt) {
@@ -28,8 +30,8 @@ final class Renewal {
     schedule(sentAt + ttl / 3 - Tasks.now());
   }
 
-  synchronized void addNode() {
-    nodes++;
+  synchronized void add(Step step) {
+    steps.add(step);
   }
 
   /** Reads the clock, because timers are late after a pause of the process. */
@@ -55,31 +57,39 @@ final class Renewal {
 
   private void schedule(long delay) {
     timers.forEach(timer -> timer.cancel(false));
-    timers = List.of(Tasks.after(delay, this::renew), Tasks.after(safeUntil - Tasks.now(), this::isAlive));
+    timers = List.of(
+        Tasks.after(delay, () -> renew(0, Long.MAX_VALUE)), Tasks.after(safeUntil - Tasks.now(), this::isAlive));
   }
 
-  private void renew() {
-    int expected;
+  /** The TTL counts from {@code sentAt}, the earliest time of the steps before this one. */
+  private void renew(int position, long sentAt) {
+    Step step;
     long left;
     synchronized (this) {
-      expected = nodes;
+      if (!isAlive()) {
+        return;
+      }
+      if (position == steps.size()) {
+        start(sentAt);
+        return;
+      }
+      step = steps.get(position);
       left = safeUntil - Tasks.now();
     }
-    if (isAlive()) {
-      keepAlive.apply(left).whenComplete((answer, error) -> renewed(answer, expected));
-    }
+    step.send(left).whenComplete((answer, error) -> {
+      if (answer == null) {
+        retry();
+      } else if (answer.response()) {
+        renew(position + 1, Math.min(sentAt, answer.sentAt()));
+      } else {
+        end(true);
+      }
+    });
   }
 
-  private synchronized void renewed(Owner.Answer<OwnedResponse> answer, int expected) {
-    if (!isAlive()) {
-      return;
-    }
-    if (answer == null) {
+  private synchronized void retry() {
+    if (isAlive()) {
       schedule(ttl / 10);
-    } else if (answer.response().getCode() == Code.SUCCESS && answer.response().getCount() >= expected) {
-      start(answer.sentAt());
-    } else {
-      end(true);
     }
   }
 }

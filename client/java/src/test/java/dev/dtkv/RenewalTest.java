@@ -3,7 +3,6 @@ package dev.dtkv;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
-import dev.dtkv.v1.OwnedResponse;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -22,9 +21,8 @@ class RenewalTest {
 
   @Test
   void missingNodeIsALoss() {
-    var one = OwnedResponse.newBuilder().setCount(1).build();
-    var renewal = new Renewal(TTL, timeout -> completedFuture(new Owner.Answer<>(one, Tasks.now())));
-    renewal.addNode();
+    var renewal = new Renewal(TTL, timeout -> completedFuture(new Owner.Answer<>(true, Tasks.now())));
+    renewal.add(timeout -> completedFuture(new Owner.Answer<>(false, Tasks.now())));
     renewal.start(Tasks.now() - TTL / 2);
     Tasks.await(renewal.report());
     assertFalse(renewal.isAlive());

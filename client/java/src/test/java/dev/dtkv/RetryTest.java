@@ -24,6 +24,7 @@ import dev.dtkv.v1.LockResponse;
 import dev.dtkv.v1.OwnedResponse;
 import dev.dtkv.v1.Session;
 import dev.dtkv.v1.TryLockRequest;
+import dev.dtkv.v1.UpdateLeaseRequest;
 import dev.dtkv.v1.WatchEventsRequest;
 import dev.dtkv.v1.WatchEventsResponse;
 import dev.dtkv.v1.WhoAmIRequest;
@@ -201,6 +202,24 @@ class RetryTest {
   }
 
   @Test
+  void renewalNamesTheLockAndNoticesAnEarlierGrant() {
+    var owner = new Owner(new Settings(new Target(client, "", 1), 60_000), "lock", Duration.ofHours(1));
+    assertTrue(Tasks.await(owner.lockRenewal(5).send(60_000)).response());
+    assertFalse(Tasks.await(owner.lockRenewal(9).send(60_000)).response());
+  }
+
+  @Test
+  void clientFollowsEveryRestoreAndNeverGoesBack() {
+    var connection = client.connection;
+    connection.followCluster("a", null);
+    connection.followCluster("b", "a");
+    connection.followCluster("c", "b");
+    connection.followCluster("b", "a");
+    connection.followCluster("a", null);
+    assertEquals("c", connection.clusterId.get());
+  }
+
+  @Test
   void closedCacheRefusesReads() {
     var first = client.group(1).cache("key");
     var second = client.group(1).cache("key");
@@ -279,6 +298,11 @@ class RetryTest {
     public void tryLock(TryLockRequest request, StreamObserver<LockResponse> caller) {
       reply(caller, LockResponse.newBuilder().setCode(Code.LOCK_BY_OTHER).build());
       queued.complete(null);
+    }
+
+    @Override
+    public void updateLease(UpdateLeaseRequest request, StreamObserver<LockResponse> caller) {
+      reply(caller, LockResponse.newBuilder().setFencingToken(5).build());
     }
 
     @Override

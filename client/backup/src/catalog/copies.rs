@@ -1,0 +1,83 @@
+//! Finds the last copies: the states of groups and shards that no newer backup continues. Pure.
+
+use super::Listed;
+use crate::manifest::{Ended, Group, Manifest, generation_text};
+use jiff::Timestamp;
+use std::collections::BTreeMap;
+
+/// Which state of a group or shard a backup has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct State {
+    pub id: u32,
+    /// The number of its keyspace.
+    pub keyspace: Option<u32>,
+    pub generation: u64,
+    pub index: u64,
+}
+
+impl State {
+    pub fn all_of(manifest: &Manifest) -> Vec<State> {
+        let state = |group: &Group, keyspace| {
+            let generation = u64::from_str_radix(&group.generation, 16).unwrap_or_default();
+            State { id: group.id, keyspace, generation, index: group.index }
+        };
+        let mut states: Vec<State> = manifest.groups.iter().map(|group| state(group, None)).collect();
+        for keyspace in &manifest.keyspaces {
+            states.extend(keyspace.shards.iter().map(|shard| state(shard, Some(keyspace.number))));
+        }
+        states
+    }
+
+    /// Indexes can be compared only if this is equal, and the life of the backups.
+    pub fn key(&self) -> (u32, u64) {
+        (self.id, self.generation)
+    }
+}
+
+/// A state that no newer backup continues.
+pub(crate) struct LastCopy<'a> {
+    pub backup: &'a Listed,
+    pub state: State,
+    /// Whether a backup records that it was given up or replaced on purpose.
+    pub has_ended: bool,
+}
+
+impl LastCopy<'_> {
+    /// `g7`, or the name of its keyspace.
+    pub fn name(&self) -> String {
+        let keyspaces = &self.backup.manifest.keyspaces;
+        match keyspaces.iter().find(|keyspace| Some(keyspace.number) == self.state.keyspace) {
+            Some(keyspace) => keyspace.name.clone(),
+            None => format!("g{}", self.state.id),
+        }
+    }
+
+    /// The record that lets pruning remove it.
+    pub fn end(&self) -> Ended {
+        let Manifest { life, began_at, .. } = &self.backup.manifest;
+        let generation = generation_text(self.state.generation);
+        Ended { life: life.clone(), group: self.state.id, generation, until: *began_at }
+    }
+}
+
+/// The last copies in the backups of one cluster id. Takes the oldest backup first, and returns the newest first.
+pub(crate) fn last_copies<'a>(backups: &[&'a Listed]) -> Vec<LastCopy<'a>> {
+    let mut ends = BTreeMap::<_, Timestamp>::new();
+    for Ended { life, group, generation, until } in backups.iter().flat_map(|it| &it.manifest.ended) {
+        let known = ends.entry((life, *group, generation.clone())).or_insert(*until);
+        *known = (*known).max(*until);
+    }
+    let (mut highest, mut copies) = (BTreeMap::new(), Vec::new());
+    for &backup in backups.iter().rev() {
+        let Manifest { life, began_at, .. } = &backup.manifest;
+        for &state in &backup.states {
+            if highest.get(&(life, state.key())).is_some_and(|index| *index >= state.index) {
+                continue;
+            }
+            highest.insert((life, state.key()), state.index);
+            let until = ends.get(&(life, state.id, generation_text(state.generation)));
+            copies.push(LastCopy { backup, state, has_ended: until.is_some_and(|until| began_at <= until) });
+        }
+    }
+    copies
+}

@@ -1,0 +1,108 @@
+//! What `latest` names. If two backups could be meant, a person must choose. Pure.
+
+use super::copies::{LastCopy, last_copies};
+use super::{Catalog, LATEST, Listed, time_of};
+use crate::{Error, Result};
+use jiff::{SignedDuration, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+const CLOCK_ERROR_MAX: SignedDuration = SignedDuration::from_mins(15);
+
+impl Catalog {
+    /// The newest backup of a cluster, which is whole; None if there is none.
+    ///
+    /// # Errors
+    /// When a person must choose: the newest one is not whole, a newer one cannot be read, or another cluster has data
+    /// that this one has not taken over.
+    pub fn latest(&self) -> Result<Option<&Listed>> {
+        let newest = self.of_clusters().next_back();
+        let time = newest.and_then(|newest| time_of(&newest.location));
+        let may_be_newer = |folder| time_of(folder).is_none() || time_of(folder) >= time;
+        if let Some((_, error)) = self.unreadable.iter().find(|(folder, _)| may_be_newer(folder)) {
+            return Err(error.clone());
+        }
+        let Some(newest) = newest else { return Ok(None) };
+        if newest.manifest.began_at.duration_since(Timestamp::now()) > CLOCK_ERROR_MAX {
+            let why = "is dated in the future, so it may not be the newest; name a backup by its id";
+            return Err(Error::Refused(format!("{} {why}", newest.location)));
+        }
+        self.check_clusters(newest)?;
+        self.check_whole(newest)?;
+        self.check_lives(newest)?;
+        Ok(Some(newest))
+    }
+
+    fn of_clusters(&self) -> impl DoubleEndedIterator<Item = &Listed> {
+        self.backups.iter().filter(|backup| backup.manifest.is_of_cluster())
+    }
+
+    /// Each other cluster must have been replaced by the next one.
+    fn check_clusters(&self, newest: &Listed) -> Result<()> {
+        let mut clusters = BTreeMap::<_, Vec<&Listed>>::new();
+        for backup in self.of_clusters() {
+            clusters.entry(&backup.manifest.cluster_id).or_default().push(backup);
+        }
+        let mut heir = clusters.remove(&newest.manifest.cluster_id).unwrap_or_default();
+        while let Some(former) = former_ids(&heir).into_iter().find_map(|id| clusters.remove(id)) {
+            if let Some(last) = former.last().filter(|last| !has_taken_over(&heir, last)) {
+                let why = format!(
+                    "{} is newer than the backup that the next cluster was restored from",
+                    last.location
+                );
+                return Err(self.choose(&why));
+            }
+            heir = former;
+        }
+        if clusters.is_empty() { Ok(()) } else { Err(self.choose("there are backups of unrelated clusters")) }
+    }
+
+    fn choose(&self, why: &str) -> Error {
+        let choices: BTreeSet<String> =
+            self.of_clusters().map(|it| it.location.parent().join(LATEST).to_string()).collect();
+        Error::Refused(format!("{why}; choose one of {}", Vec::from_iter(choices).join(", ")))
+    }
+
+    fn check_whole(&self, newest: &Listed) -> Result<()> {
+        if newest.manifest.whole {
+            return Ok(());
+        }
+        let other = match self.backups.iter().rfind(|backup| backup.manifest.whole) {
+            Some(whole) => format!(", or the newest whole one, {}", whole.location),
+            None => " to use it all the same".to_owned(),
+        };
+        let (url, names) = (&newest.location, newest.manifest.missing_names());
+        Err(Error::Refused(format!("the newest backup, {url}, lacks {names}; name it{other}")))
+    }
+
+    /// Two clusters with one id may both have whole backups.
+    fn check_lives(&self, newest: &Listed) -> Result<()> {
+        let id = &newest.manifest.cluster_id;
+        let own = Vec::from_iter(self.backups.iter().filter(|backup| backup.manifest.cluster_id == *id));
+        let is_rival = |copy: &LastCopy<'_>| {
+            !copy.has_ended && copy.backup.manifest.whole && copy.backup.manifest.life != newest.manifest.life
+        };
+        match last_copies(&own).into_iter().find(is_rival) {
+            Some(rival) => Err(Error::Refused(format!(
+                "{} and {} are backups of two clusters with the same id; name one of them",
+                newest.location, rival.backup.location
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The clusters that the one with these backups has replaced, the newest first.
+fn former_ids<'a>(backups: &[&'a Listed]) -> Vec<&'a String> {
+    let Some(manifest) = backups.last().copied().map(|backup| &backup.manifest) else { return Vec::new() };
+    manifest.restored_from.iter().chain(&manifest.former_clusters).collect()
+}
+
+/// Whether a restored cluster began with the last backup of the former one. After a drill, the original goes on.
+fn has_taken_over(heir: &[&Listed], last: &Listed) -> bool {
+    let end = last.manifest.began_at.max(last.manifest.ended_at);
+    let is_later = |it: &&Listed| it.manifest.restored_at.unwrap_or(it.manifest.began_at) >= end;
+    let of_cluster = format!("{}/", last.manifest.cluster_id);
+    let sources = heir.iter().filter_map(|it| it.source.as_ref()).filter(|it| it.starts_with(&of_cluster));
+    // Ids begin with their time.
+    heir.iter().all(is_later) && sources.max().is_none_or(|source| *source >= last.name())
+}

@@ -1,0 +1,117 @@
+//! Removes the backups that newer ones replace.
+
+use super::copies::last_copies;
+use super::{Catalog, Listed, time_of};
+use crate::manifest::COMPLETE_FILE;
+use crate::{Error, Location};
+use jiff::{SignedDuration, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A backup that is not complete, and has not been written to for this long, has been abandoned.
+const ABANDONED_AFTER: SignedDuration = SignedDuration::from_hours(24);
+
+/// Which backups stay: those that either rule wants, and always the newest.
+#[derive(Clone, Copy, Debug)]
+pub struct Keep {
+    /// So many of the newest.
+    pub last: u32,
+    /// Those of so many days.
+    pub days: u32,
+}
+
+/// What pruning does.
+#[derive(Default)]
+pub struct Plan {
+    /// The folders to remove.
+    pub expired: Vec<Location>,
+    /// Backups that stay against the rules, each with the groups and keyspaces of which it has the last copy.
+    pub last_copies: Vec<(Location, BTreeSet<String>)>,
+}
+
+/// What [`remove`] has done.
+#[derive(Default)]
+pub struct Removal {
+    /// The folders that are gone.
+    pub removed: Vec<Location>,
+    /// One for each of the others.
+    pub errors: Vec<Error>,
+}
+
+impl Catalog {
+    /// Applies the rules to each cluster. What cannot be read stays.
+    pub async fn plan(&self, keep: Keep, now: Timestamp) -> Plan {
+        let (mut clusters, mut plan) = (BTreeMap::<_, Vec<&Listed>>::new(), Plan::default());
+        for backup in &self.backups {
+            let cluster = (backup.location.parent().to_string(), &backup.manifest.cluster_id);
+            clusters.entry(cluster).or_default().push(backup);
+        }
+        for backups in clusters.values() {
+            let mut needed = BTreeMap::<_, BTreeSet<String>>::new();
+            for copy in last_copies(backups).iter().filter(|copy| !copy.has_ended) {
+                needed.entry(copy.backup.location.name()).or_default().insert(copy.name());
+            }
+            for Listed { location, .. } in displaced(backups, keep, now) {
+                match needed.remove(location.name()) {
+                    Some(names) => plan.last_copies.push((location.clone(), names)),
+                    None => plan.expired.push(location.clone()),
+                }
+            }
+        }
+        for folder in &self.incomplete {
+            if is_abandoned(folder, now).await {
+                plan.expired.push(folder.clone());
+            }
+        }
+        plan
+    }
+}
+
+/// The backups of one cluster that no rule wants, oldest first. Only whole backups displace whole ones, and those of some
+/// groups and keyspaces displace only those of the same ones.
+fn displaced<'a>(backups: &[&'a Listed], keep: Keep, now: Timestamp) -> Vec<&'a Listed> {
+    let (mut whole, mut of_cluster, mut of_parts) = (0, 0, BTreeMap::<_, u32>::new());
+    let mut displaced = Vec::new();
+    // One from a clock that was wrong must not displace those that follow.
+    for &backup in backups.iter().rev().filter(|backup| backup.manifest.began_at <= now) {
+        let manifest = &backup.manifest;
+        let names = BTreeSet::from_iter(manifest.keyspaces.iter().map(|keyspace| &keyspace.name));
+        let newer = if manifest.whole {
+            of_cluster += 1;
+            &mut whole
+        } else if manifest.is_of_cluster() {
+            &mut of_cluster
+        } else {
+            of_parts.entry((&backup.groups, names)).or_default()
+        };
+        let hours = now.duration_since(manifest.began_at).as_hours();
+        if *newer >= keep.last.max(1) && hours >= 24 * i64::from(keep.days) {
+            displaced.push(backup);
+        }
+        *newer += 1;
+    }
+    displaced.reverse();
+    displaced
+}
+
+async fn is_abandoned(folder: &Location, now: Timestamp) -> bool {
+    let Ok(files) = folder.files().await else { return false };
+    let written = files.into_iter().map(|(_, file)| file.last_modified.timestamp());
+    let last = written.chain(time_of(folder).map(Timestamp::as_second)).max().unwrap_or(i64::MAX);
+    now.as_second() - last > ABANDONED_AFTER.as_secs()
+}
+
+/// Removes as many of these backups as it can. One that is only partly removed is no longer complete.
+pub async fn remove(folders: Vec<Location>) -> Removal {
+    let mut removal = Removal::default();
+    for folder in folders {
+        let removed = async {
+            folder.join(COMPLETE_FILE).delete_file().await?;
+            folder.delete_folder().await
+        };
+        match removed.await {
+            Ok(()) => removal.removed.push(folder),
+            Err(error) => removal.errors.push(error),
+        }
+    }
+    removal
+}

@@ -1,0 +1,160 @@
+//! Compares a new backup with the earlier ones of its cluster id: what has ended on purpose, and what is lost. Pure.
+//!
+//! Generations alone do not tell: they follow from the cluster id and the first members, so a cluster that is set up again
+//! with its old id has the old ones.
+
+use crate::catalog::Listed;
+use crate::catalog::copies::{LastCopy, State, last_copies};
+use crate::manifest::{Group, Manifest, Missing, generation_text};
+use dtkv_client::keyspace::GIVEN_UP;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What is known besides the backups.
+#[derive(Default)]
+pub(crate) struct Facts {
+    /// The generations that were destroyed on request.
+    pub destroyed: BTreeSet<u64>,
+    /// The groups, keyspaces and backups whose loss a person accepts.
+    pub accepted: BTreeSet<String>,
+    /// Whether the nodes remember an earlier whole backup.
+    pub was_backed_up: bool,
+}
+
+/// The index of each group and shard, by [`State::key`].
+type Indexes = BTreeMap<(u32, u64), u64>;
+
+fn indexes(manifest: &Manifest) -> Indexes {
+    State::all_of(manifest).iter().map(|state| (state.key(), state.index)).collect()
+}
+
+/// The ids for which [`Facts::destroyed`] matters.
+pub(crate) fn vanished(new: &Manifest, earlier: &[&Listed]) -> BTreeSet<u32> {
+    let indexes = indexes(new);
+    let states = last_copies(earlier).into_iter().filter(|copy| !copy.has_ended).map(|copy| copy.state);
+    states.filter(|state| !indexes.contains_key(&state.key())).map(|state| state.id).collect()
+}
+
+/// Sets `life` and `ended`, and adds to `missing`. `earlier` were complete before the copying began; the oldest is first.
+pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
+    let indexes = indexes(new);
+    new.life = life(new, &indexes, earlier, facts);
+    let is_continued = |copy: &LastCopy<'_>| {
+        copy.backup.manifest.life == new.life && indexes.contains_key(&copy.state.key())
+    };
+    let (ended, lost): (Vec<_>, Vec<_>) = last_copies(earlier)
+        .into_iter()
+        .filter(|copy| !is_continued(copy))
+        .partition(|copy| copy.has_ended || ends(copy, new, earlier, facts));
+    new.ended = ended.iter().map(LastCopy::end).collect();
+    if !new.is_of_cluster() {
+        return;
+    }
+    // What was lost before the previous whole backup was reported then. Pruning keeps it all the same.
+    let whole =
+        || earlier.iter().rev().map(|it| &it.manifest).filter(|it| it.whole && it.began_at <= new.began_at);
+    let own = whole().find(|it| it.life == new.life);
+    let since = own.or(whole().next()).map(|it| it.began_at);
+    for copy in lost {
+        let (name, Listed { location, manifest, .. }) = (copy.name(), copy.backup);
+        let is_own = manifest.life == new.life;
+        let counts = Some(manifest.began_at) >= since && (is_own || own.is_none());
+        if counts && new.missing.iter().all(|missing| missing.name != name) {
+            let why = match is_own {
+                true => format!("the cluster has lost the data that {location} has"),
+                false => format!(
+                    "the cluster does not continue {location}: it was set up again, is a copy, or went back in time"
+                ),
+            };
+            new.missing.push(Missing {
+                name,
+                is_keyspace: copy.state.keyspace.is_some(),
+                is_lost: true,
+                why,
+            });
+        }
+    }
+    new.whole = new.missing.is_empty();
+}
+
+/// The newest life that the backup continues, or a new one.
+fn life(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], facts: &Facts) -> String {
+    let mut lives = BTreeSet::new();
+    for life in earlier.iter().rev().map(|backup| &backup.manifest.life) {
+        if lives.insert(life) {
+            let backups = Vec::from_iter(earlier.iter().copied().filter(|it| it.manifest.life == *life));
+            if continues(new, indexes, &backups, facts) {
+                return life.clone();
+            }
+        }
+    }
+    // So two first backups that run at the same time choose the same.
+    let incarnation = new.nodes.values().find(|it| !it.is_empty()).filter(|it| !lives.contains(it));
+    incarnation.unwrap_or(&new.id).clone()
+}
+
+/// Whether it is of the same cluster as the backups of one life, and nowhere behind them.
+fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Facts) -> bool {
+    let states = || backups.iter().flat_map(|backup| &backup.states);
+    if states().any(|state| indexes.get(&state.key()).is_some_and(|index| *index < state.index)) {
+        return false;
+    }
+    let Some(old) = backups.iter().map(|it| &it.manifest.nodes).rfind(|nodes| !nodes.is_empty()) else {
+        // Releases up to 0.24.0 did not note the nodes, but told them of each whole backup.
+        return facts.was_backed_up || backups.iter().all(|backup| !backup.manifest.whole);
+    };
+    let nodes = || new.nodes.iter().filter(|(_, incarnation)| !incarnation.is_empty());
+    // All nodes may have been replaced since. Then they have new ids, and the groups of the old ones.
+    let are_successors = || {
+        nodes().all(|(id, _)| !old.contains_key(id))
+            && states().any(|state| indexes.contains_key(&state.key()))
+    };
+    nodes().any(|(id, incarnation)| old.get(id) == Some(incarnation)) || are_successors()
+}
+
+/// Whether the new backup shows that a last copy may go.
+fn ends(copy: &LastCopy<'_>, new: &Manifest, earlier: &[&Listed], facts: &Facts) -> bool {
+    let (name, old) = (copy.name(), &copy.backup.manifest);
+    if new.missing.iter().any(|left_out| left_out.name == name) {
+        return false;
+    }
+    if facts.accepted.contains(&name) || facts.accepted.contains(&old.id) {
+        return true;
+    }
+    let is_replaced = || successor(copy, new).is_some_and(|group| replaces(group, copy, earlier));
+    old.life == new.life && (was_destroyed(copy, new, facts) || is_replaced())
+}
+
+fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
+    let has_tombstone = facts.destroyed.contains(&copy.state.generation);
+    let Some(number) = copy.state.keyspace else { return has_tombstone };
+    // A shard of a keyspace that stays is destroyed in order to restore it.
+    let stays = new.keyspaces.iter().any(|keyspace| keyspace.number == number);
+    let is_known = new.is_of_cluster() || new.keyspaces.iter().any(|keyspace| keyspace.name == copy.name());
+    // Only a catalog that was revived or rebuilt can have lost an entry.
+    let is_same_catalog = new.catalog_generation.is_some()
+        && new.catalog_generation == copy.backup.manifest.catalog_generation
+        && number <= new.last_keyspace_number;
+    is_known && !stays && (has_tombstone || is_same_catalog)
+}
+
+/// The group with the same id, or the same shard of the keyspace with the same name.
+fn successor<'a>(copy: &LastCopy<'_>, new: &'a Manifest) -> Option<&'a Group> {
+    if copy.state.keyspace.is_none() {
+        return new.groups.iter().find(|group| group.id == copy.state.id);
+    }
+    let (name, (_, shard)) = (copy.name(), dtkv_client::keyspace::numbers_of(copy.state.id)?);
+    new.keyspaces.iter().find(|keyspace| keyspace.name == name)?.shards.get(shard as usize)
+}
+
+/// Whether a group was revived from the copy's generation, restored from all that the copy has, or given up by name.
+fn replaces(group: &Group, copy: &LastCopy<'_>, earlier: &[&Listed]) -> bool {
+    let LastCopy { backup, state, .. } = copy;
+    let is_source = |source: &&Listed| {
+        group.restored_from == Some(format!("{}/g{}", source.name(), state.id))
+            && source.manifest.life == backup.manifest.life
+            && source.states.iter().any(|its| its.key() == state.key() && its.index >= state.index)
+    };
+    group.revived_from == Some(generation_text(state.generation))
+        || group.id == state.id && group.restored_from.as_deref() == Some(GIVEN_UP)
+        || earlier.iter().any(is_source)
+}

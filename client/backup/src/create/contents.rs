@@ -1,0 +1,129 @@
+//! Copies the chosen groups and keyspaces. A keyspace that cannot be copied does not stop the others.
+
+use super::Run;
+use super::select::Selection;
+use crate::manifest::{FORMAT, FORMAT_GROUPS, Group, Keyspace, Manifest, Missing, generation_text};
+use crate::{Error, GROUPS_AT_ONCE, Result};
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1;
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::keyspace::State;
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+/// The first error of each keyspace, by its number.
+type Failures = BTreeMap<u32, dtkv_client::Error>;
+
+impl Run<'_> {
+    /// Adds the contents to the manifest, and what is left out.
+    pub(super) async fn copy_all(&self, selection: &Selection, manifest: &mut Manifest) -> Result<()> {
+        let (mut groups, failures) = self.copy_groups(selection).await?;
+        manifest.missing.clone_from(&selection.missing);
+        manifest.last_keyspace_number = selection.listed.last_number;
+        for id in selection.groups.keys() {
+            match groups.remove(id) {
+                Some(group) => manifest.groups.push(group),
+                None => manifest.destroyed.push(format!("g{id}")),
+            }
+        }
+        let current = if failures.is_empty() { Vec::new() } else { self.entries().await?.keyspaces };
+        for entry in &selection.listed.keyspaces {
+            let Some(error) = failures.get(&entry.number) else {
+                manifest.keyspaces.push(keyspace(entry, &mut groups)?);
+                continue;
+            };
+            match current.iter().any(|it| it.number == entry.number && it.state() != State::Destroying) {
+                true => manifest.missing.push(left_out(&entry.name, why(&entry.name, error))),
+                false => manifest.destroyed.push(entry.name.clone()),
+            }
+        }
+        // These are shards of keyspaces that were left out. If they stay, they go with the backup.
+        for id in groups.into_keys() {
+            let _ = self.folder.of_group(id).delete_folder().await;
+        }
+        if manifest.groups.is_empty() && manifest.keyspaces.is_empty() {
+            return Err(match manifest.missing.first() {
+                Some(Missing { name, why, .. }) => Error::Failed(format!("keyspace {name}: {why}")),
+                None => Error::Refused("the cluster has no groups and no keyspaces".into()),
+            });
+        }
+        manifest.keyspaces.sort_by_key(|keyspace| keyspace.number);
+        manifest.format = if manifest.keyspaces.is_empty() { FORMAT_GROUPS } else { FORMAT };
+        // After the entries, so that it is never older than they are.
+        if self.options.is_whole() && manifest.last_keyspace_number > 0 {
+            let catalog = self.admin.group_status(CATALOG_GROUP, false).await;
+            manifest.catalog_generation = catalog.ok().map(|it| generation_text(it.generation));
+        }
+        Ok(())
+    }
+
+    async fn copy_groups(&self, selection: &Selection) -> Result<(BTreeMap<u32, Group>, Failures)> {
+        let failures = Mutex::new(Failures::new());
+        let mut tasks: Vec<(u32, Option<u32>)> = selection.groups.keys().map(|id| (*id, None)).collect();
+        for entry in &selection.listed.keyspaces {
+            tasks.extend(entry.group_ids().map(|id| (id, Some(entry.number))));
+        }
+        self.progress.begin("copying", tasks.len());
+        let copy = async |(id, keyspace)| match keyspace {
+            Some(number) => self.copy_shard(id, number, &failures).await,
+            None => self.copy_numbered(id, selection.groups[&id]).await,
+        };
+        let copies: Vec<_> =
+            stream::iter(tasks).map(copy).buffer_unordered(GROUPS_AT_ONCE).try_collect().await?;
+        Ok((copies.into_iter().flatten().map(|group| (group.id, group)).collect(), failures.into_inner()))
+    }
+
+    /// None if this generation has been destroyed meanwhile.
+    async fn copy_numbered(&self, id: u32, generation: Option<u64>) -> Result<Option<Group>> {
+        match (self.copy_with_retries(id).await, generation) {
+            (Err(Error::Cluster(_)), Some(generation))
+                if self.destroyed([id]).await.contains(&generation) =>
+            {
+                Ok(None)
+            }
+            (copied, _) => copied.map(Some),
+        }
+    }
+
+    /// None if its keyspace is left out. One that was named never is.
+    async fn copy_shard(&self, id: u32, keyspace: u32, failures: &Mutex<Failures>) -> Result<Option<Group>> {
+        if failures.lock().contains_key(&keyspace) {
+            return Ok(None);
+        }
+        match self.copy_with_retries(id).await {
+            Err(Error::Cluster(error)) if self.options.is_whole() && error.reason() != Reason::Forbidden => {
+                failures.lock().entry(keyspace).or_insert(error);
+                Ok(None)
+            }
+            copied => copied.map(Some),
+        }
+    }
+}
+
+/// Takes the shards of an entry out of `groups`.
+fn keyspace(entry: &v1::Keyspace, groups: &mut BTreeMap<u32, Group>) -> Result<Keyspace> {
+    let shards = entry.group_ids().filter_map(|id| groups.remove(&id)).collect();
+    let v1::Keyspace { number, kind, partition_depth, quota_bytes, .. } = *entry;
+    let keyspace = Keyspace { name: entry.name.clone(), number, kind, partition_depth, quota_bytes, shards };
+    match keyspace.is_whole() {
+        true => Ok(keyspace),
+        false => {
+            Err(Error::Failed(format!("the shards of {} do not match the catalog; try again", entry.name)))
+        }
+    }
+}
+
+pub(super) fn left_out(name: &str, why: String) -> Missing {
+    Missing { name: name.to_owned(), is_keyspace: true, is_lost: false, why }
+}
+
+fn why(name: &str, error: &dtkv_client::Error) -> String {
+    let advice = match error.reason() {
+        Reason::GroupNotFound => &format!(
+            "if the shard is lost, run dtkv backup restore URL --keyspaces {name}, or dtkv keyspace repair --accept-loss {name}"
+        ),
+        _ => "see dtkv status",
+    };
+    format!("{}; {advice}", error.message())
+}

@@ -1,0 +1,374 @@
+//! Records on the nodes that a restore has begun, and that it has ended. In between, whole backups are refused, and the
+//! clients of the old cluster wait. A restore may take several runs, from several backups.
+
+use super::{Options, name, overruling, survey};
+use crate::manifest::{Manifest, Missing};
+use crate::{Error, Progress, Result};
+use dtkv_client::admin::{Admin, GroupInfo, backup_history, restore_state};
+use dtkv_client::v1::keyspace::State;
+use dtkv_client::v1::{IdentityResponse, RestoreState, UnfinishedRestore};
+use jiff::Timestamp;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// Clients that have missed more restores than this must be restarted.
+const FORMER_CLUSTERS_MAX: usize = 1_000;
+const NAMED_MAX: usize = 20;
+
+/// Numbered groups and keyspaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Parts {
+    /// Their ids.
+    pub groups: BTreeSet<u32>,
+    /// Their names.
+    pub keyspaces: BTreeSet<String>,
+}
+
+impl Parts {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty() && self.keyspaces.is_empty()
+    }
+
+    fn of(manifest: &Manifest) -> Parts {
+        Parts {
+            groups: manifest.groups.iter().map(|group| group.id).collect(),
+            keyspaces: manifest.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect(),
+        }
+    }
+
+    /// Also those that the backup could not copy.
+    fn of_cluster(manifest: &Manifest) -> Parts {
+        let mut parts = Parts::of(manifest);
+        for Missing { name, is_keyspace, .. } in &manifest.missing {
+            match is_keyspace {
+                true => parts.keyspaces.extend([name.clone()]),
+                false => parts.groups.extend(name.strip_prefix('g').and_then(|id| id.parse::<u32>().ok())),
+            }
+        }
+        parts
+    }
+
+    /// What a run creates.
+    fn named(manifest: &Manifest, options: &Options) -> Parts {
+        if options.is_whole() {
+            return Parts::of(manifest);
+        }
+        Parts {
+            groups: options.groups.values().copied().collect(),
+            keyspaces: options.keyspaces.iter().map(|name| options.name_for(name).to_owned()).collect(),
+        }
+    }
+
+    /// As values of the flags `PREFIXgroups` and `PREFIXkeyspaces`.
+    fn flags(&self, prefix: &str) -> String {
+        let groups = Vec::from_iter(self.groups.iter().map(u32::to_string));
+        let lists = [("groups", groups), ("keyspaces", Vec::from_iter(self.keyspaces.clone()))];
+        let flags = lists.iter().filter(|(_, list)| !list.is_empty());
+        Vec::from_iter(flags.map(|(flag, list)| format!("{prefix}{flag} {}", list.join(",")))).join(" ")
+    }
+}
+
+impl fmt::Display for Parts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let groups = self.groups.iter().map(|id| format!("g{id}"));
+        let names = groups.chain(self.keyspaces.iter().map(|name| format!("keyspace {name}")));
+        f.write_str(&Vec::from_iter(names.take(NAMED_MAX)).join(", "))?;
+        match (self.groups.len() + self.keyspaces.len()).saturating_sub(NAMED_MAX) {
+            0 => Ok(()),
+            more => write!(f, " and {more} more"),
+        }
+    }
+}
+
+/// Where the restore of a cluster stands after a run.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Nothing is left to do. If this run has taken over the clients of another cluster, that is its id.
+    Finished(Option<String>),
+    /// The cluster lacks these parts. If there are none, no backup has said what it needs.
+    Unfinished(Parts),
+}
+
+/// The cluster of a backup, and all that it has replaced; the newest first.
+pub(super) fn line_of(manifest: &Manifest) -> Vec<String> {
+    line([&manifest.cluster_id].into_iter().chain(&manifest.restored_from).chain(&manifest.former_clusters))
+}
+
+fn line<'a>(ids: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    ids.into_iter()
+        .filter(|id| !id.is_empty() && seen.insert(*id))
+        .take(FORMER_CLUSTERS_MAX)
+        .cloned()
+        .collect()
+}
+
+/// Refuses a backup of the whole cluster while a restore is unfinished.
+pub(crate) fn check_finished(nodes: &[IdentityResponse]) -> Result<()> {
+    match restore_state(nodes).unfinished {
+        None => Ok(()),
+        Some(UnfinishedRestore { backup, .. }) => Err(Error::Failed(format!(
+            "the cluster is being restored from {backup}, so a backup would not be whole; repeat that restore, or see \
+             dtkv backup finish-restore --help"
+        ))),
+    }
+}
+
+/// Whether the nodes are there to take the place of another cluster.
+pub(super) fn are_new(nodes: &[IdentityResponse], existing: &[GroupInfo]) -> bool {
+    existing.is_empty() && nodes.iter().any(|node| node.cluster_id.is_empty() || node.awaits_restore)
+}
+
+/// The state that the nodes must have before a run creates its first group.
+pub(super) fn begun(
+    manifest: &Manifest,
+    options: &Options,
+    nodes: &[IdentityResponse],
+    are_new: bool,
+    has_work: bool,
+) -> RestoreState {
+    let (state, source) = (restore_state(nodes), &manifest.cluster_id);
+    let is_foreign =
+        nodes.iter().all(|node| node.cluster_id != *source) && !state.former_clusters.contains(source);
+    let continues = state.unfinished.as_ref().is_some_and(|earlier| earlier.replaces.contains(source));
+    let is_of_cluster = options.is_whole() && manifest.is_of_cluster() || are_new || continues;
+    let replaces = is_foreign && is_of_cluster && !options.is_copy && !options.renames();
+    // The operator takes nothing from other backups, and its user has named this one.
+    let is_for_operator = options.is_whole() && options.seeds_only;
+    let needed = match replaces && manifest.is_of_cluster() && !is_for_operator {
+        true => Parts::of_cluster(manifest),
+        false => Parts::named(manifest, options),
+    };
+    // One group appears in one step, and the catalog knows which keyspaces are unfinished.
+    let can_stop_halfway =
+        has_work && !needed.groups.is_empty() && needed.groups.len() + needed.keyspaces.len() > 1;
+    if !replaces && !can_stop_halfway && state.unfinished.is_none() {
+        return state;
+    }
+
+    let first = || UnfinishedRestore { backup: name(manifest), is_open: replaces, ..Default::default() };
+    let mut restore = state.unfinished.clone().unwrap_or_else(first);
+    restore.groups =
+        needed.groups.iter().chain(&restore.groups).copied().collect::<BTreeSet<_>>().into_iter().collect();
+    restore.keyspaces = needed
+        .keyspaces
+        .iter()
+        .chain(&restore.keyspaces)
+        .cloned()
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
+    if replaces {
+        restore.replaces = line(restore.replaces.iter().chain(&line_of(manifest)));
+        restore.is_open &= !manifest.is_of_cluster();
+    } else if continues && options.is_copy {
+        (restore.replaces, restore.is_open) = (Vec::new(), false);
+    }
+    match state.unfinished.as_ref() == Some(&restore) {
+        true => state,
+        false => RestoreState { revision: state.revision + 1, unfinished: Some(restore), ..state },
+    }
+}
+
+/// Gives every node this state. Nodes up to 0.24.0 cannot keep it.
+pub(super) async fn spread(
+    admin: &Admin,
+    nodes: &[IdentityResponse],
+    state: &RestoreState,
+    progress: &Progress,
+) -> Result<()> {
+    let lacks_it =
+        |node: &&IdentityResponse| node.restore.as_ref().is_some_and(|its| its.revision < state.revision);
+    for node in nodes.iter().filter(lacks_it) {
+        admin.node(node.node_id).set_restore_state(state.clone()).await?;
+        progress.note_change();
+    }
+    Ok(())
+}
+
+/// What the cluster lacks of an unfinished restore.
+async fn lacking(admin: &Admin, restore: &UnfinishedRestore, existing: &[GroupInfo]) -> Result<Parts> {
+    let mut parts = Parts {
+        groups: restore.groups.iter().copied().collect(),
+        keyspaces: restore.keyspaces.iter().cloned().collect(),
+    };
+    for group in existing.iter().filter(|group| group.is_numbered()) {
+        parts.groups.remove(&group.group_id);
+    }
+    if !parts.keyspaces.is_empty() {
+        for entry in
+            admin.keyspaces(true).await?.keyspaces.iter().filter(|entry| entry.state() == State::Ready)
+        {
+            parts.keyspaces.remove(&entry.name);
+        }
+    }
+    Ok(parts)
+}
+
+/// Ends the restore after a run, if the cluster has all its parts. `proof` is the time of the run, if it counts as a test of
+/// the backups.
+pub(super) async fn conclude(
+    admin: &Admin,
+    options: &Options,
+    begun: RestoreState,
+    proof: Option<u64>,
+    progress: &Progress,
+) -> Result<Standing> {
+    let (nodes, existing) = survey(admin, &options.lost).await?;
+    // Another run may have changed it meanwhile.
+    let state = Some(restore_state(&nodes)).filter(|now| now.revision > begun.revision).unwrap_or(begun);
+    if let Some(restore) = &state.unfinished {
+        let lacking = lacking(admin, restore, &existing).await?;
+        if restore.is_open || !lacking.is_empty() {
+            return Ok(Standing::Unfinished(lacking));
+        }
+    }
+    end(admin, &nodes, state, proof, progress).await.map(Standing::Finished)
+}
+
+/// Returns the cluster whose clients this one takes over now.
+async fn end(
+    admin: &Admin,
+    nodes: &[IdentityResponse],
+    mut state: RestoreState,
+    proof: Option<u64>,
+    progress: &Progress,
+) -> Result<Option<String>> {
+    let ended = state.unfinished.take();
+    if let Some(restore) = &ended {
+        let earlier = backup_history(nodes).restored_from;
+        state.former_clusters = line(restore.replaces.iter().chain(&state.former_clusters).chain([&earlier]));
+        state.revision += 1;
+    }
+    spread(admin, nodes, &state, progress).await?;
+    // This comes last, because the operator takes it for the end of the restore.
+    let replaced = state.former_clusters.first();
+    for node in nodes {
+        let known = node.backups.as_ref().map(|backups| &backups.restored_from);
+        let is_outdated = replaced.is_some() && replaced != known;
+        if let Some(at_ms) = proof.or(is_outdated.then(now_ms)) {
+            admin.node(node.node_id).record_restore(at_ms, replaced.map(String::as_str)).await?;
+        }
+    }
+    Ok(ended.and_then(|restore| restore.replaces.into_iter().next()))
+}
+
+pub(super) fn now_ms() -> u64 {
+    Timestamp::now().as_millisecond() as u64
+}
+
+/// How to end a restore that does not end by itself.
+#[derive(Default)]
+pub struct Finish {
+    /// What the cluster does without. It must name all that is missing.
+    pub without: Parts,
+    /// The nodes that need not answer, and are removed for good.
+    pub lost: BTreeSet<u64>,
+    /// Whether the original cluster goes on, and keeps its clients.
+    pub is_copy: bool,
+}
+
+/// Ends a restore, unless it has ended. Returns the cluster whose clients this one takes over.
+///
+/// # Errors
+/// When the cluster lacks parts that are not named, or a node fails.
+pub async fn finish(admin: &Admin, options: &Finish, progress: &Progress) -> Result<Option<String>> {
+    let admin = &admin.clone().with_shards().with_lost(options.lost.iter().copied());
+    let (nodes, existing) = survey(admin, &options.lost).await?;
+    let mut state = restore_state(&nodes);
+    if let Some(restore) = &mut state.unfinished {
+        let lacking = lacking(admin, restore, &existing).await?;
+        let Parts { groups, keyspaces } = &options.without;
+        if !lacking.groups.is_subset(groups) || !lacking.keyspaces.is_subset(keyspaces) {
+            return Err(Error::Refused(format!(
+                "the cluster lacks {lacking} of {}. Restore that with dtkv backup restore URL {}, or do without it: \
+                 repeat this command with {}",
+                restore.backup,
+                lacking.flags("--"),
+                lacking.flags("--without-")
+            )));
+        }
+        if options.is_copy {
+            restore.replaces.clear();
+        }
+        if !options.lost.is_empty() {
+            overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+            progress.note_change();
+        }
+    }
+    let proof = state.unfinished.is_some().then(now_ms);
+    end(admin, &nodes, state, proof, progress).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::Group;
+
+    /// A backup of the cluster b, which has replaced a.
+    fn manifest(whole: bool, groups: &[u32]) -> Manifest {
+        let groups = groups.iter().map(|id| Group { id: *id, ..Group::default() }).collect();
+        Manifest {
+            cluster_id: "b".into(),
+            restored_from: Some("a".into()),
+            whole,
+            groups,
+            ..Manifest::default()
+        }
+    }
+
+    fn only(groups: &[u32]) -> Options {
+        Options { groups: groups.iter().map(|id| (*id, *id)).collect(), ..Options::default() }
+    }
+
+    fn node(cluster_id: &str, state: RestoreState) -> [IdentityResponse; 1] {
+        [IdentityResponse { cluster_id: cluster_id.into(), restore: Some(state), ..Default::default() }]
+    }
+
+    #[test]
+    fn a_run_is_recorded_if_it_replaces_a_cluster_or_can_stop_halfway() {
+        let copy = |groups| Options { is_copy: true, ..only(groups) };
+        let renamed = Options { groups: [(1, 9)].into(), ..Options::default() };
+        for (cluster, are_new, options, expected) in [
+            ("c", false, only(&[]), Some((vec![1, 2, 3], "b a"))),
+            ("c", true, only(&[1]), Some((vec![1, 2, 3], "b a"))),
+            ("c", true, copy(&[]), Some((vec![1, 2, 3], ""))),
+            ("b", false, only(&[1, 2]), Some((vec![1, 2], ""))),
+            ("c", true, copy(&[1]), None),
+            ("c", true, renamed, None),
+            ("c", false, only(&[1]), None),
+            ("b", true, only(&[1]), None),
+        ] {
+            let nodes = node(cluster, RestoreState::default());
+            let state = begun(&manifest(true, &[1, 2, 3]), &options, &nodes, are_new, true);
+            assert_eq!(check_finished(&node(cluster, state.clone())).is_err(), expected.is_some());
+            let found = state.unfinished.map(|it| (it.groups, it.replaces.join(" ")));
+            assert_eq!(
+                found,
+                expected.map(|(groups, line)| (groups, line.to_owned())),
+                "{:?}",
+                options.groups
+            );
+        }
+    }
+
+    #[test]
+    fn the_cluster_also_needs_what_its_backup_lacks() {
+        let lost = Missing { name: "g2".into(), is_keyspace: false, is_lost: true, why: String::new() };
+        let manifest = Manifest { missing: vec![lost], ..manifest(false, &[1]) };
+        let state = begun(&manifest, &only(&[]), &node("c", RestoreState::default()), true, true);
+        assert_eq!(state.unfinished.map(|it| (it.groups, it.is_open)), Some((vec![1, 2], false)));
+    }
+
+    #[test]
+    fn only_a_whole_backup_says_what_a_cluster_needs_and_an_older_one_takes_nothing_away() {
+        let run = |state, manifest, group| begun(&manifest, &only(&[group]), &node("c", state), true, true);
+        let needs = |state: &RestoreState| state.unfinished.clone().map(|it| (it.groups, it.is_open));
+        let first = run(RestoreState::default(), manifest(false, &[1]), 1);
+        assert_eq!(needs(&first), Some((vec![1], true)));
+        let second = run(first, manifest(true, &[1, 2, 3]), 2);
+        assert_eq!(needs(&second), Some((vec![1, 2, 3], false)));
+        assert_eq!(run(second.clone(), manifest(true, &[1, 2]), 2), second);
+    }
+}

@@ -1,0 +1,49 @@
+//! `group grow`: gives groups, shards and the catalog the voters that they lack.
+
+use super::patient;
+use super::report::Confirmation;
+use crate::context::Context;
+use crate::output::{count, nodes};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::admin::Growth;
+use dtkv_client::v1::failure::Reason;
+use serde_json::{Value, json};
+
+pub async fn grow(context: &Context, ids: &[u32], replicas: Option<u8>) -> Result<Exit, CommandError> {
+    let admin = patient(context);
+    let mut groups =
+        admin.grow_groups(ids, replicas.map(usize::from)).await.map_err(|error| match error.reason() {
+            _ if !error.is_definite() => {
+                CommandError::unfinished(error.message()).then("It is safe to repeat the command.")
+            }
+            Reason::Precondition => CommandError::refused(error.message()),
+            _ => error.into(),
+        })?;
+    admin.share_groups().await;
+    let lacks_voters = |group: &Growth| group.voters.len() < group.wanted;
+    groups.retain(|group| !ids.is_empty() || !group.added.is_empty() || lacks_voters(group));
+    let mut lines: Vec<String> = groups.iter().map(line).collect();
+    let lacking = groups.iter().filter(|group| lacks_voters(group)).count();
+    if lacking > 0 {
+        lines.push(format!(
+            "too few nodes take replicas for {}; add nodes that are neither draining nor full, or bring them back, \
+             and repeat the command",
+            count(lacking, "group")
+        ));
+    } else if ids.is_empty() {
+        lines.push("no group lacks voters".to_owned());
+    }
+    let json = json!({ "groups": groups.iter().map(entry).collect::<Value>() });
+    context.print(&Confirmation::new(lines.join("\n"), json))?;
+    Ok(if lacking == 0 { Exit::Done } else { Exit::Refused })
+}
+
+fn line(Growth { name, voters, wanted, .. }: &Growth) -> String {
+    format!("{name} has {} of {}: {}", voters.len(), count(*wanted, "voter"), nodes(voters))
+}
+
+fn entry(group: &Growth) -> Value {
+    let added: Vec<u64> = group.added.iter().map(|node| node.node_id).collect();
+    json!({ "group_id": group.group_id, "voters": group.voters, "added": added, "wanted": group.wanted })
+}

@@ -1,0 +1,154 @@
+//! `node`: drains a node, evicts its leaders, or removes it for good.
+
+use super::report::Confirmation;
+use crate::args::{GiveUp, NodeCommand};
+use crate::context::Context;
+use crate::output::{count, nodes};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::Error;
+use dtkv_client::admin::{Admin, Endangered, GroupInfo, NodeInfo};
+use futures::future::join_all;
+use serde_json::json;
+use std::time::Duration;
+
+/// A message names at most so many groups.
+const NAMED_MAX: usize = 8;
+
+pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
+    let admin = context.admin().with_shards();
+    let outcome = match command {
+        NodeCommand::Drain { id } => draining(&admin, id, true).await?,
+        NodeCommand::Undrain { id } => draining(&admin, id, false).await?,
+        NodeCommand::EvictLeaders { id, time, stop } => {
+            let ttl = if stop { Duration::ZERO } else { time };
+            let leaders = admin.node(id).set_leader_eviction(ttl).await?;
+            let leads = count(leaders as usize, "group");
+            let text = if stop {
+                format!("n{id} may lead again; it leads {leads} now")
+            } else {
+                format!("n{id} will not lead for {} s; it still has to transfer {leads}", ttl.as_secs())
+            };
+            Confirmation::new(
+                text,
+                json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }),
+            )
+        }
+        NodeCommand::Tombstone { id, give_up } => tombstone(&admin, id, &give_up).await?,
+    };
+    context.print(&outcome)?;
+    Ok(Exit::Done)
+}
+
+async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation, CommandError> {
+    let replicas = admin.node(id).set_draining(draining).await?;
+    let what = if draining { "accepts no new replicas" } else { "accepts new replicas again" };
+    let mut text = format!("n{id} {what}; it has {}", count(replicas as usize, "replica"));
+    let mut json = json!({ "node_id": id, "draining": draining, "replicas": replicas });
+    if draining {
+        // The node may be stopped next, and its groups must then be missed.
+        admin.share_groups().await;
+        let mut left = admin.groups().await.map_err(|error| CommandError::after(&error, &text))?.groups;
+        left.retain(|group| is_member(group, id) || group.replicas.iter().any(|it| it.node_id == id));
+        for group in &left {
+            let only = if group.voters == [id] { ", the only copy" } else { "" };
+            text += &format!("\n  {}: voters {}{only}", group.name(), nodes(&group.voters));
+        }
+        if !left.is_empty() {
+            text += "\nmove these before you stop the node; see dtkv node drain --help";
+        }
+        json["groups"] = left.iter().map(|group| group.group_id).collect();
+    }
+    Ok(Confirmation::new(text, json))
+}
+
+fn is_member(group: &GroupInfo, id: u64) -> bool {
+    let current = group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
+    let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
+    group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)
+}
+
+/// Tombstones a node on all others. Fails if one does not answer, because that one would still accept
+/// messages of the lost node.
+async fn tombstone(admin: &Admin, id: u64, given_up: &[GiveUp]) -> Result<Confirmation, CommandError> {
+    let (target, mut others): (Vec<NodeInfo>, Vec<NodeInfo>) =
+        admin.nodes().await?.into_iter().partition(|node| node.address.node_id == id);
+    others.retain(|node| !node.tombstone);
+    let Some(target) = target.first() else {
+        let known = nodes(&Vec::from_iter(others.iter().map(|node| node.address.node_id)));
+        return Err(CommandError::usage(format!(
+            "n{id} is not a node of this cluster; its nodes are {known}"
+        )));
+    };
+    if others.is_empty() {
+        return Err(CommandError::refused(format!("cannot remove n{id}: there is no other node")));
+    }
+    // Each node checks only its own groups, and one tombstone is enough to stop the node.
+    if let Some(group) = admin.groups().await?.groups.iter().find(|group| is_member(group, id)) {
+        let message =
+            format!("n{id} is still a member of {}; move its replicas to other nodes first", group.name());
+        return Err(CommandError::refused(message));
+    }
+    if !target.tombstone {
+        check_losses(id, admin.endangered_by(&[id]).await?, given_up)?;
+    }
+    let answers = join_all(others.iter().map(|node| tombstone_at(admin, node, id))).await;
+    let done = format!("n{id} is removed for good, but some nodes still accept it; repeat the command");
+    super::check_all(answers, &done)?;
+    Ok(Confirmation::new(
+        format!("n{id} removed for good; {} will refuse it", count(others.len(), "node")),
+        json!({ "node_id": id, "told": others.len() }),
+    ))
+}
+
+async fn tombstone_at(admin: &Admin, node: &NodeInfo, id: u64) -> Result<(), Error> {
+    let at = |error: &Error| error.context(format!("n{}", node.address.node_id));
+    // Do not wait again for a node that has just failed to answer.
+    node.identity.as_ref().map_err(at)?;
+    admin.node(node.address.client_address.as_str()).tombstone(id).await.map_err(|error| at(&error))
+}
+
+/// Refuses unless the user has named everything that the node may take with it.
+fn check_losses(id: u64, endangered: Endangered, given_up: &[GiveUp]) -> Result<(), CommandError> {
+    let Endangered { missing, leaderless, is_partial, .. } = endangered;
+    let ids = missing.iter().chain(&leaderless).map(|(id, _)| GiveUp::Group(*id));
+    let losses: Vec<GiveUp> = ids.chain(is_partial.then_some(GiveUp::Unknown)).collect();
+    if losses.iter().all(|loss| given_up.contains(loss)) {
+        return Ok(());
+    }
+    let mut error =
+        CommandError::refused(format!("n{id} may have the last copy of some data; nothing was changed"));
+    if !missing.is_empty() {
+        error = error.then(format!("No other node reports a replica of {}.", names(&missing)));
+    }
+    if !leaderless.is_empty() {
+        error = error.then(format!("No other node leads {}.", names(&leaderless)));
+    }
+    if is_partial {
+        error = error.then("Nodes that do not answer may have groups that the others have no record of.");
+    }
+    let all: Vec<String> = losses.iter().map(GiveUp::to_string).collect();
+    Err(error.then(format!(
+        "Start the nodes that are away, and move what dtkv node drain {id} lists. If the data is gone for good, add \
+         --give-up {}",
+        all.join(",")
+    )))
+}
+
+fn names(groups: &[(u32, String)]) -> String {
+    let named: Vec<&str> = groups.iter().take(NAMED_MAX).map(|(_, name)| name.as_str()).collect();
+    match groups.len() - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// For `--lost`, with which the user declares that the data of these nodes is gone. Says what has gone with them.
+pub(super) async fn remove_lost(admin: &Admin, lost: &[u64]) -> Result<(), CommandError> {
+    let missing = admin.endangered_by(lost).await?.missing;
+    admin.remove_lost(lost).await?;
+    if !missing.is_empty() {
+        eprintln!("dtkv: note: without {}, no replica is left of {}", nodes(lost), names(&missing));
+    }
+    Ok(())
+}

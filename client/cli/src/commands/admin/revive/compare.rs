@@ -1,0 +1,82 @@
+//! Compares the survivors of a proposal with a backup.
+
+use dtkv_backup::Backup;
+use dtkv_backup::manifest::Group;
+use dtkv_cli::error::CommandError;
+use dtkv_client::admin::revival::Proposal;
+use dtkv_client::keyspace::CATALOG_GROUP;
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+pub struct Comparison {
+    /// The verdict on each group, and the commands that restore the outdated ones.
+    pub lines: Vec<String>,
+    /// The groups whose survivor is older than the backup.
+    pub outdated: Vec<u32>,
+}
+
+impl Comparison {
+    /// Takes the outdated groups out of the proposal, which changes its hash.
+    pub fn new(backup: &Backup, proposal: &mut Proposal) -> Result<Comparison, CommandError> {
+        let (url, manifest) = (&backup.location, &backup.manifest);
+        if manifest.cluster_id != proposal.cluster_id {
+            return Err(CommandError::refused(format!(
+                "{url} is a backup of cluster {}, but this is cluster {}; name one of this cluster, or none",
+                manifest.cluster_id, proposal.cluster_id
+            )));
+        }
+        let (mut lines, mut outdated) = (Vec::new(), Vec::new());
+        for source in proposal.revivals.iter().map(|revival| revival.source) {
+            let (id, index) = (source.group_id, source.last_index);
+            let verdict = match manifest.groups_and_shards().find(|group| group.id == id) {
+                // A backup has its entries, but not the group.
+                None if id == CATALOG_GROUP => continue,
+                None => "the backup does not have it".to_owned(),
+                Some(saved) if u64::from_str_radix(&saved.generation, 16) != Ok(source.generation) => {
+                    format!(
+                        "the backup has another generation, at index {}, which cannot be compared",
+                        saved.index
+                    )
+                }
+                // The entries of an older term at the end of a log may never have been committed.
+                Some(saved) if (saved.term, saved.index) > (source.last_term, index) => {
+                    outdated.push(saved);
+                    let node = source.node_id;
+                    format!(
+                        "the backup at index {} is newer than n{node} at index {index}, so it is not revived",
+                        saved.index
+                    )
+                }
+                Some(saved) => {
+                    format!("the backup at index {} has nothing that the survivor lacks", saved.index)
+                }
+            };
+            lines.push(format!("g{id}: {verdict}."));
+        }
+        if !outdated.is_empty() {
+            lines.push(
+                "Restore the groups that are older than the backup, after any others are revived:".into(),
+            );
+            lines.extend(restore_commands(&url.to_string(), proposal, &outdated));
+        }
+        let outdated: Vec<u32> = outdated.iter().map(|group| group.id).collect();
+        proposal.revivals.retain(|revival| !outdated.contains(&revival.source.group_id));
+        Ok(Comparison { lines, outdated })
+    }
+}
+
+fn restore_commands(url: &str, proposal: &Proposal, groups: &[&Group]) -> Vec<String> {
+    let lost = Vec::from_iter(proposal.lost_nodes.iter().map(u64::to_string)).join(",");
+    let part = |group: &&Group| match &group.shard {
+        Some(shard) => format!(" --keyspaces {}", shard.keyspace),
+        None => format!(" --groups {}", group.id),
+    };
+    let parts: BTreeSet<String> = groups.iter().map(part).collect();
+    let destroy = |group: &&Group| {
+        format!("  dtkv group destroy {} --lost {lost} --confirm {}", group.id, proposal.cluster_id)
+    };
+    let mut commands = vec![format!("  dtkv backup verify {url}")];
+    commands.extend(groups.iter().map(destroy));
+    commands.push(format!("  dtkv backup restore {url}{}", String::from_iter(parts)));
+    commands
+}

@@ -1,0 +1,154 @@
+//! `backup restore` and `backup finish-restore`.
+
+use super::report::{about, groups_and};
+use super::{Run, interrupted};
+use crate::args::{FinishRestoreArgs, RestoreArgs};
+use crate::commands::admin::patient;
+use crate::output::{count, nodes};
+use dtkv_backup::Backup;
+use dtkv_backup::restore::{self, Finish, Options, Outcome, Parts, Standing, Voters};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::report::Confirmation;
+use dtkv_client::keyspace::check_name;
+use serde_json::json;
+
+impl Run<'_> {
+    pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<Confirmation, CommandError> {
+        let options = options(args)?;
+        let context = self.connect().await?;
+        let admin = patient(&context);
+        let backup = self.open(&args.url, Some((&admin, &options))).await?;
+        args.group_count.map_or(Ok(()), |count| check_group_count(&backup, count))?;
+        let restored = restore::restore(&context.client, &admin, &backup, &options, self.progress).await;
+        let outcome = restored
+            .map_err(|error| interrupted(error, "Some groups may have been restored", self.progress))?;
+        Ok(restored_report(&backup, &outcome))
+    }
+
+    pub(super) async fn finish_restore(
+        &self,
+        args: &FinishRestoreArgs,
+    ) -> Result<Confirmation, CommandError> {
+        let without = Parts {
+            groups: args.without_groups.iter().copied().collect(),
+            keyspaces: args.without_keyspaces.iter().cloned().collect(),
+        };
+        let options = Finish { without, lost: args.lost.iter().copied().collect(), is_copy: args.copy };
+        let finished = restore::finish(&patient(&self.connect().await?), &options, self.progress).await;
+        let replaced = finished
+            .map_err(|error| interrupted(error, "The restore may have ended on some nodes", self.progress))?;
+        let lines =
+            ["no restore is unfinished".to_owned()].into_iter().chain(replaced.as_deref().map(taken_over));
+        Ok(Confirmation::new(
+            Vec::from_iter(lines).join("\n"),
+            json!({ "finished": true, "replaced": replaced }),
+        ))
+    }
+}
+
+fn options(args: &RestoreArgs) -> Result<Options, CommandError> {
+    let (new_id, new_name) = match (&args.new_name, &args.groups[..], &args.keyspaces[..]) {
+        (None, ..) => (None, None),
+        (Some(id), [_], _) => {
+            let wrong = || CommandError::usage(format!("--as needs a number from 1 for a group, not {id:?}"));
+            (Some(id.parse().ok().filter(|id| *id > 0).ok_or_else(wrong)?), None)
+        }
+        (Some(name), [], [old]) => {
+            check_name(name).map_err(CommandError::usage)?;
+            (None, Some(name.clone()).filter(|name| name != old))
+        }
+        _ => {
+            return Err(CommandError::usage(
+                "--as needs exactly one group or keyspace; name it with -g or -K",
+            ));
+        }
+    };
+    Ok(Options {
+        groups: args.groups.iter().map(|id| (*id, new_id.unwrap_or(*id))).collect(),
+        keyspaces: args.keyspaces.iter().cloned().collect(),
+        new_name,
+        nodes: args.nodes.iter().copied().collect(),
+        replicas: args.replicas.map(usize::from),
+        seeds_only: args.seeds_only,
+        lost: args.lost.iter().copied().collect(),
+        is_copy: args.copy,
+    })
+}
+
+fn check_group_count(backup: &Backup, most: u32) -> Result<(), CommandError> {
+    let groups = &backup.manifest.groups;
+    if backup.manifest.has_all_groups()
+        && groups.iter().map(|group| group.id).eq((1..=most).take(groups.len()))
+    {
+        return Ok(());
+    }
+    Err(CommandError::refused(format!(
+        "{} has {} up to g{}, but a cluster of {most} needs a whole backup with at most that many, from g1 on \
+         without a gap",
+        backup.location,
+        count(groups.len(), "group"),
+        groups.last().map_or(0, |group| group.id)
+    )))
+}
+
+fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {
+    let Outcome { groups, shards, earlier, voters, nodes: takers, leaves_voters, standing } = outcome;
+    let mut lines =
+        vec![format!("{} restored from {}", groups_and(*groups, *shards, "shard"), backup.location)];
+    if *earlier > 0 {
+        lines
+            .push(format!("{} left unchanged, restored from it by an earlier run", count(*earlier, "group")));
+    }
+    lines.extend(voters.iter().map(|Voters { groups, voters, wanted }| {
+        let has =
+            if voters < wanted { format!("{voters} of {wanted} voters") } else { count(*voters, "voter") };
+        format!("{} with {has}", count(*groups, "group"))
+    }));
+    if voters.iter().any(|it| it.voters < it.wanted) {
+        lines.push(match leaves_voters {
+            true => "an operator adds the other voters; without one, repeat this without --seeds-only".to_owned(),
+            false => format!(
+                "there are too few nodes ({}). Add more with dtkv cluster add-nodes, and repeat this with the URL above",
+                nodes(takers)
+            ),
+        });
+    }
+    let (replaced, lacking) = match standing {
+        Standing::Finished(replaced) => (replaced.as_deref(), None),
+        Standing::Unfinished(lacking) => (None, Some(lacking)),
+    };
+    if !backup.manifest.missing.is_empty() {
+        lines.push(format!(
+            "the backup lacks {}; an older one may have that",
+            backup.manifest.missing_names()
+        ));
+    }
+    lines.extend(replaced.map(taken_over));
+    lines.extend(lacking.map(unfinished));
+    let fields = [
+        ("restored", json!(groups)),
+        ("restored_shards", json!(shards)),
+        ("restored_earlier", json!(earlier)),
+        ("voters", json!(voters)),
+        ("finished", json!(lacking.is_none())),
+        ("lacking", json!(lacking)),
+        ("replaced", json!(replaced)),
+    ];
+    about(backup, &lines.join("\n"), fields)
+}
+
+fn taken_over(cluster_id: &str) -> String {
+    format!("this cluster now serves the clients of cluster {cluster_id}")
+}
+
+fn unfinished(lacking: &Parts) -> String {
+    let next = match lacking.is_empty() {
+        true => "When you have restored all parts, run dtkv backup finish-restore".to_owned(),
+        false => {
+            format!("The cluster lacks {lacking}; restore that, or see dtkv backup finish-restore --help")
+        }
+    };
+    format!(
+        "the restore is not finished, so whole backups are refused, and any clients of a lost cluster wait. {next}"
+    )
+}

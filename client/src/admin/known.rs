@@ -1,0 +1,173 @@
+//! The groups that a cluster should have. Every node records them, so that a group whose nodes are away is not taken for
+//! one that does not exist.
+
+use super::health::Reports;
+use super::{Admin, GroupInfo, GroupsReport, NodeInfo};
+use crate::error::Error;
+use crate::keyspace::CATALOG_GROUP;
+use crate::placement::GroupPlacement;
+use crate::text;
+use crate::v1::failure::Reason;
+use crate::v1::keyspace::State;
+use crate::v1::{self, IdentityResponse, KnownGroup};
+use dtkv_health::KnownGroups;
+use futures::future::join_all;
+
+/// What the removal of some nodes may destroy. Created by [`Admin::endangered_by`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Endangered {
+    /// The id and name of each group, shard or catalog of which no other node reports a replica.
+    pub missing: Vec<(u32, String)>,
+    /// Those that have replicas on other nodes, but no leader there. These replicas may be outdated.
+    pub leaderless: Vec<(u32, String)>,
+    /// Whether there may be more, because nodes do not answer and the others have no record of the groups.
+    pub is_partial: bool,
+}
+
+/// The nodes and all groups at one time.
+pub(super) struct Census {
+    /// The nodes of the cluster that answer.
+    pub nodes: Vec<IdentityResponse>,
+    pub report: GroupsReport,
+    pub known: KnownGroups,
+}
+
+impl Census {
+    pub fn group(&self, id: u32) -> Option<&GroupInfo> {
+        self.report.groups.iter().find(|group| group.group_id == id)
+    }
+
+    /// Checks that a bootstrap with these members cannot put an empty group in the place of one that has data.
+    pub fn check_bootstrap(&self, wanted: &GroupPlacement) -> Result<(), Error> {
+        let id = wanted.group_id;
+        let why = match self.group(id) {
+            Some(group) if is_completed_by(group, wanted) => return Ok(()),
+            Some(group) => format!(
+                "exists already, on {}; to give it other members, see dtkv group grow and dtkv group change",
+                text::nodes(&Vec::from_iter(group.replicas.iter().map(|replica| replica.node_id)))
+            ),
+            None if id < CATALOG_GROUP && self.known.exists(id) => {
+                "exists, but no node reports a replica; bring back its nodes, restore it from a backup, or give it up \
+                 with dtkv group destroy"
+                    .to_owned()
+            }
+            None if self.report.is_partial => {
+                let silent: Vec<&str> = self.report.unreachable.iter().map(|(at, _)| at.as_str()).collect();
+                format!(
+                    "may exist on nodes that do not answer ({}); try again when they are back or removed for good",
+                    silent.join(", ")
+                )
+            }
+            None => return Ok(()),
+        };
+        Err(Error::did_not_happen(Reason::Precondition, format!("group {id} {why}")))
+    }
+}
+
+/// Whether a bootstrap creates no replica, or only those that an interrupted one has left out.
+fn is_completed_by(group: &GroupInfo, wanted: &GroupPlacement) -> bool {
+    let has_replica = |node: &u64| group.replicas.iter().any(|replica| replica.node_id == *node);
+    let is_member = |node: &u64| wanted.members.contains(node);
+    let has_same_voters = group.voters.len() == wanted.members.len() && group.voters.iter().all(is_member);
+    let began_here = group.replicas.iter().all(|replica| replica.origin.is_none())
+        && (has_same_voters
+            || group.voters.is_empty()
+                && group.replicas.iter().all(|it| it.failure.is_empty() && is_member(&it.node_id)));
+    began_here || wanted.members.iter().all(has_replica)
+}
+
+fn members(nodes: Vec<NodeInfo>) -> Vec<IdentityResponse> {
+    let answers = nodes.into_iter().filter(|node| !node.tombstone).flat_map(|node| node.identity);
+    answers.filter(|node| !node.cluster_id.is_empty()).collect()
+}
+
+impl Admin {
+    pub(super) async fn census(&self) -> Result<Census, Error> {
+        let admin = self.clone().with_shards();
+        let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
+        let known = KnownGroups::new(&Reports::new(&nodes, &report));
+        Ok(Census { nodes: members(nodes), report, known })
+    }
+
+    /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that
+    /// fail are left out, because the groups work without a record.
+    #[doc(hidden)]
+    pub async fn record_groups(&self, ids: &[u32], voters: Option<usize>) {
+        if ids.is_empty() {
+            return;
+        }
+        let Ok(nodes) = self.nodes().await else { return };
+        let known = KnownGroups::new(&Reports::new(&nodes, &GroupsReport::default()));
+        let nodes = members(nodes);
+        // One or two voters on all nodes that there are do not show that more are unwanted.
+        let voters = voters.filter(|voters| *voters > 2 || *voters < nodes.len()).unwrap_or(0) as u32;
+        let records = ids.iter().map(|id| known.first_record(*id, voters));
+        let _ = self.send_records(&nodes, records.collect()).await;
+    }
+
+    /// Gives every node that answers a record of all groups, also of those that earlier releases have created, and a
+    /// copy of the catalog. Nodes that fail are left out.
+    #[doc(hidden)]
+    pub async fn share_groups(&self) {
+        let Ok(Census { nodes, report, known }) = self.census().await else { return };
+        // The catalog lists the shards.
+        let ids = report.groups.iter().map(|group| group.group_id).filter(|id| *id <= CATALOG_GROUP);
+        let records =
+            ids.map(|id| known.first_record(id, 0)).chain(known.records.values().copied()).collect();
+        let _ = self.send_records(&nodes, records).await;
+        if nodes.iter().any(|node| node.knows_catalog) {
+            let read_catalog = |id: u64| async move { self.node(id).list_keyspaces(true).await };
+            join_all(nodes.iter().filter(|node| !node.knows_catalog).map(|node| read_catalog(node.node_id)))
+                .await;
+        }
+    }
+
+    /// Succeeds if any node has stored them.
+    pub(super) async fn send_records(
+        &self,
+        nodes: &[IdentityResponse],
+        groups: Vec<KnownGroup>,
+    ) -> Result<(), Error> {
+        let request = v1::RecordGroupsRequest { epoch: self.epoch, groups };
+        let send = |id: u64| {
+            let (node, request) = (self.node(id), request.clone());
+            async move {
+                node.change(request, async |mut admin, request| admin.record_groups(request).await)
+                    .await
+                    .map(drop)
+            }
+        };
+        let answers = join_all(nodes.iter().map(|node| send(node.node_id))).await;
+        answers.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+    }
+
+    /// Returns the groups whose last copy may be on these nodes, whether they answer or not.
+    ///
+    /// # Errors
+    /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
+    pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
+        let (census, listed) = (self.census().await?, self.keyspaces(false).await?);
+        let Census { nodes, report, known } = &census;
+        let mut expected: Vec<(u32, String)> =
+            known.missing(&report.groups).into_iter().map(|id| (id, format!("g{id}"))).collect();
+        if known.exists(CATALOG_GROUP) || nodes.iter().any(|node| node.knows_catalog) {
+            expected.push((CATALOG_GROUP, format!("the catalog (g{CATALOG_GROUP})")));
+        }
+        for entry in listed.keyspaces.iter().filter(|entry| entry.state() == State::Ready) {
+            let name = |(id, shard): (u32, u32)| (id, format!("shard {shard} of {} (g{id})", entry.name));
+            expected.extend(entry.group_ids().zip(0..).map(name));
+        }
+        expected.retain(|(id, _)| census.group(*id).is_none());
+        let is_partial = report.is_partial && known.records.is_empty();
+        let mut endangered = Endangered { missing: expected, leaderless: Vec::new(), is_partial };
+        for group in &report.groups {
+            if group.replicas.iter().all(|replica| lost.contains(&replica.node_id)) {
+                endangered.missing.push((group.group_id, group.name()));
+            } else if group.leader.is_none_or(|leader| lost.contains(&leader)) {
+                endangered.leaderless.push((group.group_id, group.name()));
+            }
+        }
+        Ok(endangered)
+    }
+}

@@ -1,0 +1,40 @@
+//! Turns the records of a group into those of its next generation, in which every TTL starts again in full. Its owner may
+//! have renewed it after these records were written.
+
+use super::record::MachineRecord;
+use crate::tree::{INHERITED, NOT_STARTED_MS, NodeRecord};
+use dtkv_node_base::disk_format::{self, FORMAT_INHERITED_TTLS, StateKey};
+
+/// Changes the records of one state.
+pub struct Inheritance {
+    start_ms: u64,
+}
+
+impl Inheritance {
+    /// For a node that writes this data format. `clock_ms` is the group clock of the state; 0 will do if the records come
+    /// in the order of their keys.
+    pub fn new(format: u32, clock_ms: u64) -> Inheritance {
+        // A leader of an earlier release would never start a TTL.
+        Inheritance { start_ms: if format >= FORMAT_INHERITED_TTLS { NOT_STARTED_MS } else { clock_ms } }
+    }
+
+    /// The record for the next generation; None if it stays as it is. A damaged record stays, and fails to load.
+    pub fn pass_on(&mut self, key: &[u8], record: &[u8]) -> Option<Vec<u8>> {
+        match disk_format::state_key_of(key)? {
+            StateKey::Machine => {
+                self.start_ms = self.start_ms.max(MachineRecord::decode(record)?.counters.clock_ms);
+                None
+            }
+            StateKey::Node(_) if NodeRecord::has_ttl(record) => {
+                let mut node = NodeRecord::decode(record).ok()?;
+                let ttl = node.ttl.as_mut()?;
+                ttl.start_ms = ttl.start_ms.max(self.start_ms);
+                ttl.ttl_index = INHERITED;
+                let mut inherited = Vec::new();
+                node.encode(&mut inherited);
+                Some(inherited)
+            }
+            StateKey::Node(_) | StateKey::Session(_) => None,
+        }
+    }
+}

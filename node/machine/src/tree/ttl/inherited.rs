@@ -1,0 +1,52 @@
+//! TTLs that a restored or revived group has inherited from its previous generation.
+//!
+//! The group has lost writes, so an inherited node may be one that its owner has released since, and the owner may
+//! believe in one that is gone. A TTL stays *inherited* until its owner names the node in a put, a try-lock or a renewal.
+//! Since [`FORMAT_INHERITED_TTLS`]:
+//!
+//! | operation | with an inherited TTL |
+//! |---|---|
+//! | keep-alive | neither renews nor counts a lock; renews a temporary node, which stays inherited |
+//! | try-lock of the holder | is a new grant, because the holder may have had a higher token since |
+//! | grant to a waiter | stays inherited |
+//! | expire | starts a TTL that has not started |
+
+use super::{Due, Ttl};
+use crate::tree::slab::Slot;
+use crate::tree::{ApplyContext, Tree};
+use dtkv_node_base::disk_format::FORMAT_INHERITED_TTLS;
+use std::ops::Bound;
+
+/// The index of an inherited TTL. No operation has it.
+pub(crate) const INHERITED: u64 = 0;
+/// The start of a TTL that has not started. No group clock gets there, and its deadline still fits into an `i64`.
+pub(crate) const NOT_STARTED_MS: u64 = 1 << 62;
+
+impl Ttl {
+    /// Whether this entry treats the TTL as inherited.
+    #[inline]
+    pub(in crate::tree) fn is_inherited(&self, at: ApplyContext) -> bool {
+        self.ttl_index == INHERITED && at.format >= FORMAT_INHERITED_TTLS
+    }
+
+    /// The index for a new start that the owner has not asked for by name.
+    #[inline]
+    pub(in crate::tree) fn next_index(&self, at: ApplyContext) -> u64 {
+        if self.is_inherited(at) { INHERITED } else { at.index }
+    }
+
+    pub(in crate::tree) fn has_started(&self) -> bool {
+        self.start_ms != NOT_STARTED_MS
+    }
+}
+
+impl Tree {
+    /// Nodes whose TTL has not started, about as many as `limit`. An expiry that names them starts it.
+    pub fn not_started(&self, limit: usize) -> Vec<Due> {
+        self.due_from(Bound::Included((NOT_STARTED_MS, Slot(0))), u64::MAX, limit)
+    }
+
+    pub(in crate::tree) fn is_inherited(&self, at: ApplyContext, slot: Slot) -> bool {
+        self.slab[slot].ttl.as_ref().is_some_and(|ttl| ttl.is_inherited(at))
+    }
+}

@@ -1,0 +1,146 @@
+//! Keeps a destroyed group from coming back with an older copy of a disk.
+//!
+//! A node that obeys a `DestroyGroup` records the generation as *ended*, and so do its peers, because its own disk may be
+//! the one that goes back. Nothing else ends a generation: no move, and no revival. A replica is dropped only if it has
+//! gone back in time, a peer knows that its generation has ended, and no peer still has a replica that counts.
+
+use crate::group::Group;
+use crate::store::admin::io_failure;
+use crate::store::{Inner, Store, records};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::{peer_v1 as peer, storage_v1 as pb};
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::sync::Weak;
+use std::time::Duration;
+
+const ASK_INTERVAL: Duration = Duration::from_secs(2);
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Asks again and again, for peers that were away when this node started.
+pub(super) async fn run(store: Weak<Inner>) {
+    loop {
+        tokio::time::sleep(ASK_INTERVAL).await;
+        let Some(store) = store.upgrade().map(Store) else { return };
+        store.drop_destroyed().await;
+    }
+}
+
+impl Store {
+    /// Destroys a replica and ends its generation. The caller holds `changing`.
+    pub(super) async fn end_generation(&self, descriptor: &pb::Descriptor) -> Result<(), Failure> {
+        let (group_id, generation) = (descriptor.group_id, descriptor.generation);
+        self.destroy(descriptor, 0, true).await?;
+        let last_index = self.tombstone_of(GroupId(group_id))?.last_index;
+        let end = peer::GroupEnd { group_id, generation, last_index };
+        self.record_end(&end).await?;
+        for node in self.connected_peers() {
+            let message = peer::Message { body: Some(Body::GroupEnd(end)), ..Default::default() };
+            // Every other member tells them too.
+            let _ = self.0.transport.send(node, peer::Lane::Control, message);
+        }
+        Ok(())
+    }
+
+    /// A peer has ended a generation. A replica here stays until this node gets the request too.
+    pub(super) async fn note_end(self, end: peer::GroupEnd) {
+        let _changing = self.0.changing.lock().await;
+        if let Err(failure) = self.record_end(&end).await {
+            tracing::warn!(group = end.group_id, %failure, "cannot record that the group was destroyed");
+        }
+    }
+
+    async fn record_end(&self, end: &peer::GroupEnd) -> Result<(), Failure> {
+        let known = self.tombstone_of(GroupId(end.group_id))?;
+        let mut tombstone = known.clone();
+        self.note_destroyed_index(&mut tombstone, end.last_index);
+        if !tombstone.ended_generations.contains(&end.generation) {
+            tombstone.ended_generations.push(end.generation);
+        }
+        if tombstone == known {
+            return Ok(());
+        }
+        self.0.engine.write(vec![records::replica_tombstone_op(&tombstone)]).await.map_err(io_failure)
+    }
+
+    /// Answers the question of a peer.
+    pub(super) fn fates(&self, query: &peer::FateQuery) -> peer::Fates {
+        let mut fates = peer::Fates::default();
+        for (&id, generation) in &query.generations {
+            let group = self.group(GroupId(id));
+            if group.is_ok_and(|group| group.generation() == *generation && !group.has_gone_back()) {
+                fates.held.push(id);
+            } else if self.tombstone_of(GroupId(id)).is_ok_and(|it| it.ended_generations.contains(generation))
+            {
+                fates.ended.push(id);
+            }
+        }
+        fates
+    }
+
+    /// Drops the replicas that an older copy of the disk has brought back after their groups were destroyed.
+    pub(super) async fn drop_destroyed(&self) {
+        if !self.may_have_lost_replicas() {
+            return;
+        }
+        let gone_back: Vec<Group> = self.groups().into_iter().filter(Group::has_gone_back).collect();
+        let ended =
+            self.ask_for_ended(gone_back.iter().map(|group| (group.id().0, group.generation()))).await;
+        for group in gone_back.iter().filter(|group| ended.contains(&group.id().0)) {
+            if let Err(failure) = self.drop_replica(group).await {
+                tracing::warn!(group = %group.id(), %failure, "cannot drop the replica of a destroyed group");
+            }
+        }
+    }
+
+    async fn drop_replica(&self, group: &Group) -> Result<(), Failure> {
+        let _changing = self.0.changing.lock().await;
+        let descriptor = records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?;
+        // The replica may have been replaced, or its loss accepted, since the question.
+        match descriptor.filter(|it| it.generation == group.generation() && group.has_gone_back()) {
+            Some(descriptor) => {
+                tracing::warn!(group = %group.id(), "dropping a replica: its group was destroyed after this copy of the disk was made");
+                self.end_generation(&descriptor).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// A disk that went back may have lost its tombstones. A generation that began again would count as ended.
+    pub(super) async fn check_not_ended(&self, descriptor: &pb::Descriptor) -> Result<(), Failure> {
+        let pb::Descriptor { group_id, generation, .. } = *descriptor;
+        if self.may_have_lost_replicas() && !self.ask_for_ended([(group_id, generation)]).await.is_empty() {
+            let message =
+                format!("g{group_id} was destroyed with this layout: create it with a new layout hash");
+            return Err(Failure::new(Reason::GroupDestroyed, message));
+        }
+        Ok(())
+    }
+
+    /// The groups whose generation has ended for some peer, and is held by none.
+    async fn ask_for_ended(&self, generations: impl IntoIterator<Item = (u32, u64)>) -> BTreeSet<u32> {
+        let query = peer::FateQuery { generations: generations.into_iter().collect() };
+        if query.generations.is_empty() {
+            return BTreeSet::new();
+        }
+        let ask = |node| {
+            let question = peer::Message { body: Some(Body::FateQuery(query.clone())), ..Default::default() };
+            self.0.transport.call_within(ASK_TIMEOUT, node, peer::Lane::Control, question)
+        };
+        let (mut ended, mut held) = (BTreeSet::new(), BTreeSet::new());
+        for answer in join_all(self.connected_peers().into_iter().map(ask)).await.into_iter().flatten() {
+            if let Some(Body::Fates(fates)) = answer.body {
+                ended.extend(fates.ended);
+                held.extend(fates.held);
+            }
+        }
+        &ended - &held
+    }
+
+    fn connected_peers(&self) -> Vec<NodeId> {
+        self.other_nodes().filter(|node| self.0.transport.is_connected(*node)).collect()
+    }
+}
